@@ -1,0 +1,273 @@
+"""Provides the server and the command line that the checks in this folder share."""
+
+import argparse
+import base64
+import contextlib
+import http.client
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+from urllib.parse import SplitResult
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "demo"))
+
+import processes
+from server import build
+from websocket import Refused, WebSocket
+
+HERE = Path(__file__).resolve().parent
+# In seconds. Only a failing check waits this long.
+TIMEOUT = 180
+
+Json = dict[str, Any]
+T = TypeVar("T")
+
+
+def wait_until(what: str, condition: Callable[[], T]) -> T:
+    """Waits until the condition returns a true value, and returns that value."""
+    result: T = processes.wait_until(what, TIMEOUT, condition, every=0.1)
+    return result
+
+
+class Login(NamedTuple):
+    """A user name and a password."""
+
+    user: str
+    password: str
+
+    def header(self) -> str:
+        """Returns the value of the Authorization header."""
+        return "Basic " + base64.b64encode(f"{self.user}:{self.password}".encode()).decode()
+
+
+class StreamConnection(WebSocket):
+    """A WebSocket connection that sends further request headers."""
+
+    def __init__(self, url: str, headers: dict[str, str]) -> None:
+        self.headers = headers
+        super().__init__(url)
+
+    def _upgrade(self, parts: SplitResult) -> None:
+        key = base64.b64encode(os.urandom(16)).decode()
+        headers = self.headers | {"Host": parts.netloc, "Upgrade": "websocket", "Connection": "Upgrade"}
+        headers |= {"Sec-WebSocket-Key": key, "Sec-WebSocket-Version": "13"}
+        lines = [f"GET {parts.path}?{parts.query} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
+        self.socket.sendall("\r\n".join([*lines, "", ""]).encode())
+        status, answered = self._response_head()
+        if status != 101:
+            raise Refused(status, self.stream.read(int(answered.get("content-length", 0))).decode())
+
+
+class Highwater:
+    """A server that runs in its own folder, with its REST API, its command line and kcat."""
+
+    def __init__(self, folder: Path, login: Login | None) -> None:
+        self.binary = Path(build()).resolve()
+        self.folder, self.login = folder, login
+        self.data, self.log = folder / "data", folder / "server.log"
+        self.kafka, self.http = (f"127.0.0.1:{port}" for port in processes.free_ports(2))
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("HIGHWATER_")}
+        self.environment |= {"HIGHWATER_URL": f"http://{self.http}", "HIGHWATER_BOOTSTRAP": self.kafka}
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def start(self, settings: str = "") -> None:
+        """Starts the server with these TOML settings and waits until it is ready."""
+        config = self.folder / "highwater.toml"
+        config.write_text(f"shutdown_timeout_ms = {TIMEOUT * 1000}\n{settings}")
+        command = [self.binary, "server", "--config", config, "--data-dir", self.data]
+        command += ["--kafka-listen", self.kafka, "--http-listen", self.http]
+        self.process = processes.start(command, self.log, env=self.environment, cwd=self.folder)
+        wait_until("the server is ready", self._is_ready)
+
+    def _is_ready(self) -> bool:
+        if self.process is None or self.process.poll() is not None:
+            raise RuntimeError("the server exited during startup")
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            return self.request("GET", "/highwater/v1/health/ready")[0] == 200
+        return False
+
+    def stop(self) -> None:
+        """Stops the server and requires a clean shutdown."""
+        processes.stop(self.process, seconds=TIMEOUT)
+        if self.process is None or self.process.returncode:
+            raise RuntimeError("the server did not shut down cleanly")
+
+    def kill(self) -> None:
+        """Kills the server with SIGKILL."""
+        processes.kill(self.process)
+
+    def _headers(self, authorization: str | None) -> dict[str, str]:
+        authorization = authorization or (self.login.header() if self.login else None)
+        return {"Authorization": authorization} if authorization else {}
+
+    def request(
+        self, method: str, path: str, body: Json | None = None, authorization: str | None = None
+    ) -> tuple[int, str]:
+        """Sends an HTTP request and returns the status and the body of the response."""
+        headers = self._headers(authorization) | ({} if body is None else {"Content-Type": "application/json"})
+        with contextlib.closing(http.client.HTTPConnection(self.http, timeout=TIMEOUT)) as connection:
+            connection.request(method, path, None if body is None else json.dumps(body), headers)
+            response = connection.getresponse()
+            return response.status, response.read().decode(errors="replace")
+
+    def rest(self, method: str, path: str, body: Json | None = None) -> Any:
+        """Sends a request that must succeed and returns the JSON of the response."""
+        status, text = self.request(method, path, body)
+        if status >= 300:
+            raise RuntimeError(f"{method} {path}: HTTP {status}: {text}")
+        return json.loads(text) if text else None
+
+    def try_cli(self, *arguments: str | Path, stdin: str = "") -> tuple[int, str]:
+        """Runs a highwater command and returns its exit code and all its output."""
+        done = subprocess.run(
+            [self.binary, *arguments],
+            env=self.environment, cwd=self.folder, input=stdin, text=True, capture_output=True, timeout=TIMEOUT,
+        )  # fmt: skip
+        return done.returncode, (done.stdout + done.stderr).strip()
+
+    def cli(self, *arguments: str | Path, stdin: str = "") -> str:
+        """Runs a highwater command that must succeed and returns its output."""
+        code, output = self.try_cli(*arguments, stdin=stdin)
+        if code:
+            raise RuntimeError(f"highwater {' '.join(map(str, arguments))}: {output}")
+        return output
+
+    def kcat_command(self, login: Login | None = None) -> list[str]:
+        """Returns the start of a kcat command for this server."""
+        properties = []
+        if login := login or self.login:
+            properties += ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN"]
+            properties += [f"sasl.username={login.user}", f"sasl.password={login.password}"]
+        return ["kcat", "-b", self.kafka, "-m", str(TIMEOUT), *(f"-X{each}" for each in properties)]
+
+    def kcat(self, *arguments: str, stdin: str = "", login: Login | None = None) -> bytes:
+        """Runs a kcat command that must succeed and returns its output."""
+        consumer = [] if "-P" in arguments else ["-Xfetch.wait.max.ms=20", "-Xcheck.crcs=true"]
+        command = [*self.kcat_command(login), *consumer, *arguments]
+        done = subprocess.run(command, input=stdin.encode(), capture_output=True, timeout=TIMEOUT)
+        if done.returncode:
+            raise RuntimeError(f"kcat {' '.join(arguments)}: {done.stderr.decode(errors='replace')}")
+        return done.stdout
+
+    def create_connector(self, name: str, config: dict[str, str]) -> None:
+        """Creates a connector."""
+        self.rest("POST", "/connectors", {"name": name, "config": config})
+
+    def stop_connector(self, name: str) -> None:
+        """Stops a connector and waits until its tasks are gone."""
+        self.rest("PUT", f"/connectors/{name}/stop")
+        self.wait_until_stopped(name)
+
+    def wait_until_stopped(self, name: str) -> None:
+        """Waits until a connector is reported as stopped and has no tasks."""
+
+        def is_stopped() -> bool:
+            status = self.rest("GET", f"/connectors/{name}/status")
+            return status["connector"]["state"] == "STOPPED" and not status["tasks"]
+
+        wait_until(f"connector {name} is stopped", is_stopped)
+
+    def wait_for_connector(self, name: str, what: str, condition: Callable[[], T]) -> T:
+        """Waits like wait_until, but fails at once if the connector or one of its tasks fails."""
+
+        def check() -> T:
+            status = self.rest("GET", f"/connectors/{name}/status")
+            for part in (status["connector"], *status["tasks"]):
+                if part["state"] == "FAILED":
+                    raise RuntimeError(f"connector {name} failed: {part['trace']}")
+            return condition()
+
+        return wait_until(f"connector {name} {what}", check)
+
+    def offsets(self, connector: str) -> list[Json]:
+        """Returns the stored offsets of a connector."""
+        stored = self.rest("GET", f"/connectors/{connector}/offsets")["offsets"]
+        return [{"partition": each["partition"], "offset": each["offset"]} for each in stored]
+
+    def create_stream(self, name: str, definition: Json) -> None:
+        """Creates a data stream."""
+        self.rest("POST", f"/services/v2/stream/{name}", definition)
+
+    def read_stream(self, name: str, begin: str = "earliest", authorization: str | None = None) -> list[Json]:
+        """Returns the changes, gaps and errors of a data stream up to its current end."""
+        url = f"ws://{self.http}/services/v2/stream/{name}?begin={begin}&heartbeat=3600"
+        found = []
+        with contextlib.closing(StreamConnection(url, self._headers(authorization))) as connection:
+            for record in (record for message in connection.messages() for record in json.loads(message)):
+                kind = record.get("op_type")
+                if kind == "CAUGHT_UP":
+                    break
+                if kind in ("ERROR", "GAP") or (kind and "pos" in record):
+                    found.append(record)
+        return found
+
+
+@contextlib.contextmanager
+def temporary_server(login: Login | None = None) -> Iterator[Highwater]:
+    """Yields a server that is not started yet. Prints the end of its log if the block fails."""
+    with tempfile.TemporaryDirectory(prefix="highwater-released-") as folder:
+        os.chmod(folder, 0o755)  # PostgreSQL runs in a subfolder as another user.
+        server = Highwater(Path(folder), login)
+        try:
+            yield server
+        except Exception:
+            print(f"End of the server log:\n{processes.tail_of(server.log)}", file=sys.stderr)
+            raise
+        finally:
+            server.kill()
+
+
+def pack(archive: Path, folder: Path, *members: str) -> None:
+    """Writes members of a folder to an archive. Preallocated index files stay sparse."""
+    subprocess.run(["tar", "-cSzf", archive, "--owner=0", "--group=0", "-C", folder, *members], check=True)
+
+
+def unpack(archive: Path, folder: Path, *members: str) -> None:
+    """Extracts members of an archive into a folder."""
+    subprocess.run(["tar", "-xzf", archive, "--no-same-owner", "-C", folder, *members], check=True)
+
+
+def read_json(path: Path) -> Json:
+    """Reads a fixture."""
+    value: Json = json.loads(path.read_text(encoding="utf-8"))
+    return value
+
+
+def write_json(path: Path, value: Json) -> None:
+    """Writes a fixture."""
+    path.write_text(json.dumps(value, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
+
+
+def main(fixture: str, check: Callable[[Path], Iterable[str]], record: Callable[[Path], None] | None = None) -> None:
+    """Runs a check on each release folder that has the fixture, or records the fixture, and exits."""
+    parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
+    parser.add_argument("folder", nargs="?", type=Path, help="the folder of one release (default: all releases)")
+    if record:
+        parser.add_argument("--record", action="store_true", help=f"write {fixture} into the folder")
+    arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Runs the cleanup handlers.
+
+    if record and arguments.record:
+        if not arguments.folder:
+            parser.error("--record needs a folder")
+        arguments.folder.mkdir(parents=True, exist_ok=True)
+        record(arguments.folder.resolve())
+        return
+
+    releases = [arguments.folder] if arguments.folder else sorted(path.parent for path in HERE.glob(f"*/{fixture}"))
+    failed = not releases
+    for release in releases:
+        name = f"{Path(sys.argv[0]).stem}, release {release.name}"
+        problems = 0
+        for problem in check(release.resolve()):
+            print(problem, flush=True)
+            problems += 1
+        print(f"FAILED: {name}: {problems} problems" if problems else f"ok: {name}")
+        failed |= problems > 0
+    sys.exit(int(failed))
