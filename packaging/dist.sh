@@ -2,20 +2,32 @@
 # Makes target/dist/highwater-VERSION-x86_64-linux.tar.gz with its checksum beside it. NO_BUILD=1 packs
 # the release binary that is there.
 #
+# `HIGHWATER_BUILT=FOLDER dist.sh [OUTPUT_FOLDER]` packs FOLDER/highwater instead, with the fastest compression,
+# by default into FOLDER/dist. The tests check the packaging this way, without touching a release in target/dist.
+#
 # The binary is linked with everything but glibc and the compiler's own libgcc_s, which every
 # distribution with glibc has. A static glibc could not resolve names by the system's rules, and musl's
 # allocator makes many threads wait for each other.
 set -euo pipefail
+built=${HIGHWATER_BUILT:+$(realpath "$HIGHWATER_BUILT")}
+output=${1:+$(realpath -m "$1")}
 cd "$(dirname "$0")/.."
 
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml | head -1)
 name=highwater-$version-x86_64-linux
 target=${CARGO_TARGET_DIR:-target}
-dist=target/dist
+dist=${output:-target/dist}
 binary=$target/release/highwater
 allowed='linux-vdso|ld-linux-x86-64|libc\.so|libm\.so|libgcc_s\.so'
+compress=(gzip -9n)
 
-if [ -z "${NO_BUILD:-}" ]; then
+if [ -n "$built" ]; then
+    dist=${output:-$built/dist}
+    binary=$built/highwater
+    compress=(gzip -1n)
+    # Only the release build links zlib statically.
+    allowed+='|libz\.so'
+elif [ -z "${NO_BUILD:-}" ]; then
     # zlib from source into the binary: libz-sys reads this.
     HIGHWATER_COMMIT=$(git rev-parse --short HEAD 2>/dev/null || echo unknown) LIBZ_SYS_STATIC=1 \
         cargo build --release --locked -p highwater
@@ -47,7 +59,7 @@ completions fish share/fish/vendor_completions.d/highwater.fish
 # The same sources give the same archive: names in order, one time, no user.
 when=$(git log -1 --format=%ct 2>/dev/null || echo 0)
 tar --sort=name --mtime="@$when" --owner=0 --group=0 --numeric-owner -C "$dist" -cf - "$name" |
-    gzip -9n >"$dist/$name.tar.gz"
+    "${compress[@]}" >"$dist/$name.tar.gz"
 (cd "$dist" && sha256sum "$name.tar.gz" >"$name.tar.gz.sha256")
 rm -rf "${dist:?}/$name"
 echo "$dist/$name.tar.gz, for Linux on x86-64 with glibc ${glibc#GLIBC_} or later"

@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
 # Tries the archive of `make dist` as one would who has nothing but it: unpack, check, run, stop.
+#
+# With HIGHWATER_BUILT=FOLDER it first packs FOLDER/highwater into a temporary folder, and tries that archive.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-
-archive=$(echo "$PWD"/target/dist/highwater-*-x86_64-linux.tar.gz)
+packaging=$(dirname "$(realpath "$0")")
 work=$(mktemp -d)
-trap 'kill "${server:-}" 2>/dev/null || true; rm -rf "$work"' EXIT
+trap 'kill -9 "${server:-}" 2>/dev/null || true; rm -rf "$work"' EXIT
+
+dist=$packaging/../target/dist
+if [ -n "${HIGHWATER_BUILT:-}" ]; then
+    dist=$work/dist
+    "$packaging/dist.sh" "$dist"
+fi
+archive=$(echo "$dist"/highwater-*-x86_64-linux.tar.gz)
 
 fail() {
     echo "dist: $1" >&2
@@ -23,10 +30,15 @@ done
 version=$(basename "$PWD" | cut -d- -f2)
 [ "$(env -i bin/highwater --version)" = "highwater $version" ] || fail "the version"
 
-# The example as it is, and with every default said.
-bin/highwater server --config etc/highwater.toml --check >/dev/null || fail "the example"
-sed 's/^#\([a-z_]* = \)/\1/; /advertise = ""/d' etc/highwater.toml >"$work/said.toml"
-bin/highwater server --config "$work/said.toml" --check >/dev/null || fail "the example with its defaults said"
+# The example is valid as it is. Uncommenting all its defaults changes nothing, with or without a cluster.
+sed 's/^#\([a-z]\)/\1/' etc/highwater.toml >"$work/defaults.toml"
+for cluster in "" --kafka=127.0.0.1:9092; do
+    expected=$(env -i bin/highwater server --config etc/highwater.toml --check ${cluster:+"$cluster"}) ||
+        fail "the example is rejected"
+    actual=$(env -i bin/highwater server --config "$work/defaults.toml" --check ${cluster:+"$cluster"}) ||
+        fail "the example is rejected with its defaults uncommented"
+    [ "$actual" = "$expected" ] || fail "uncommenting the defaults changes the settings"
+done
 
 # The unit is whole: systemd has the last word where it is there.
 if command -v systemd-analyze >/dev/null; then
@@ -36,18 +48,20 @@ if command -v systemd-analyze >/dev/null; then
     systemd-analyze verify --man=no "$work/unit/highwater.service" || fail "the unit"
 fi
 
-# It runs in an empty folder with an empty environment, answers, and stops well.
-env -i bin/highwater server --data-dir "$work/data" --kafka-listen 127.0.0.1:0 --http-listen 127.0.0.1:0 \
-    >"$work/server.log" 2>&1 &
+# It runs with those defaults in an empty folder with an empty environment, answers, and stops well.
+touch "$work/server.log"
+env -i bin/highwater server --config "$work/defaults.toml" --data-dir "$work/data" \
+    --kafka-listen 127.0.0.1:0 --http-listen 127.0.0.1:0 >"$work/server.log" 2>&1 &
 server=$!
-for _ in $(seq 300); do
+for _ in $(seq 3000); do
     url=$(sed -n 's/^REST and streams *//p' "$work/server.log")
-    [ -z "$url" ] || break
+    if [ -n "$url" ] && curl -sf --noproxy '*' "$url/highwater/v1/health/ready" >/dev/null; then break; fi
     kill -0 "$server" 2>/dev/null || fail "the server ended"
     sleep 0.1
 done
-curl -sf "$url/health" | grep -q healthy || fail "health"
-bin/highwater --url "$url" connector list >/dev/null || fail "connector list"
+curl -sf --noproxy '*' "$url/health" | grep -q healthy || fail "health"
+env -i bin/highwater --url "$url" connector list >/dev/null || fail "connector list"
 kill "$server"
 wait "$server" || fail "the server did not stop well"
+server=
 echo "dist: $(basename "$archive") unpacks, runs and stops"

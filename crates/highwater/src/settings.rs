@@ -388,9 +388,13 @@ fn text(value: &toml::Value) -> Option<String> {
 }
 
 fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Settings, Failure> {
+    let definition = definition();
+    // Some keys are rejected with a cluster and others without one. A default that the file spells
+    // out requests nothing, so it counts as an absent key.
+    values.retain(|name, value| !is_default(&definition, name, value));
     values.extend(flags.values());
     let apache = apache(&values, place)?;
-    let config = definition().parse(&values, &[]).map_err(|problems| refused(place, &problems))?;
+    let config = definition.parse(&values, &[]).map_err(|problems| refused(place, &problems))?;
     let kafka_listen = address(&config, "kafka.listen", place)?;
     let http_listen = address(&config, "http.listen", place)?;
     let given =
@@ -460,6 +464,11 @@ fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Sett
         },
         log_level: log_level(&config, place)?,
     })
+}
+
+/// Returns whether `value` is the default of the key `name`.
+fn is_default(definition: &ConfigDef, name: &str, value: &str) -> bool {
+    definition.keys().iter().any(|key| key.name == name && key.default == Some(value))
 }
 
 /// A name that transactional ids can begin with.
@@ -653,6 +662,23 @@ mod tests {
         assert_eq!(settings.kafka_listen.to_string(), "127.0.0.1:9092");
         assert_eq!(settings.http_listen.to_string(), "127.0.0.1:8083");
         assert_eq!(settings.offset_flush_interval, Duration::from_secs(1));
+    }
+
+    #[test]
+    fn uncommenting_the_example_changes_nothing_with_or_without_a_cluster() {
+        let example = include_str!("../../../packaging/highwater.toml");
+        let uncommented = example.replace("\n#", "\n").replace("\n ", "\n# ");
+        assert!(uncommented.contains("\nadvertised_url = "));
+        for kafka in [None, Some("a:1".to_owned())] {
+            let flags = || ServerFlags { kafka: kafka.clone(), ..ServerFlags::default() };
+            assert_eq!(with(flags(), &uncommented).unwrap(), with(flags(), "").unwrap());
+        }
+    }
+
+    #[test]
+    fn a_changed_cluster_setting_is_rejected_without_a_cluster() {
+        let what = refusal("[worker]\nsession_timeout_ms = 20000");
+        assert!(what.contains("worker.session_timeout_ms is for servers that share"), "{what}");
     }
 
     #[test]
