@@ -1,0 +1,151 @@
+#!/usr/bin/env python3
+"""Checks that PostgreSQL, Oracle and ServiceNow connectors resume from the offsets that a release stored.
+
+The fixture is a data folder with stopped connectors. Each must deliver exactly the changes after its offset, in
+order, without a new snapshot, and under the generation that the release began.
+"""
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from harness import Highwater, Json, Login, main, pack, temporary_server, unpack
+from sources import Change, OracleSource, PostgresSource, ServiceNowSource, Source
+
+FIXTURE = "connectors.tar.gz"
+OFFSETS_TOPIC = "highwater.offsets"
+# Only an administrator may write to the offsets topic.
+ADMIN = Login("admin", "fixture-admin-1")
+SOURCES: dict[str, Callable[[str, Path, ExitStack], Source]] = {
+    "postgres": PostgresSource,
+    "oracle": partial(OracleSource, threads=1),
+    "oracle_rac": partial(OracleSource, threads=2),
+    "servicenow": ServiceNowSource,
+}
+
+
+class Record(NamedTuple):
+    """A record of a topic."""
+
+    key: str
+    value: str | None
+    headers: dict[str, str]
+
+
+def read_topic(server: Highwater, topic: str) -> list[Record]:
+    """Reads a topic to its current end."""
+    records = []
+    for line in map(json.loads, server.kcat("-C", "-t", topic, "-e", "-J").splitlines()):
+        headers = line.get("headers", [])
+        records.append(Record(line["key"], line["payload"], dict(zip(headers[::2], headers[1::2], strict=True))))
+    return records
+
+
+def delivered(server: Highwater, source: Source) -> list[Change]:
+    """Returns the changes in the topic of a source."""
+    return [source.change(json.loads(record.value)) for record in read_topic(server, source.name) if record.value]
+
+
+def offset_record(server: Highwater, connector: str) -> Record:
+    """Returns the newest offset record of a connector."""
+    return [record for record in read_topic(server, OFFSETS_TOPIC) if json.loads(record.key)[0] == connector][-1]
+
+
+def localise_offset(server: Highwater, source: Source, recorded: Record) -> None:
+    """Appends the recorded offset again, with its headers, if it has values that must be those of the live source."""
+    stored = json.loads(recorded.key)[1], json.loads(recorded.value or "")
+    partition, offset = source.localise(*stored)
+    if (partition, offset) != stored:
+        key, value = (json.dumps(each, separators=(",", ":")) for each in ([source.name, partition], offset))
+        headers = [f"-H{name}={text}" for name, text in recorded.headers.items()]
+        server.kcat("-P", "-t", OFFSETS_TOPIC, "-k", key, *headers, stdin=value)
+
+
+def by_lane(changes: list[Change]) -> dict[object, list[Change]]:
+    """Groups changes by lane, keeping their order."""
+    lanes: dict[object, list[Change]] = {}
+    for change in changes:
+        lanes.setdefault(change[0], []).append(change)
+    return lanes
+
+
+def check_source(server: Highwater, source: Source) -> Iterator[str]:
+    """Resumes one connector and compares what it appends with what the source committed after the offset."""
+    name = source.name
+    before, recorded = delivered(server, source), offset_record(server, name)
+    old_records = len(read_topic(server, name))
+    source.write_before()
+    localise_offset(server, source, recorded)
+    expected = source.write_after(before)
+    assert before and expected, "the offset must lie between two changes"
+
+    server.rest("PATCH", f"/connectors/{name}/config", source.address())
+    server.rest("PUT", f"/connectors/{name}/resume")
+    last = {changes[-1] for changes in by_lane(expected).values()}
+    server.wait_for_connector(name, "has delivered the last change", lambda: last <= set(delivered(server, source)))
+    server.stop_connector(name)
+
+    actual = delivered(server, source)[len(before) :]
+    print(f"{name}: {len(before)} changes before the offset, {len(actual)} after it", flush=True)
+    if by_lane(actual) != by_lane(expected):
+        unexpected = [change for change in actual if change not in expected]
+        missing = [change for change in expected if change not in actual]
+        yield f"{name}: expected {len(expected)} changes in order; unexpected {unexpected[:5]}, missing {missing[:5]}"
+    # Oracle delivers snapshot rows after the changes that precede them, so a new snapshot may not have shown yet.
+    if not source.has_finished_snapshot(json.loads(offset_record(server, name).value or "")):
+        yield f"{name}: a new snapshot has begun"
+    # Streams recognise duplicates only within a generation.
+    generation = json.loads(recorded.headers["hw.generation"])["generation"]
+    generations = {json.loads(record.headers["hw"])["g"] for record in read_topic(server, name)[old_records:]}
+    if generations != {generation}:
+        yield f"{name}: expected generation {generation}, found {sorted(generations)}"
+
+
+def check(release: Path) -> Iterator[str]:
+    """Resumes each connector of the fixture."""
+    with temporary_server(ADMIN) as server:
+        unpack(release / FIXTURE, server.folder)
+        server.cli("user", "add", ADMIN.user, "--role", "admin", "--users-file", "users.toml", stdin=ADMIN.password)
+        server.start('access.users_file = "users.toml"')
+        for name, start_source in SOURCES.items():
+            with ExitStack() as cleanup:
+                yield from check_source(server, start_source(name, server.folder, cleanup))
+        server.stop()
+
+
+def record_source(server: Highwater, source: Source) -> None:
+    """Runs one connector through its snapshot and the first changes, and stops it."""
+    name = source.name
+
+    def offset() -> Json:
+        return next((each["offset"] for each in server.offsets(name) if each["offset"]), {})
+
+    server.create_connector(name, source.config() | source.snapshot_config())
+    server.wait_for_connector(name, "has finished its snapshot", lambda: source.has_finished_snapshot(offset()))
+    if source.snapshot_config():
+        server.stop_connector(name)
+        server.rest("PUT", f"/connectors/{name}/config", source.config())
+        server.rest("PUT", f"/connectors/{name}/resume")
+    source.write_before()
+    server.wait_for_connector(name, "has caught up", lambda: source.has_caught_up(offset(), delivered(server, source)))
+    server.stop_connector(name)
+    server.cli("topic", "set", name, "retention.ms=-1")
+    print(offset_record(server, name))
+
+
+def record(release: Path) -> None:
+    """Records the data folder."""
+    with temporary_server() as server:
+        server.start()
+        for name, start_source in SOURCES.items():
+            with ExitStack() as cleanup:
+                record_source(server, start_source(name, server.folder, cleanup))
+        server.stop()
+        pack(release / FIXTURE, server.folder, server.data.name)
+
+
+if __name__ == "__main__":
+    main(FIXTURE, check, record)
