@@ -1,6 +1,4 @@
 //! What a store promises. PostgreSQL's, and the protocol, are tried in `testing/streams/libraries`.
-#![cfg(test)]
-#![cfg(feature = "sqlite")]
 
 use highwater_client::{Checkpoint, Consumer, FileStore, Options, Scope, Store};
 use rusqlite::Connection;
