@@ -47,7 +47,7 @@ impl CleanedTransactions {
 
     /// Takes a batch of records; true if it belongs to a transaction that is aborted.
     pub(crate) fn meets_batch(&mut self, header: &BatchHeader) -> bool {
-        self.reach(header.last_offset());
+        self.reach(header);
         if !header.is_transactional() {
             return false;
         }
@@ -70,7 +70,7 @@ impl CleanedTransactions {
         header: &BatchHeader,
         kind: Option<MarkerKind>,
     ) -> MarkerFate {
-        self.reach(header.last_offset());
+        self.reach(header);
         match kind {
             Some(MarkerKind::Abort) => match self.aborted.remove(&header.producer_id) {
                 Some(Ongoing { entry, is_seen: true }) => MarkerFate::Stays(Some(entry)),
@@ -85,12 +85,17 @@ impl CleanedTransactions {
         }
     }
 
-    /// Takes up the transactions that begin up to `offset`.
-    fn reach(&mut self, offset: i64) {
+    /// Tracks the aborted transactions that are open at this batch.
+    fn reach(&mut self, header: &BatchHeader) {
         while let Some(Reverse((first_offset, last_offset, producer_id, last_stable_offset))) =
-            self.ahead.peek().copied().filter(|Reverse(next)| next.0 <= offset)
+            self.ahead.peek().copied().filter(|Reverse(next)| next.0 <= header.last_offset())
         {
             self.ahead.pop();
+            // A walk that starts after the marker never meets it, and would treat the producer's later
+            // transactions as aborted.
+            if last_offset < header.base_offset {
+                continue;
+            }
             let aborted = crate::Aborted { producer_id, first_offset, last_offset };
             let entry = Entry { aborted, last_stable_offset };
             self.aborted.entry(producer_id).or_insert(Ongoing { entry, is_seen: false });
@@ -132,6 +137,13 @@ mod tests {
         let abort = walk.meets_marker(&header(6, 7, true), Some(MarkerKind::Abort));
         assert_eq!(abort, MarkerFate::Stays(Some(aborted)));
         assert!(!walk.meets_batch(&header(7, 7, false)));
+    }
+
+    #[test]
+    fn a_walk_that_starts_late_ignores_transactions_that_ended_before_it() {
+        let mut walk = CleanedTransactions::new(&[entry(7, 0, 1), entry(8, 2, 3), entry(8, 4, 9)]);
+        assert!(!walk.meets_batch(&header(5, 7, false)));
+        assert!(walk.meets_batch(&header(6, 8, false)), "this one began before the walk");
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! How far a partition was compacted, in two small files beside its segments.
 //!
-//! `cleaner-offset-checkpoint`, as Kafka has it: below it everything was compacted against everything; it
-//! is written behind a pass and may be older. `compaction-point`: below it batches may be missing; it is
-//! written before a pass makes the first hole, and recovery takes a hole above it for damage.
+//! `cleaner-checkpoint`: every key below this offset is compacted. It is written after a pass and may lag.
+//! `compaction-point`: batches below this offset may be missing. It is written before a pass removes the
+//! first batch, and recovery treats a gap above it as damage.
 
 use crate::LogError;
 use crate::checkpoint::Place;
@@ -12,7 +12,9 @@ use crate::recovery_point;
 
 use std::sync::atomic::Ordering;
 
-const CLEANED_TO: &str = "cleaner-offset-checkpoint";
+/// Release 46d8793 wrote `cleaner-offset-checkpoint`, and could move it past a tombstone without removing
+/// the key's older values. That file is ignored, so that the next pass removes them before the tombstone expires.
+const CLEANED_TO: &str = "cleaner-checkpoint";
 const POINT: &str = "compaction-point";
 
 impl Place {

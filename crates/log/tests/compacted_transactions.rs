@@ -186,6 +186,52 @@ fn an_open_transaction_is_never_passed() {
     assert_eq!(keys(&bench.partition()), [(3, "a".to_owned())]);
 }
 
+/// Appends a record, closes its segment and runs one compaction pass.
+fn compact(bench: &Bench, now_ms: i64) {
+    let partition = bench.partition();
+    partition.put(value(None, "filler", Some("1")));
+    partition.roll().unwrap();
+    assert_eq!(bench.log.run_compaction(now_ms), 1);
+}
+
+fn names(bench: &Bench) -> Vec<String> {
+    keys(&bench.partition()).into_iter().map(|(_, key)| key).collect()
+}
+
+#[test]
+fn a_key_deleted_after_an_aborted_transaction_stays_deleted() {
+    let bench = Bench::new();
+    let partition = bench.topic(&SETTINGS);
+    partition.put(value(Some((8, 0)), "k0", Some("aborted")));
+    end(&partition, 8, MarkerKind::Abort);
+    partition.roll().unwrap();
+    partition.put(value(None, "k4", Some("1")));
+    partition.put(value(Some((8, 1)), "k4", None));
+    end(&partition, 8, MarkerKind::Commit);
+    // This pass covers the aborted transaction alone, so the next one starts after its marker.
+    assert_eq!(bench.log.run_compaction(NOW), 1);
+    drop(partition);
+    let bench = bench.restart();
+    compact(&bench, NOW + 1);
+    compact(&bench, NOW + 2000);
+    assert_eq!(names(&bench), ["filler"]);
+}
+
+#[test]
+fn a_tombstone_that_release_46d8793_passed_over_still_deletes_its_key() {
+    let bench = Bench::new();
+    let partition = bench.topic(&SETTINGS);
+    partition.put(value(None, "k4", Some("1")));
+    partition.put(value(None, "k4", None));
+    partition.roll().unwrap();
+    fs::write(bench.folder().join("cleaner-offset-checkpoint"), "0\n1\nt 0 2\n").unwrap();
+    drop(partition);
+    let bench = bench.restart();
+    compact(&bench, NOW);
+    compact(&bench, NOW + 2000);
+    assert_eq!(names(&bench), ["filler"]);
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Put { producer: Option<i64>, key: u8, tombstone: bool },

@@ -95,7 +95,7 @@ fn the_newest_record_of_each_key_stays_under_its_offset() {
     assert_eq!(shown(&partition), due, "the active segment is not touched");
     assert_eq!(files(&bench, ".log").len(), 2, "two segments became one");
     assert_eq!(bench.log.run_compaction(NOW), 0, "there is nothing left to do");
-    let text = fs::read_to_string(bench.folder().join("cleaner-offset-checkpoint")).unwrap();
+    let text = fs::read_to_string(bench.folder().join("cleaner-checkpoint")).unwrap();
     assert_eq!(text, "0\n1\nt 0 6\n");
     let bench = bench.kill();
     assert_eq!(shown(&bench.partition()), due);

@@ -132,7 +132,7 @@ impl History {
     }
 
     fn check_each_key_once(&self) {
-        let text = self.fs.content(&Path::new(DIR).join("cleaner-offset-checkpoint"));
+        let text = self.fs.content(&Path::new(DIR).join("cleaner-checkpoint"));
         let Some(text) = text.and_then(|text| String::from_utf8(text).ok()) else { return };
         let point: i64 = text.split_whitespace().last().unwrap().parse().unwrap();
         let start = self.partition().unwrap().watermarks_now().log_start;
