@@ -292,7 +292,7 @@ fn capture_keys() -> Vec<ConfigKey> {
             Choice(&["", "stream", "resnapshot"]),
             Some(""),
             Medium,
-            "What to do with a slot that stands while no offset is stored. Empty: refuse. stream: go on where the slot stands, without a snapshot. resnapshot: drop it and begin again.",
+            "What to do if the slot exists and no offset is stored. Empty: refuse. stream: continue from the slot's position, without a snapshot. resnapshot: drop it and begin again. Only an unused pgoutput slot of database.dbname is adopted or dropped.",
         ),
         ConfigKey::new(
             "snapshot.mode",

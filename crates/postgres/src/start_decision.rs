@@ -93,11 +93,15 @@ fn intent(
     slot: Option<&Slot>,
 ) -> Result<Action, ConnectorError> {
     let ours = stored.system_id.as_deref().is_none_or(|id| id == situation.server.system_id)
-        && stored.slot.as_deref().is_none_or(|name| name == situation.slot_name);
+        && stored.slot.as_deref().is_none_or(|name| name == situation.slot_name)
+        && stored.database.as_deref().is_none_or(|name| name == situation.server.database);
     match slot {
         None => Ok(Action::Begin),
-        Some(_) if ours => Ok(Action::DropAndBegin),
-        // The intent was for another server or another name: this slot is somebody's.
+        // Another program may have taken the name after the intent was stored.
+        Some(slot) if ours => {
+            compatible(situation.slot_name, slot, situation.server).map(|()| Action::DropAndBegin)
+        }
+        // The intent was for another server, database or name, so it does not cover this slot.
         Some(slot) => adopt(situation, slot),
     }
 }
@@ -105,7 +109,11 @@ fn intent(
 fn adopt(situation: &Situation<'_>, slot: &Slot) -> Result<Action, ConnectorError> {
     let name = situation.slot_name;
     match situation.adopt {
-        Adopt::Resnapshot => Ok(Action::DropAndBegin),
+        Adopt::Resnapshot => {
+            compatible(name, slot, situation.server)?;
+            // A retry would drop the slot as soon as its reader reconnects.
+            slot.active_pid.map_or(Ok(Action::DropAndBegin), |pid| Err(in_use(name, pid)))
+        }
         Adopt::Stream => {
             usable(name, slot, situation.server)?;
             slot.confirmed_flush.map(Action::Adopt).ok_or_else(|| {
@@ -116,6 +124,11 @@ fn adopt(situation: &Situation<'_>, slot: &Slot) -> Result<Action, ConnectorErro
                 )
             })
         }
+        Adopt::No if compatible(name, slot, situation.server).is_err() => Err(refusal(
+            code::SLOT_FOREIGN,
+            format!("slot {name} exists and belongs to another database, plugin or standby"),
+            "choose another slot.name",
+        )),
         Adopt::No => Err(refusal(
             code::SLOT_FOREIGN,
             format!(
@@ -132,8 +145,19 @@ fn adopt(situation: &Situation<'_>, slot: &Slot) -> Result<Action, ConnectorErro
     }
 }
 
-/// Whether a slot can be read from here at all.
-pub(crate) fn usable(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
+fn in_use(name: &str, pid: i32) -> ConnectorError {
+    refusal(
+        code::SLOT_FOREIGN,
+        format!("slot {name} is in use by server process {pid}, so slot.adopt does not drop it"),
+        format!(
+            "choose another slot.name; or stop the program that reads the slot, then highwater \
+             connector restart {CONNECTOR_NAME}"
+        ),
+    )
+}
+
+/// Checks that this connector could have created the slot. No other slot is ever read or dropped.
+fn compatible(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
     if slot.plugin.as_deref() != Some("pgoutput") {
         let plugin = slot.plugin.as_deref().unwrap_or("none, it is a physical slot");
         return Err(refusal(
@@ -150,6 +174,12 @@ pub(crate) fn usable(name: &str, slot: &Slot, server: &Server) -> Result<(), Con
             "choose another slot.name, or set database.dbname to the slot's database",
         ));
     }
+    Ok(())
+}
+
+/// Checks that the slot can be read.
+pub(crate) fn usable(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
+    compatible(name, slot, server)?;
     if slot.wal_status.as_deref() == Some("lost") || slot.restart_lsn.is_none() {
         return Err(refusal(
             code::SLOT_LOST,

@@ -130,6 +130,29 @@ fn a_slot_without_an_offset_is_taken_over_when_told() {
 }
 
 #[test]
+fn a_slot_of_another_owner_is_never_dropped() {
+    let intent = stored(State::Intent, 0);
+    for (foreign, code) in [
+        (Slot { plugin: None, database: None, ..slot() }, code::SLOT_PLUGIN),
+        (Slot { plugin: Some("wal2json".to_owned()), ..slot() }, code::SLOT_PLUGIN),
+        (Slot { database: Some("else".to_owned()), ..slot() }, code::SLOT_DATABASE),
+    ] {
+        assert_eq!(with(None, Some(&foreign), Adopt::Resnapshot), Err(code));
+        assert_eq!(with(Some(&intent), Some(&foreign), Adopt::No), Err(code));
+    }
+    let in_use = Slot { active_pid: Some(7), ..slot() };
+    assert_eq!(with(None, Some(&in_use), Adopt::Resnapshot), Err(code::SLOT_FOREIGN));
+    let other_database = StoredOffset { database: Some("else".to_owned()), ..intent };
+    assert_eq!(with(Some(&other_database), Some(&slot()), Adopt::No), Err(code::SLOT_FOREIGN));
+}
+
+#[test]
+fn a_lost_slot_is_replaced_on_request() {
+    let lost = Slot { wal_status: Some("lost".to_owned()), ..slot() };
+    assert_eq!(with(None, Some(&lost), Adopt::Resnapshot), Ok(Action::DropAndBegin));
+}
+
+#[test]
 fn a_lost_slot_is_not_taken_over() {
     let lost = Slot { wal_status: Some("lost".to_owned()), ..slot() };
     assert_eq!(with(None, Some(&lost), Adopt::Stream), Err(code::SLOT_LOST));

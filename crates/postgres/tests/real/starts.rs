@@ -172,6 +172,30 @@ async fn a_slot_without_an_offset_is_made_again_when_told() {
 }
 
 #[tokio::test]
+async fn resnapshot_does_not_drop_a_slot_of_another_owner() {
+    let other = Rig::new("").await;
+    for (in_other_database, create, code) in [
+        (false, "pg_create_physical_replication_slot('NAME')", code::SLOT_PLUGIN),
+        (false, "pg_create_logical_replication_slot('NAME', 'test_decoding')", code::SLOT_PLUGIN),
+        (true, "pg_create_logical_replication_slot('NAME', 'pgoutput')", code::SLOT_DATABASE),
+    ] {
+        let mut rig = Rig::new("").await;
+        let name = rig.slot().to_owned();
+        let owner = if in_other_database { &other } else { &rig };
+        owner.sql(&format!("select {}", create.replace("NAME", &name))).await;
+        let describe = format!(
+            "select (slot_type, plugin, database, restart_lsn)::text from pg_replication_slots \
+             where slot_name = '{name}'"
+        );
+        let before = rig.ask(&describe).await;
+        assert_eq!(rig.refused().await.remedy, "choose another slot.name");
+        assert_eq!(rig.set("slot.adopt", "resnapshot").refused().await.code, code);
+        assert_eq!(rig.ask(&describe).await, before);
+        rig.set("slot.name", &format!("{name}_own")).started().await;
+    }
+}
+
+#[tokio::test]
 async fn a_slot_of_another_plugin_or_database_is_refused() {
     let mut rig = stopped().await;
     rig.sql(&format!("select pg_drop_replication_slot('{}')", rig.slot())).await;
