@@ -16,13 +16,37 @@
 #   server.sh succeed DIR         promotes that standby
 #   server.sh reload DIR PORT     makes it read its settings and certificates again, and waits
 #   server.sh put DIR NAME        writes standard input to a file of its data folder, mode 600
+#   server.sh find RELEASE        prints the folder of that major release's programs; fails without one
+#   server.sh fetch RELEASE       installs that release from conda-forge unless it is found; needs micromamba
 #
+# PG_BIN names the programs to run; the default is the system's newest release.
 # The superuser is postgres with password secret. The roles legacy, clear and open log in with MD5,
 # a clear-text password and none.
 set -euo pipefail
 
+# Not under the home folder: as root the server runs as another user, who must be able to read it.
+releases=/var/tmp/highwater-postgres-$(id -u)
+
+find_release() {
+    local bin
+    for bin in "/usr/lib/postgresql/$1/bin" "/usr/pgsql-$1/bin" "$releases/$1/bin"; do
+        if [ -x "$bin/initdb" ] && { [ -O "$bin" ] || [[ $bin == /usr/* ]]; }; then echo "$bin"; return 0; fi
+    done
+    return 1
+}
+
+fetch_release() {
+    find_release "$1" && return 0
+    command -v micromamba >/dev/null || return 1
+    echo "Installing PostgreSQL $1 ..." >&2
+    (umask 022 && micromamba create -y -q -p "$releases/$1" --override-channels -c conda-forge "postgresql=$1") >&2 ||
+        { rm -rf "${releases:?}/$1"; return 1; }
+    find_release "$1"
+}
+
 find_bin() {
     local bin
+    if [ -n "${PG_BIN:-}" ]; then echo "$PG_BIN"; return 0; fi
     for bin in $(ls -d /usr/lib/postgresql/*/bin /usr/pgsql-*/bin 2>/dev/null | sort -rV); do
         if [ -x "$bin/initdb" ]; then echo "$bin"; return 0; fi
     done
@@ -166,6 +190,8 @@ case ${1:-} in
     start) start "${2:?a folder}" ;;
     stop) stop "${2:?a folder}" ;;
     hold) hold ;;
+    find) find_release "${2:?a release}" ;;
+    fetch) fetch_release "${2:?a release}" ;;
     reload) reload "${2:?a folder}" "${3:?a port}" ;;
     pause) control "${2:?a folder}" -m fast stop ;;
     resume) control "${2:?a folder}" -o "-p ${3:?a port}" start ;;
@@ -187,7 +213,7 @@ case ${1:-} in
     put) put "${2:?a folder}" "${3:?a name}" ;;
     *)
         echo "usage: server.sh start|stop|pause|save|swap|succeed DIR | resume|promote|follow|reload DIR PORT |" \
-            "halt DIR HOW | put DIR NAME | hold" >&2
+            "halt DIR HOW | put DIR NAME | find|fetch RELEASE | hold" >&2
         exit 2
         ;;
 esac

@@ -17,7 +17,7 @@ use crate::holding::Holding;
 use crate::lsn::Lsn;
 use crate::name::TableName;
 use crate::pgoutput::{Relation, ReplicaIdentity};
-use crate::preflight::{Capacity, Publication, Published, Table};
+use crate::preflight::{Capacity, Publication, Published, Table, row_security};
 use crate::relation::RelationFacts;
 use crate::session::{NEVER_IDLE, PINNED, silent};
 use crate::settings::Login;
@@ -229,8 +229,30 @@ impl Catalog {
 
     /// All tables that can be published.
     pub(crate) async fn tables(&self) -> Result<Vec<Table>, ConnectorError> {
-        let rows = self.rows("reading the tables", TABLES, &[]).await?;
+        let sql = format!("SELECT {TABLE_COLUMNS}, {HIDES_ROWS} {PUBLISHABLE}");
+        let rows = self.rows("reading the tables", &sql, &[]).await?;
         rows.iter().map(table).collect()
+    }
+
+    /// Makes the open transaction read all rows of a table or fail. The caller must hold a lock on the table,
+    /// which keeps its policies from changing.
+    ///
+    /// # Errors
+    /// When row-level security may hide rows.
+    pub(crate) async fn require_all_rows(&self, table: &Published) -> Result<(), ConnectorError> {
+        let doing = "checking row-level security";
+        let active = "SELECT row_security_active($1::oid)";
+        if !self.one(doing, active, &[&table.oid]).await?.get::<_, bool>(0) {
+            // With this setting the server raises an error instead of applying a policy.
+            return self.statement(doing, "SET LOCAL row_security = off").await;
+        }
+        // The server applies the current policies, but this transaction sees those of its snapshot.
+        let current = Self::connect(&self.login).await?;
+        let sql = format!("SELECT {HIDES_ROWS} FROM pg_class c WHERE c.oid = $1");
+        if current.one(doing, &sql, &[&table.oid]).await?.get(0) {
+            return Err(row_security::error(&self.login.user, &[&table.name]));
+        }
+        self.statement(doing, "SET LOCAL row_security = on").await
     }
 
     /// A publication with its tables, as they appear in the stream.
@@ -270,6 +292,7 @@ impl Catalog {
             delete: row.get(3),
             truncate: row.get(4),
             via_root: row.get(5),
+            generated: row.get(8),
             members: row.get(6),
             tables: tables.iter().map(published).collect(),
         }))
@@ -375,8 +398,8 @@ const HOLDING: &str = "
                     ELSE pg_current_wal_lsn() END AS lsn) w
     WHERE s.slot_name::text = $1";
 
-const TABLES: &str = "
-    SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', c.relreplident::text,
+const TABLE_COLUMNS: &str = "
+           c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', c.relreplident::text,
            ARRAY(SELECT a.attname::text FROM pg_index i
                  JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
                  WHERE i.indrelid = c.oid AND i.indisvalid AND i.indimmediate
@@ -388,7 +411,25 @@ const TABLES: &str = "
            ARRAY(WITH RECURSIVE up(oid) AS (
                      SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition
                      UNION SELECT h.inhparent FROM pg_inherits h JOIN up ON h.inhrelid = up.oid)
-                 SELECT oid FROM up)
+                 SELECT oid FROM up),
+           ARRAY(SELECT a.attname::text FROM pg_attribute a
+                 WHERE a.attrelid = c.oid AND NOT a.attisdropped AND a.attgenerated = 's'
+                 AND current_setting('server_version_num')::int4 >= 180000),
+           ARRAY(SELECT a.attname::text FROM pg_attribute a
+                 WHERE a.attrelid = c.oid AND NOT a.attisdropped AND a.attgenerated = 'v')";
+
+/// Whether policies may hide rows of table `c` from the current user. All rows are visible if one permissive
+/// policy and every restrictive policy is `USING (true)`.
+const HIDES_ROWS: &str = "
+    CASE WHEN row_security_active(c.oid) THEN (
+        SELECT (bool_or(polpermissive AND is_true) AND bool_and(polpermissive OR is_true)) IS NOT TRUE
+        FROM (SELECT polpermissive, pg_get_expr(polqual, polrelid) = 'true' AS is_true FROM pg_policy
+              WHERE polrelid = c.oid AND polcmd IN ('r', '*') AND polqual IS NOT NULL
+              AND EXISTS (SELECT FROM unnest(polroles) r
+                          WHERE CASE r WHEN 0 THEN true ELSE pg_has_role(r, 'USAGE') END)) p)
+    ELSE false END";
+
+const PUBLISHABLE: &str = "
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relkind IN ('r', 'p') AND c.relpersistence = 'p'
       AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast')
@@ -397,7 +438,7 @@ const TABLES: &str = "
 const PUBLICATION: &str = "
     SELECT puballtables, pubinsert, pubupdate, pubdelete, pubtruncate, pubviaroot,
            ARRAY(SELECT prrelid FROM pg_publication_rel r WHERE r.prpubid = p.oid),
-           p.oid::text || ':' || p.xmin::text
+           p.oid::text || ':' || p.xmin::text, (to_jsonb(p) ->> 'pubgencols' = 's') IS TRUE
     FROM pg_publication p WHERE pubname::text = $1";
 
 /// What puts a table into a publication: its own row, or one of a partitioned table above it.
@@ -516,6 +557,9 @@ fn table(row: &Row) -> Result<Table, ConnectorError> {
         columns: usize::try_from(row.get::<_, i64>(6)).unwrap_or(0),
         readable: row.get(7),
         ancestors: row.get(8),
+        stored_columns: row.get(9),
+        virtual_columns: row.get(10),
+        hides_rows: row.get(11),
     })
 }
 

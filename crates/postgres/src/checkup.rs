@@ -46,7 +46,8 @@ pub(crate) async fn examine(
     // Of a slot that is lost or at risk it is said already.
     findings.extend(hold.filter(|hold| hold.pressing && !is_given_up(slot.as_ref())).map(of_hold));
     findings.extend(holding.as_ref().and_then(of_limit));
-    findings.extend(of_plan(settings, &plan, offset.is_some()));
+    findings.extend(of_plan(settings, &plan, &found));
+    findings.extend(preflight::identity::warning(settings, &found));
     Ok(findings)
 }
 
@@ -117,8 +118,8 @@ fn of_limit(holding: &Holding) -> Option<Finding> {
 }
 
 /// At a first start the publication is made, which is nobody's concern.
-fn of_plan(settings: &Settings, plan: &Plan, stored: bool) -> Option<Finding> {
-    let statement = plan.statement(settings).filter(|_| stored)?;
+fn of_plan(settings: &Settings, plan: &Plan, found: &Found<'_>) -> Option<Finding> {
+    let statement = plan.statement(settings, found.tables).filter(|_| !found.first)?;
     Some(Finding::new(
         Severity::Warning,
         code::PUBLICATION_DRIFT,

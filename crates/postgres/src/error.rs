@@ -52,6 +52,8 @@ pub mod code {
     pub const SENDERS_FULL: &str = "PG_SENDERS_FULL";
     /// The user lacks a privilege.
     pub const PRIVILEGE: &str = "PG_PRIVILEGE";
+    /// Row-level security may hide rows from a snapshot.
+    pub const ROW_SECURITY: &str = "PG_ROW_SECURITY";
     /// The application's own UPDATE or DELETE would begin to fail.
     pub const REPLICA_IDENTITY: &str = "PG_REPLICA_IDENTITY";
     /// A publication's column list makes UPDATE and DELETE fail.

@@ -363,10 +363,11 @@ async fn publish(
         Action::Resume(offset) => (false, i64::from(offset.state == State::Snapshot)),
     };
     let publication = found.as_ref();
-    let plan = preflight::check(
-        settings,
-        &Found { capacity, tables: &tables, publication, new_slots, first },
-    )?;
+    let state = Found { capacity, tables: &tables, publication, new_slots, first };
+    let plan = preflight::check(settings, &state)?;
+    if let Some(warning) = preflight::identity::warning(settings, &state) {
+        tracing::warn!(code = %warning.code, remedy = warning.remedy, "{}", warning.what);
+    }
     if let (Some(publication), Action::Resume(offset)) = (publication, &mut *action) {
         let mut joining = interrupted(settings, publication, &tables, offset)?;
         missed(settings, publication, &tables, known, &plan, offset)?;
@@ -378,7 +379,7 @@ async fn publish(
             store.store(&offset.write()).await?;
         }
     }
-    let publication = match (plan.statement(settings), found) {
+    let publication = match (plan.statement(settings, &tables), found) {
         (None, Some(found)) => found,
         (statement, _) => carry_out(settings, catalog, statement, &plan).await?,
     };
@@ -443,6 +444,13 @@ async fn carry_out(
     if let Some(statement) = statement {
         tracing::info!(?plan, statement, "changing the publication");
         catalog.statement(&statement, &statement).await?;
+        if *plan == Plan::CreateForAll {
+            tracing::warn!(
+                "publication {} covers future tables too: UPDATE and DELETE will fail on any that has \
+                 no replica identity",
+                settings.publication
+            );
+        }
     }
     catalog.publication(&settings.publication).await?.ok_or_else(|| {
         ConnectorError::again(

@@ -3,6 +3,11 @@
 //! A published UPDATE or DELETE of a table without replica identity fails at the source: adding
 //! such a table to a publication would break the application. So it is refused by name.
 
+pub(crate) mod identity;
+pub(crate) mod row_security;
+
+use std::collections::HashSet;
+
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use crate::error::{begin_again, code};
@@ -37,10 +42,16 @@ pub(crate) struct Table {
     pub(crate) identity: ReplicaIdentity,
     /// Columns of the index behind that identity; none where it has none.
     pub(crate) identity_columns: Vec<String>,
+    /// Its stored generated columns. Empty before PostgreSQL 18, where they do not restrict publishing.
+    pub(crate) stored_columns: Vec<String>,
+    /// Its virtual generated columns.
+    pub(crate) virtual_columns: Vec<String>,
     /// How many columns it has, generated ones left out.
     pub(crate) columns: usize,
     /// Whether we may SELECT from it.
     pub(crate) readable: bool,
+    /// Whether row-level security may hide some of its rows from the connector's user.
+    pub(crate) hides_rows: bool,
     /// OIDs of the partitioned tables above it.
     pub(crate) ancestors: Vec<u32>,
 }
@@ -62,6 +73,8 @@ pub(crate) struct Publication {
     pub(crate) truncate: bool,
     /// Whether partitions appear under the name of the partitioned table.
     pub(crate) via_root: bool,
+    /// Whether it publishes stored generated columns (PostgreSQL 18 and later).
+    pub(crate) generated: bool,
     /// OIDs of the tables that it names, partitioned ones among them.
     pub(crate) members: Vec<u32>,
     /// Its tables, as they appear in the stream.
@@ -115,9 +128,21 @@ pub(crate) enum Plan {
 
 impl Plan {
     /// The statement, if there is anything to do.
-    pub(crate) fn statement(&self, settings: &Settings) -> Option<String> {
+    pub(crate) fn statement(&self, settings: &Settings, tables: &[Table]) -> Option<String> {
         let name = quoted(&settings.publication);
-        let with = if settings.via_root { " WITH (publish_via_partition_root = true)" } else { "" };
+        let generated = self.added(tables).into_iter().any(Table::has_stored_identity);
+        let options: Vec<&str> = [
+            settings.via_root.then_some("publish_via_partition_root = true"),
+            generated.then_some(identity::PUBLISH_GENERATED),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
+        let with = if options.is_empty() {
+            String::new()
+        } else {
+            format!(" WITH ({})", options.join(", "))
+        };
         match self {
             Self::Keep => None,
             Self::CreateForAll => Some(format!("CREATE PUBLICATION {name} FOR ALL TABLES{with}")),
@@ -129,6 +154,28 @@ impl Plan {
             }
         }
     }
+
+    /// Returns the tables that the plan publishes, with their partitions.
+    fn added<'a>(&self, tables: &'a [Table]) -> Vec<&'a Table> {
+        match self {
+            Self::Keep => Vec::new(),
+            Self::CreateForAll => tables.iter().collect(),
+            Self::Create(names) | Self::Add(names) => {
+                let named = tables.iter().filter(|table| names.contains(&table.name));
+                with_partitions(&named.map(|table| table.oid).collect(), tables).collect()
+            }
+        }
+    }
+}
+
+/// Returns the tables with these OIDs, and their partitions.
+fn with_partitions<'a>(
+    oids: &HashSet<u32>,
+    tables: &'a [Table],
+) -> impl Iterator<Item = &'a Table> {
+    tables.iter().filter(|table| {
+        oids.contains(&table.oid) || table.ancestors.iter().any(|oid| oids.contains(oid))
+    })
 }
 
 /// Tables for a publication, without what inherits from them.
@@ -150,9 +197,10 @@ pub(crate) fn check(settings: &Settings, found: &Found<'_>) -> Result<Plan, Conn
         check_filters(settings, publication, found)?;
         check_column_lists(settings, publication, found.tables)?;
     }
-    check_identities(&plan, found)?;
+    identity::check(settings, &plan, found)?;
     if found.first && settings.snapshot == SnapshotMode::Initial {
         check_readable(settings, &wanted, found.tables)?;
+        row_security::check(settings, &plan, found)?;
     }
     Ok(plan)
 }
@@ -412,57 +460,14 @@ fn captured_in(settings: &Settings, name: &TableName, table: &Table, tables: &[T
     captured(&settings.filter, name, &above)
 }
 
-/// Tables that hold rows and are about to be published need a replica identity.
-fn check_identities(plan: &Plan, found: &Found<'_>) -> Result<(), ConnectorError> {
-    let added: Vec<&Table> = match plan {
-        Plan::Keep => return Ok(()),
-        Plan::CreateForAll => found.tables.iter().collect(),
-        Plan::Create(names) | Plan::Add(names) => {
-            found.tables.iter().filter(|table| names.contains(&table.name)).collect()
-        }
-    };
-    let published = |table: &&Table| {
-        !table.partitioned
-            && added.iter().any(|a| a.oid == table.oid || table.ancestors.contains(&a.oid))
-    };
-    let broken: Vec<&Table> = found
-        .tables
-        .iter()
-        .filter(published)
-        .filter(|table| {
-            table.identity != ReplicaIdentity::Full && table.identity_columns.is_empty()
-        })
-        .collect();
-    if broken.is_empty() {
-        return Ok(());
-    }
-    let remedies: Vec<String> = broken
-        .iter()
-        .map(|table| format!("ALTER TABLE {} REPLICA IDENTITY FULL", table.name.sql()))
-        .collect();
-    Err(refusal(
-        code::REPLICA_IDENTITY,
-        format!(
-            "the application's own UPDATE and DELETE would begin to fail once published: {} has no \
-             primary key and no other replica identity",
-            list(broken.iter().map(|table| &table.name))
-        ),
-        format!(
-            "add a primary key; or {}; or leave it out of the captured tables",
-            remedies.join("; ")
-        ),
-    ))
-}
-
 fn check_readable(
     settings: &Settings,
     wanted: &[&Table],
     tables: &[Table],
 ) -> Result<(), ConnectorError> {
-    let read = |table: &&Table| {
-        wanted.iter().any(|w| w.oid == table.oid || table.ancestors.contains(&w.oid))
-    };
-    let closed: Vec<&Table> = tables.iter().filter(read).filter(|table| !table.readable).collect();
+    let wanted = wanted.iter().map(|table| table.oid).collect();
+    let closed: Vec<&Table> =
+        with_partitions(&wanted, tables).filter(|table| !table.readable).collect();
     if closed.is_empty() {
         return Ok(());
     }

@@ -173,10 +173,14 @@ fn missing(settings: &Settings, what: String, first: &str) -> ConnectorError {
 
 /// What lets a capture go on where nothing was left out.
 fn accept() -> String {
+    format!("if nothing was written meanwhile: {}", accept_change())
+}
+
+/// Returns the commands that make a connector accept an altered publication.
+pub(crate) fn accept_change() -> String {
     format!(
-        "if nothing was written meanwhile: highwater connector stop {CONNECTOR_NAME}; highwater \
-         offsets set {CONNECTOR_NAME} --remove publication --reason 'nothing is missing'; highwater \
-         connector resume {CONNECTOR_NAME}"
+        "highwater connector stop {CONNECTOR_NAME}; highwater offsets set {CONNECTOR_NAME} --remove \
+         publication --reason 'nothing is missing'; highwater connector resume {CONNECTOR_NAME}"
     )
 }
 

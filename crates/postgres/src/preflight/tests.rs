@@ -28,8 +28,11 @@ fn table(oid: u32, name: &str) -> Table {
         partitioned: false,
         identity: ReplicaIdentity::Default,
         identity_columns: vec!["id".to_owned()],
+        stored_columns: Vec::new(),
+        virtual_columns: Vec::new(),
         columns: 2,
         readable: true,
+        hides_rows: false,
         ancestors: Vec::new(),
     }
 }
@@ -54,6 +57,7 @@ fn publication(tables: Vec<Published>) -> Publication {
         delete: true,
         truncate: true,
         via_root: false,
+        generated: false,
         members: Vec::new(),
         tables,
     }
@@ -137,6 +141,32 @@ fn only_tables_that_are_added_need_an_identity() {
 }
 
 #[test]
+fn generated_columns_of_an_identity_must_be_published() {
+    let generated = |name: &str| vec![name.to_owned()];
+    let full = || Table { identity: ReplicaIdentity::Full, ..table(1, "a") };
+    let plain = publication(Vec::new());
+    let with_option = Publication { generated: true, ..plain.clone() };
+    let has_option = |tables: &[Table]| {
+        let statement = plan_of(&[], tables, None, true).unwrap().statement(&settings(&[]), tables);
+        statement.unwrap().ends_with("WITH (publish_generated_columns = stored)")
+    };
+    for stored in [
+        Table { stored_columns: generated("id"), ..table(1, "a") },
+        Table { stored_columns: generated("g"), ..full() },
+    ] {
+        let tables = [stored];
+        assert!(has_option(&tables));
+        assert_eq!(plan_of(&[], &tables, Some(&plain), true), Err(code::REPLICA_IDENTITY));
+        assert_eq!(plan_of(&[], &tables, Some(&with_option), true), Ok(Plan::Add(names(&["a"]))));
+    }
+    let outside =
+        Table { stored_columns: generated("g"), virtual_columns: generated("v"), ..table(1, "a") };
+    assert!(!has_option(&[outside]), "records keep their columns unless the option is needed");
+    let tables = [Table { virtual_columns: generated("v"), ..full() }];
+    assert_eq!(plan_of(&[], &tables, None, true), Err(code::REPLICA_IDENTITY));
+}
+
+#[test]
 fn a_column_list_must_hold_the_identity() {
     let listed = |columns: &[&str]| {
         let columns = Some(columns.iter().map(|column| (*column).to_owned()).collect());
@@ -182,13 +212,13 @@ fn statements_name_tables_exactly() {
         settings(&[("publication.name", "my \"pub\""), ("publish.via.partition.root", "true")]);
     let tables = vec![TableName::new("My.S", "t")];
     assert_eq!(
-        Plan::Create(tables.clone()).statement(&settings).unwrap(),
+        Plan::Create(tables.clone()).statement(&settings, &[]).unwrap(),
         "CREATE PUBLICATION \"my \"\"pub\"\"\" FOR TABLE ONLY \"My.S\".\"t\" WITH \
          (publish_via_partition_root = true)"
     );
     assert_eq!(
-        Plan::Add(tables).statement(&settings).unwrap(),
+        Plan::Add(tables).statement(&settings, &[]).unwrap(),
         "ALTER PUBLICATION \"my \"\"pub\"\"\" ADD TABLE ONLY \"My.S\".\"t\""
     );
-    assert_eq!(Plan::Keep.statement(&settings), None);
+    assert_eq!(Plan::Keep.statement(&settings, &[]), None);
 }

@@ -23,7 +23,18 @@ pub(crate) fn script() -> String {
 impl Server {
     /// A server of its own, which goes when the value is dropped.
     pub(crate) fn start() -> Self {
-        let mut child = Command::new(script())
+        Self::hold(&mut Command::new(script()))
+    }
+
+    /// Starts a server of this major release, if one is installed.
+    pub(crate) fn of_release(release: u32) -> Option<Self> {
+        let found = Command::new(script()).args(["find", &release.to_string()]).output().unwrap();
+        let bin = String::from_utf8(found.stdout).unwrap();
+        found.status.success().then(|| Self::hold(Command::new(script()).env("PG_BIN", bin.trim())))
+    }
+
+    fn hold(script: &mut Command) -> Self {
+        let mut child = script
             .arg("hold")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
