@@ -20,7 +20,9 @@ pub(crate) fn query(read: &TableRead<'_>, last: Option<&str>) -> Statement {
         TableRows::Behind { order, .. } => {
             let key = joined(order.iter().map(|column| quoted(&column.name)), ", ");
             let hint = format!("/*+ FIRST_ROWS(1000) INDEX_ASC(T ({})) */ ", key.replace("*/", ""));
-            (hint, format!(" ORDER BY {key}"))
+            // The select list has the key twice, so its bare name would be ambiguous (ORA-00960).
+            let qualified = order.iter().map(|column| format!("T.{}", quoted(&column.name)));
+            (hint, format!(" ORDER BY {}", joined(qualified, ", ")))
         }
         TableRows::Keyed(_) | TableRows::Meeting(_) | TableRows::At(_) => Default::default(),
     };

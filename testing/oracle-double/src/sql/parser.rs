@@ -31,6 +31,8 @@ pub(crate) struct Select {
     pub(crate) from: Vec<String>,
     /// `AS OF SCN`.
     pub(crate) as_of: Option<u64>,
+    /// The table's alias.
+    pub(super) alias: Option<String>,
     /// The columns that it names.
     pub(super) names: Vec<String>,
     pub(super) columns: Vec<Expression>,
@@ -43,9 +45,32 @@ pub(crate) fn parse(sql: &str, binds: &[Value]) -> Result<Select, Ora> {
     tokens.reverse();
     let mut parser = Parser { tokens, binds: binds.iter(), names: Vec::new(), depth: 0 };
     let select = parser.select().filter(|_| parser.tokens.is_empty() && parser.binds.len() == 0);
-    select.ok_or_else(|| {
+    let select = select.ok_or_else(|| {
         Ora::new(900, format!("the double cannot read {sql:.200} at {:?}", parser.tokens.last()))
-    })
+    })?;
+    if select.order.iter().any(|key| select.is_ambiguous(key)) {
+        return Err(Ora::new(960, "ambiguous column naming in select list"));
+    }
+    Ok(select)
+}
+
+impl Select {
+    /// Removes the table's alias from a column name.
+    pub(super) fn unqualified<'a>(&self, name: &'a str) -> &'a str {
+        let column = |alias: &String| name.strip_prefix(alias.as_str())?.strip_prefix('.');
+        self.alias.as_ref().and_then(column).unwrap_or(name)
+    }
+
+    /// Oracle looks up a bare ORDER BY name in the select list first, and rejects one that matches several
+    /// items, even if they are the same column (Database Error Messages, ORA-00960).
+    fn is_ambiguous(&self, key: &Expression) -> bool {
+        let Expression::Column(key) = key else { return false };
+        let matches = |item: &&Expression| match item {
+            Expression::Column(item) => self.unqualified(&self.names[*item]) == self.names[*key],
+            _ => false,
+        };
+        self.columns.iter().filter(matches).count() > 1
+    }
 }
 
 struct Parser<'a> {
@@ -87,12 +112,14 @@ impl Parser<'_> {
         self.expect("FROM")?;
         let from = self.list(".", Self::name)?;
         let as_of = if self.takes("AS") { Some(self.as_of()?) } else { None };
+        let alias = if as_of.is_some() { Some(self.name()?) } else { None };
         let condition = if self.takes("WHERE") { self.any()? } else { Condition::All(Vec::new()) };
         let is_ordered = self.expect("ORDER BY").is_some();
         let order = if is_ordered { self.list(",", Self::expression)? } else { Vec::new() };
         Some(Select {
             from,
             as_of,
+            alias,
             names: std::mem::take(&mut self.names),
             columns,
             condition,
@@ -100,11 +127,10 @@ impl Parser<'_> {
         })
     }
 
-    /// With the table's alias.
     fn as_of(&mut self) -> Option<u64> {
         self.expect("OF SCN")?;
         let Expression::Constant(Value::Number(scn)) = self.expression()? else { return None };
-        self.name().and(scn.parse().ok())
+        scn.parse().ok()
     }
 
     fn name(&mut self) -> Option<String> {

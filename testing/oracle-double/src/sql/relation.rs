@@ -41,6 +41,7 @@ impl Relation {
         environment: &dyn Environment,
     ) -> Result<Reply, Ora> {
         let place = |name: &String| {
+            let name = select.unqualified(name);
             let place = self.columns.iter().position(|(column, _)| column == name);
             place.ok_or_else(|| Ora::new(904, format!("\"{name}\": invalid identifier")))
         };
@@ -161,6 +162,11 @@ mod tests {
     }
 
     #[test]
+    fn a_qualified_name_orders_by_a_column_that_is_selected_twice() {
+        assert_eq!(numbers("SELECT N, N FROM V AS OF SCN 1 A ORDER BY A.N"), Ok("2910".into()));
+    }
+
+    #[test]
     fn what_is_not_known_is_refused() {
         for (sql, number) in [
             ("SELECT M FROM V WHERE 1 = 0", 904),
@@ -169,6 +175,9 @@ mod tests {
             ("SELECT N FROM V, W", 900),
             ("SELECT N FROM V WHERE N = :1", 900),
             ("DELETE FROM V", 900),
+            ("SELECT N, N FROM V ORDER BY N", 960),
+            ("SELECT A.N, T, N FROM V AS OF SCN 1 A ORDER BY T, N", 960),
+            ("SELECT N FROM V AS OF SCN 1 A ORDER BY B.N", 904),
         ] {
             assert_eq!(numbers(sql), Err(number), "{sql}");
         }
