@@ -196,6 +196,14 @@ impl<O: Outlet> Engine<O> {
         Ok(turn)
     }
 
+    /// Returns true if more work is known to wait, so that the next turn should follow without a pause.
+    ///
+    /// [`Turn::Moved`] alone does not show that: the SCN advances with every query of `CURRENT_SCN` and
+    /// with changes to uncaptured tables, so a real database always has a new range to mine.
+    pub(crate) fn has_backlog(&self) -> bool {
+        !self.miner.is_caught_up() || self.is_reading_chunks()
+    }
+
     /// How far it is.
     pub fn progress(&self) -> EngineProgress {
         EngineProgress {

@@ -16,7 +16,7 @@ use crate::sessions::{self, Sessions};
 use crate::settings::Settings;
 use crate::side_topics::SideTopics;
 
-/// The shortest pause where there is no new redo.
+/// The shortest pause after a step that reached the end of the redo.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// What comes out of an engine that runs.
@@ -186,8 +186,8 @@ impl Starting {
                 Err(why)
             })?;
             self.said.send_replace(Some(engine.progress()));
-            let pause = if turn == Turn::Idle { pause } else { Duration::ZERO };
-            pausing.wait(pause)?;
+            let is_busy = turn == Turn::Moved && engine.has_backlog();
+            pausing.wait(if is_busy { Duration::ZERO } else { pause })?;
         }
     }
 }

@@ -165,6 +165,31 @@ async fn the_first_position_is_stored_before_any_redo_is_read() {
     assert_eq!(bench.store.0.lock().unwrap().len(), 1, "only the first start stores");
 }
 
+/// A slow machine only lengthens the measured time, so it cannot fail this test.
+#[tokio::test(flavor = "multi_thread")]
+async fn mining_pauses_at_the_end_of_the_redo_although_the_scn_always_advances() {
+    for actions_per_poll in [0, 1] {
+        let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
+        simulation.advance_scn_on_read();
+        let bench = Bench::new(Simulated::of(&simulation));
+        let mut task = bench.start(None).await.unwrap();
+        // Steps through the first backlog need no pause.
+        while simulation.mining_starts() < 8 {
+            task.poll().await.unwrap();
+        }
+        let (begun, before) = (Instant::now(), simulation.mining_starts());
+        while simulation.mining_starts() < before + 10 {
+            simulation.run(actions_per_poll);
+            task.poll().await.unwrap();
+        }
+        let starts = u128::from(simulation.mining_starts() - before);
+        let pauses = begun.elapsed().as_millis() / 100;
+        // A log switch takes one more step.
+        assert!(starts <= pauses + 3, "{starts} starts of LogMiner in {:?}", begun.elapsed());
+        task.stop().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_is_away_is_tried_again_and_redo_that_is_missing_is_not() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);

@@ -130,6 +130,9 @@ impl Session for SimSession {
     }
 
     fn current_scn(&mut self) -> Result<Scn, SessionError> {
+        if self.faults.lock().advances_scn {
+            self.database.lock().clock.advance();
+        }
         self.call(Call::CurrentScn, |database| Ok(database.clock.scn()))
     }
 

@@ -101,6 +101,10 @@ pub(crate) struct Faults {
     timeouts: Option<Random>,
     /// Draws reads in which logs are switched.
     switches: Option<Random>,
+    /// Whether a query of the current SCN advances it.
+    pub(crate) advances_scn: bool,
+    /// How often LogMiner was started.
+    pub(crate) mining_starts: u64,
 }
 
 /// The database goes on in the middle of a read.
@@ -156,6 +160,7 @@ impl Faults {
 
     /// Whether, when and how a call that begins now is to fail.
     pub(crate) fn next(&mut self, call: Call) -> Option<(Moment, SessionError)> {
+        self.mining_starts += u64::from(call == Call::StartMining);
         match self.planned.iter().position(|planned| planned.call == call) {
             Some(place) => {
                 self.planned.remove(place).map(|planned| (planned.moment, planned.error))

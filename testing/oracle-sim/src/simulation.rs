@@ -39,6 +39,17 @@ impl Simulation {
         simulation
     }
 
+    /// Makes each session's query of `V$DATABASE.CURRENT_SCN` advance the SCN, as on a real server. The
+    /// SCNs of later actions then depend on how the database is read.
+    pub fn advance_scn_on_read(&self) {
+        self.faults.lock().advances_scn = true;
+    }
+
+    /// Returns how often sessions have started LogMiner.
+    pub fn mining_starts(&self) -> u64 {
+        self.faults.lock().mining_starts
+    }
+
     /// One action: of a client, or of the database itself.
     pub fn step(&self) {
         self.database.lock().step();

@@ -59,8 +59,7 @@ impl<O: Outlet> Engine<O> {
     /// Reads chunks, if any are wanted: one, or those of several tables that are small.
     pub(super) fn read_chunks(&mut self) -> Result<(), Stopped> {
         self.begin_pending();
-        let snapshot = &self.snapshots.delivered;
-        if !snapshot.is_running() || snapshot.is_paused() || self.lost.is_some() {
+        if !self.wants_chunks() || self.lost.is_some() {
             return Ok(());
         }
         let until = self.ask(|session| session.current_scn())?;
@@ -72,6 +71,15 @@ impl<O: Outlet> Engine<O> {
             }
         }
         Ok(())
+    }
+
+    fn wants_chunks(&self) -> bool {
+        self.snapshots.delivered.is_running() && !self.snapshots.delivered.is_paused()
+    }
+
+    /// Returns true while a snapshot makes progress: it is not paused, failing or waiting for a DDL.
+    pub(super) fn is_reading_chunks(&self) -> bool {
+        self.wants_chunks() && self.snapshots.failures == 0 && self.snapshots.awaited.is_none()
     }
 
     /// The table whose rows a snapshot wants next.

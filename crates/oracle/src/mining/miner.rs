@@ -66,6 +66,8 @@ pub struct Miner {
     unnamed: BTreeSet<ObjectId>,
     /// First SCN that no step may read.
     limit: Scn,
+    /// End of the readable redo when the last step was planned.
+    redo_end: Scn,
 }
 
 impl Miner {
@@ -98,6 +100,7 @@ impl Miner {
             lagging: None,
             unnamed: BTreeSet::new(),
             limit: Scn::MAX,
+            redo_end: Scn::MAX,
         };
         miner.look_up_objects(session, None).map_err(|error| MiningError::from(error).settle())?;
         Ok(miner)
@@ -106,6 +109,11 @@ impl Miner {
     /// How far redo was read and applied.
     pub const fn cursor(&self) -> &Cursor {
         self.at.cursor()
+    }
+
+    /// Returns true if the last step reached the end of the redo that was readable when it began.
+    pub fn is_caught_up(&self) -> bool {
+        self.cursor().scn >= self.redo_end
     }
 
     /// The database that is mined.
@@ -193,13 +201,13 @@ impl Miner {
         self.changes.removed.extend(changes.removed);
     }
 
-    fn plan(&self, session: &mut dyn Session) -> Result<Option<Plan>, MiningError> {
-        let cursor = self.cursor();
+    fn plan(&mut self, session: &mut dyn Session) -> Result<Option<Plan>, MiningError> {
+        let cursor = self.at.cursor();
         let survey = survey(session, &self.settings, &self.topology, cursor)?;
         let inventory = &survey.inventory;
         let is_standby = self.topology.is_standby();
-        let safe =
-            safe_end(inventory, self.settings.capture, is_standby, survey.current).min(self.limit);
+        self.redo_end = safe_end(inventory, self.settings.capture, is_standby, survey.current);
+        let safe = self.redo_end.min(self.limit);
         if safe <= cursor.scn {
             return Ok(None);
         }

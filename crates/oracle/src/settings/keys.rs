@@ -523,7 +523,7 @@ fn running_keys() -> Vec<ConfigKey> {
             Int { min: 0, max: 10_000 },
             Some("50"),
             Low,
-            "How long to wait for a first record, milliseconds, 0 to 10000; at least 10, and 150 at a time. Where there is no new redo, twice as long passes before the next look, at least 100.",
+            "How long to wait for a first record, milliseconds, 0 to 10000; at least 10, and 150 at a time. After mining has reached the end of the redo, it pauses twice as long, at least 100.",
         ),
     ]
 }
