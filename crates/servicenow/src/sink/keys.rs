@@ -75,8 +75,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         Choice(&["key_value", "header", "fixed"]),
         Some("key_value"),
         Medium,
-        "What chooses the operation. `key_value`: no value deletes, no id creates, else it \
-         updates. `header`: the header, and where it is missing as `key_value`.",
+        "The operation of a record without the operation header. `key_value`: a record without a \
+         value deletes, one without an id creates, any other updates. `header`: the same, unless the \
+         header is required. `fixed`: `snow.sink.operation.fixed`.",
     ),
     ConfigKey::new(
         OPERATION_FIXED,
@@ -90,8 +91,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         Text,
         Some("snow.operation"),
         Low,
-        "With `header`, the header that says CREATE, POST, PATCH, PUT, UPDATE, UPSERT or DELETE, \
-         in any case.",
+        "The header that names the operation: CREATE, POST, PATCH, PUT, UPDATE, UPSERT or DELETE, \
+         in any case. It takes precedence in every mode. Empty: no header is read.",
     ),
     ConfigKey::new(
         OPERATION_REQUIRED,

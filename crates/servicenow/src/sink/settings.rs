@@ -21,11 +21,14 @@ pub(super) enum Routing {
     ByHeader { header: String, allowed: Vec<String> },
 }
 
+/// How a record's operation is chosen. The header takes precedence in every mode.
 #[derive(Debug)]
-pub(super) enum Operations {
-    Inferred,
-    ByHeader { header: String, is_required: bool },
-    Fixed(Operation),
+pub(super) struct Operations {
+    /// Name of the header; empty if no header is read.
+    pub(super) header: String,
+    pub(super) is_header_required: bool,
+    /// The operation of a record without the header; `None` infers it from key and value.
+    pub(super) fixed: Option<Operation>,
 }
 
 /// What keeps a create from being done twice.
@@ -176,12 +179,10 @@ fn operations(config: &Config) -> Result<Operations, Problem> {
         keys::OPERATION_REQUIRED,
         "needs snow.sink.operation.mode=header",
     )?;
-    Ok(match mode {
-        "header" => {
-            Operations::ByHeader { header: config.text(keys::OPERATION_HEADER).into(), is_required }
-        }
-        "fixed" => Operations::Fixed(choice(config, keys::OPERATION_FIXED)?),
-        _ => Operations::Inferred,
+    Ok(Operations {
+        header: config.text(keys::OPERATION_HEADER).into(),
+        is_header_required: is_required,
+        fixed: (mode == "fixed").then(|| choice(config, keys::OPERATION_FIXED)).transpose()?,
     })
 }
 

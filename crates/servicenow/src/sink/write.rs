@@ -112,14 +112,13 @@ fn operation(
 ) -> Result<Operation, String> {
     let upsert = if id.is_some() { settings.update } else { Operation::Create };
     let inferred = if record.value.value.is_null() { Operation::Delete } else { upsert };
-    let (name, is_required) = match &settings.operations {
-        Operations::Inferred => return Ok(inferred),
-        Operations::Fixed(operation) => return Ok(*operation),
-        Operations::ByHeader { header, is_required } => (header, is_required),
-    };
+    let Operations { header: name, is_header_required, fixed } = &settings.operations;
+    let is_present = !name.is_empty() && record.headers.iter().any(|it| *it.name == **name);
+    if !is_present && !is_header_required {
+        return Ok(fixed.unwrap_or(inferred));
+    }
     match header(record, name).map(str::to_uppercase).as_deref() {
-        None if !is_required => Ok(inferred),
-        None => Err(format!("header {name} is missing")),
+        None => Err(format!("header {name} is missing or is not text")),
         Some("CREATE" | "POST") => Ok(Operation::Create),
         Some("PATCH") => Ok(Operation::Patch),
         Some("PUT") => Ok(Operation::Put),

@@ -48,11 +48,7 @@ async fn operation_table_and_id_are_found_as_configured() {
             headed("snow.source.operation", "UPSERT"),
             "is missing",
         ),
-        (
-            "operation.mode=fixed operation.fixed=create",
-            headed("snow.operation", "delete"),
-            "POST incident {}",
-        ),
+        ("operation.mode=fixed operation.fixed=create", headed("other", "x"), "POST incident {}"),
         (
             "routing.mode=topic_map topic.tickets.table=problem",
             json!({"value": {}}),
@@ -73,6 +69,33 @@ async fn operation_table_and_id_are_found_as_configured() {
         let request = request(keys, &record).await;
         assert!(request.contains(expected), "{keys} {record}: {request}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_operation_header_takes_precedence_in_every_mode() {
+    let a = id(1);
+    let record = |key: Option<&str>, value: Option<Value>, operation: &str| {
+        let mut record = json!({"headers": {"snow.operation": operation}});
+        key.inspect(|key| record["key"] = json!(key));
+        value.inspect(|value| record["value"] = value.clone());
+        record
+    };
+    let delete = record(Some(&a), Some(json!({})), "DELETE");
+    let cases = [
+        (delete.clone(), "DELETE incident/A"),
+        (record(Some(&a), Some(json!({})), "put"), "PUT incident/A"),
+        (record(Some(&a), None, "PATCH"), "no struct"),
+        (record(None, Some(json!({})), "UPDATE"), "needs a sys_id"),
+        (record(Some(&a), None, "merge"), "no operation"),
+        (record(Some(&a), None, ""), "header snow.operation"),
+    ];
+    for keys in ["", "operation.mode=header", "operation.mode=fixed operation.fixed=create"] {
+        for (record, expected) in &cases {
+            let request = request(keys, record).await;
+            assert!(request.contains(expected), "{keys} {record}: {request}");
+        }
+    }
+    assert_eq!(request("operation.header=", &delete).await, "PATCH incident/A {}");
 }
 
 #[tokio::test(start_paused = true)]
