@@ -13,19 +13,19 @@ import time
 
 REPOSITORY = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
-# Name: HW_CASES in full, whether HW_SEED draws a run (and does not pick one case), the test or a script.
+# Name: HW_CASES in full, and the test or a script.
 PARTS = {
-    "histories": (1_000_000, False, ["-p", "highwater-log", "--test", "model", "history"]),
-    "log": (20_000, False, ["-p", "highwater-log"]),
-    "groups": (500, False, ["-p", "highwater-coordinator"]),
-    "crash": (500, True, ["-p", "highwater", "--test", "crash"]),
-    "disk": (500, False, ["-p", "highwater", "--test", "disk"]),
-    "patterns": (100, True, "testing/streams/patterns.py"),
-    "replay": (1_000_000, True, ["-p", "highwater-oracle", "--test", "replay", "a_restart"]),
-    "snapshots": (100_000, True, ["-p", "highwater-oracle", "--test", "replay", "snapshot_and"]),
-    "driver": (100_000, True, ["-p", "highwater-oracle", "--test", "replay", "--", "both_hold", "a_fault_at"]),
-    "servicenow": (20_000, True, ["-p", "highwater-servicenow", "--test", "servicenow", "invariants::i"]),
-    "differential": (100_000, True, ["-p", "highwater-broker", "--test", "apache", "answered_as_apache"]),
+    "histories": (1_000_000, ["-p", "highwater-log", "--test", "log", "model::no_history", "--", "model::compacted::no_history"]),
+    "log": (20_000, ["-p", "highwater-log"]),
+    "groups": (500, ["-p", "highwater-coordinator"]),
+    "crash": (500, ["-p", "highwater", "--test", "highwater", "crash::"]),
+    "disk": (500, ["-p", "highwater", "--test", "highwater", "disk::"]),
+    "patterns": (100, "testing/streams/patterns.py"),
+    "replay": (1_000_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::a_restart"]),
+    "snapshots": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::snapshot_and"]),
+    "driver": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "--", "both_hold", "a_fault_at"]),
+    "servicenow": (20_000, ["-p", "highwater-servicenow", "--test", "servicenow", "invariants::i"]),
+    "differential": (100_000, ["-p", "highwater-broker", "--test", "broker", "answered_as_apache"]),
 }
 # Proofs of testing/streams, with HW_SECONDS in full.
 STREAMS = {"slow_reader": 3600, "idle": 24 * 3600}
@@ -37,10 +37,10 @@ def soak(name, seed, share):
         seconds = max(STREAMS[name] // share, 1)
         print(f"\n== {name}: {seconds} s", flush=True)
         return timed([sys.executable, "testing/streams/proofs.py", name], os.environ | {"HW_SECONDS": str(seconds)})
-    cases, seeded, test = PARTS[name]
+    cases, test = PARTS[name]
     cases = max(cases // share, 1)
-    environment = os.environ | {"HW_CASES": str(cases)} | ({"HW_SEED": str(seed)} if seeded else {})
-    print(f"\n== {name}: {cases} cases{f', seed {seed}' if seeded else ''}", flush=True)
+    environment = os.environ | {"HW_CASES": str(cases), "HW_SEED": str(seed)}
+    print(f"\n== {name}: {cases} cases, seed {seed}", flush=True)
     # Output of tests that pass says how much was done.
     command = [sys.executable, test] if isinstance(test, str) else ["cargo", "test", "--locked", *test, *["--"] * ("--" not in test), "--nocapture"]
     return timed(command, environment)

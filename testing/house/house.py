@@ -37,7 +37,7 @@ MAY_USE = {
 TOP = "highwater"
 # What a crate's tests alone may use besides: the embedded log stands in for a cluster, and a test for one
 # that answers as it says; a simulated database stands in for Oracle, a simulated instance for ServiceNow.
-TESTS_MAY_USE = {"broker", "log", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim"}
+TESTS_MAY_USE = {"broker", "log", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "testkit"}
 
 LONGEST_FILE = 900
 MEDIAN_FILE = 150
@@ -46,6 +46,7 @@ MEDIAN_FUNCTION = 9
 # Names that say nothing about what is inside.
 EMPTY_NAMES = {"util", "utils", "common", "types", "helper", "helpers", "manager", "misc"}
 REASONLESS = re.compile(r"#!?\[(allow|expect)\((?!.*reason\s*=)[^)]*\)\]")
+UNSEEDED = re.compile(r"proptest! *[{(](?!\s*#!\[proptest_config\(highwater_testkit::config\()")
 
 
 def graph(crates, top=TOP):
@@ -111,6 +112,12 @@ def allowances(path, text):
             yield f"{path}:{number}: allow or expect without a reason"
 
 
+def unseeded(path, text):
+    """Properties that would draw new cases in every run."""
+    for found in UNSEEDED.finditer(text):
+        yield f"{path}:{text.count(chr(10), 0, found.start()) + 1}: proptest! without highwater_testkit::config"
+
+
 def findings():
     """Everything that breaks a rule."""
     sources = dict(source_files())
@@ -121,6 +128,7 @@ def findings():
     yield from measure("functions", found, MEDIAN_FUNCTION, LONGEST_FUNCTION)
     for path, text in sources.items():
         yield from allowances(path, text)
+        yield from unseeded(path, text)
 
 
 def main():

@@ -50,6 +50,10 @@ class Words(unittest.TestCase):
         text += '#[expect(dead_code)]\n#![expect(dead_code, reason = "a later lint says so")]\n'
         self.assertEqual(len(list(house.allowances("x.rs", text))), 2)
 
+    def test_a_property_needs_the_shared_seed(self):
+        text = "proptest! {\n    #![proptest_config(highwater_testkit::config(9))]\n}\nproptest! {\n    #[test]\n}\n"
+        self.assertEqual([found.split(": ")[0] for found in house.unseeded("x.rs", text)], ["x.rs:4"])
+
 
 class Functions(unittest.TestCase):
     def test_braces_in_text_do_not_count(self):

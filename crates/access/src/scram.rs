@@ -276,6 +276,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         /// Whatever comes, it is an answer or a refusal.
         #[test]
         fn noise_is_refused(first in "[n,y=ra-cp2]{0,20}", last in prop::collection::vec(any::<u8>(), 0..40)) {

@@ -205,6 +205,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn grants_decide_as_a_naive_model_does(
             grants in prop::collection::vec(

@@ -442,6 +442,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn no_input_makes_it_panic(key in ".{0,20}", value in ".{0,20}") {
             let _ = def().parse(&[(key, value)].into(), &[]);

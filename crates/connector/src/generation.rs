@@ -86,6 +86,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn a_mark_is_read_back_as_it_was_written(bits in any::<u64>(), fingerprint in ".{0,40}") {
             let generation = Generation::from_bits(bits);

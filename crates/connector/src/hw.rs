@@ -245,6 +245,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn a_header_is_read_back_as_it_was_written(hw in any_hw()) {
             prop_assert_eq!(Hw::decode(&hw.encode()).unwrap(), hw);

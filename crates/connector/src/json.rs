@@ -226,6 +226,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn any_string_is_read_back(text in ".*", control in "[\\x00-\\x1f\"\\\\]{0,8}") {
             let text = format!("{text}{control}");

@@ -63,9 +63,3 @@ pub use transaction::{Producer, TransactionMetadata, TransactionResult, Transact
 pub use transaction_listing::TransactionFilter;
 pub use transactions::{TRANSACTION_STATE, Transactions, TransactionsConfig};
 pub use waiting::Waiting;
-
-/// How many cases a property is tried with: `HW_CASES` scales proofs (rule T2).
-#[cfg(test)]
-pub(crate) fn cases(usual: u32) -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(usual)
-}

@@ -330,11 +330,7 @@ fn open_anywhere(partitions: &[Vec<Entry>]) -> Option<u64> {
 
 #[test]
 fn any_history_keeps_a_transaction_whole() {
-    let mut runner = proptest::test_runner::TestRunner::new(ProptestConfig {
-        cases: crate::cases(1000),
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    });
+    let mut runner = proptest::test_runner::TestRunner::new(highwater_testkit::config(1000));
     let commits = std::cell::Cell::new(0);
     let histories = prop::collection::vec(op(), 1..120);
     let run = runner.run(&histories, |ops| {
@@ -347,7 +343,7 @@ fn any_history_keeps_a_transaction_whole() {
     });
     run.unwrap();
     assert!(
-        commits.get() as u32 > crate::cases(1000) / 2,
+        commits.get() as u32 > highwater_testkit::cases(1000) / 2,
         "{} commits prove nothing",
         commits.get()
     );

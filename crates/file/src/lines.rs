@@ -93,6 +93,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn it_does_not_matter_how_the_bytes_come(text in "[a\r\n]{0,40}", sizes in prop::collection::vec(1_usize..7, 40)) {
             let mut lines = Lines::default();

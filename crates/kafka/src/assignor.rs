@@ -106,6 +106,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn every_partition_that_somebody_wants_has_one_reader(
             wants in proptest::collection::vec(proptest::collection::btree_set(0..4_u8, 0..4), 1..8),

@@ -214,6 +214,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         /// Any order of deliveries, duplicates included: reports count up by one from 1, name only
         /// what was delivered, and the bounds hold at every step.
         #[test]

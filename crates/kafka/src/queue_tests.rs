@@ -172,7 +172,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(20_000))]
+    #![proptest_config(highwater_testkit::config(20_000))]
 
     /// Whatever is lost and refused on the way: in the end each record stands in the log once, in
     /// order, and was called stored once, where it stands.

@@ -192,6 +192,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         /// For each key the newest record below the end of the passes is there and no older one; what lies
         /// above is untouched; a tombstone is there until its time is over; nothing changes its offset.
         #[test]

@@ -123,7 +123,7 @@ mod tests {
     /// The entries on every beginning of every case, as text and as a line.
     #[test]
     fn no_beginning_of_a_case_harms() {
-        for case in include_str!("../tests/cases/sql_redo.jsonl").lines() {
+        for case in include_str!("../tests/oracle/cases/sql_redo.jsonl").lines() {
             let sql = serde_json::from_str::<serde_json::Value>(case).unwrap()["sql"].clone();
             let sql = sql.as_str().unwrap();
             for end in 0..=sql.len() {

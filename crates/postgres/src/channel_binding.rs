@@ -85,6 +85,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..64), at in 0_usize..64) {
             let mut certificate = certificate(&[0x2a]);

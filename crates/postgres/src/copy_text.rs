@@ -123,6 +123,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn any_rows_are_read_back_however_they_arrive(
             rows in prop::collection::vec(prop::collection::vec(value(), 3), 0..5),

@@ -122,6 +122,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn the_bytes_are_the_number(number in any::<i64>(), scale in 0..9_usize) {
             let digits = format!("{:019}", number.unsigned_abs());

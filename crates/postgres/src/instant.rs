@@ -140,6 +140,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn every_day_is_found_again(day in -110_000_000..110_000_000_i128) {
             let (year, month, day_of_month) = civil(day);

@@ -216,6 +216,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         /// Whatever runs where: soon all that is wanted runs once, evenly, and stays as it is.
         #[test]
         fn all_settles(

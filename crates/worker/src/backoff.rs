@@ -66,6 +66,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn a_delay_is_never_zero_and_never_above_the_cap(
             attempt in 0_u32..=u32::MAX, cap in 1_u64..100_000, chance in 0.0_f64..1.0,

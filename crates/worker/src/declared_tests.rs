@@ -170,6 +170,8 @@ fn any_look() -> impl Strategy<Value = Look> {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     /// Whatever the folder went through: once it rests, the connectors are what its files say, and what
     /// others made is there still.
     #[test]

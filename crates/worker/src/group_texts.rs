@@ -135,6 +135,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn it_is_read_back(names in prop::collection::btree_map(".{0,8}", prop::collection::btree_set(any::<u32>(), 0..4), 0..5)) {
             let has: BTreeSet<Work> = names

@@ -200,7 +200,7 @@ fn apply(model: &mut Model, ledger: &mut Ledger, step: &Step) -> Result<(), Test
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+    #![proptest_config(highwater_testkit::config(2_000))]
 
     #[test]
     fn nothing_is_stored_before_it_is_safe_nor_told_before_it_is_stored(

@@ -140,6 +140,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn nothing_of_a_value_is_lost(value in "[${}:a env\n]{0,40}|(\\$\\{(env|file|dir):[a:]{0,4}\\}|x){0,6}") {
             let text = |piece| match piece {

@@ -183,6 +183,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn no_secret_is_left(
             secrets in prop::collection::vec("[ab\"\\\\\n]{4,8}", 1..4),

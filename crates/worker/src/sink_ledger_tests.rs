@@ -205,6 +205,8 @@ impl Model {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn a_stored_offset_never_passes_what_is_open(steps in proptest::collection::vec(step(), 1..120)) {
         let mut model = Model { fates: Vec::new(), next: 0, committed: 0, ledger: opened(0) };

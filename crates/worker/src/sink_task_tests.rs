@@ -57,8 +57,7 @@ async fn what_is_accepted_and_not_durable_moves_no_offset_and_comes_again_after_
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_at_any_point_nothing_is_missing_and_no_offset_is_ahead() {
     let rig = Rig::start(2).await;
-    let kills: usize =
-        std::env::var("HW_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(20);
+    let kills = highwater_testkit::rounds(20) as usize;
     let (mut written, mut to_repeat) = (0, 0);
     for kill in 0..kills {
         rig.write(i32::try_from(kill % 2).unwrap(), &["x"; 40]).await;

@@ -90,6 +90,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn what_anybody_writes_is_taken(trace in ".{0,200}") {
             let _ = (told(&trace), headline(&trace));

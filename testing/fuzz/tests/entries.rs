@@ -1,4 +1,4 @@
-//! Every entry on its corpus, and on seeded mutations of it. `FUZZ_SEED` chooses the mutations (1),
+//! Every entry on its corpus, and on seeded mutations of it. `FUZZ_SEED` chooses the mutations (`HW_SEED`),
 //! and `FUZZ_SECONDS` how long they go on in all (10).
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use highwater_fuzz::trial::{Memory, Trial};
 use highwater_fuzz::{corpus, entries};
+use highwater_testkit::{number, seed};
 use peak_alloc::PeakAlloc;
 
 #[global_allocator]
@@ -35,15 +36,11 @@ fn room(name: &str) -> usize {
     }
 }
 
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|text| text.parse().unwrap())
-}
-
 /// One test, so that nothing else of this program takes memory meanwhile.
 #[test]
 fn no_input_harms() {
     a_fault_is_seen();
-    let seed = number("FUZZ_SEED").unwrap_or(1);
+    let seed = number("FUZZ_SEED").unwrap_or_else(seed);
     let time = Duration::from_secs(number("FUZZ_SECONDS").unwrap_or(10));
     println!("FUZZ_SEED={seed}");
     let entries = entries();

@@ -324,7 +324,7 @@ impl Client {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::cases(300)))]
+    #![proptest_config(highwater_testkit::config(300))]
 
     #[test]
     fn whatever_happens(events in prop::collection::vec(event(), 0..120)) {

@@ -21,7 +21,7 @@ impl Numbers {
 }
 
 fn lives() -> u64 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(12)
+    highwater_testkit::rounds(12).into()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,54 +1,25 @@
-//! A node of Apache Kafka, by `testing/kafka/kafka.sh`, as long as the test lives.
+//! Apache Kafka nodes for asynchronous tests.
 
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::sync::Arc;
 
 use highwater_kafka::{Bootstrap, Security};
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
+use highwater_testkit::KafkaNode;
+use tokio::task::spawn_blocking;
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/kafka/kafka.sh");
-
-pub(crate) struct Apache {
-    pub(crate) address: SocketAddr,
-    pub(crate) dir: PathBuf,
-    /// Stops the node when its standard input ends.
-    _holder: Child,
+pub(crate) async fn start(options: &[&str]) -> Arc<KafkaNode> {
+    let options: Vec<String> = options.iter().map(ToString::to_string).collect();
+    let start = move || KafkaNode::start(&options.iter().map(String::as_str).collect::<Vec<_>>());
+    Arc::new(spawn_blocking(start).await.unwrap())
 }
 
-impl Apache {
-    pub(crate) async fn start(options: &[&str]) -> Self {
-        let mut holder = Command::new(SCRIPT)
-            .arg("hold")
-            .args(options)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut said = BufReader::new(holder.stdout.take().unwrap()).lines();
-        let line = said.next_line().await.unwrap().expect("Apache Kafka did not start");
-        let (address, dir) = line.split_once(' ').unwrap();
-        Self { address: address.parse().unwrap(), dir: dir.into(), _holder: holder }
-    }
-
-    /// As the user whom the node's own settings for clients name.
-    pub(crate) fn bootstrap(&self) -> Bootstrap {
-        let security = Security::load(&self.dir.join("client.properties")).unwrap();
-        Bootstrap::new(self.address.to_string()).with(security)
-    }
-
-    pub(crate) async fn kill(&self) {
-        control("kill", &self.dir).await;
-    }
-
-    pub(crate) async fn resume(&self) {
-        control("resume", &self.dir).await;
-    }
+/// Runs `kill` or `resume` without blocking the test's other tasks.
+pub(crate) async fn control(node: &Arc<KafkaNode>, action: &'static str) {
+    let node = Arc::clone(node);
+    spawn_blocking(move || node.control(action)).await.unwrap();
 }
 
-async fn control(what: &str, dir: &Path) {
-    let mut command = Command::new(SCRIPT);
-    command.arg(what).arg(dir).stdout(Stdio::null());
-    assert!(command.status().await.unwrap().success(), "kafka.sh {what} failed");
+/// Connects as the user in the node's client settings.
+pub(crate) fn bootstrap(node: &KafkaNode) -> Bootstrap {
+    let security = Security::load(&node.dir.join("client.properties")).unwrap();
+    Bootstrap::new(node.address.to_string()).with(security)
 }

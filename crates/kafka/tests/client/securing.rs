@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::{TlsAcceptor, rustls};
 
-use crate::apache::Apache;
+use crate::apache;
 use crate::contract::{SOON, record};
 use crate::fake::{Asked, Fake, Reply};
 
@@ -50,8 +50,8 @@ async fn refusal(bootstrap: Bootstrap) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apache_kafka_is_spoken_to_over_tls_and_by_every_mechanism() {
-    let node = Apache::start(&["security=sasl_ssl", "connections.max.reauth.ms=2000"]).await;
-    let bootstrap = node.bootstrap();
+    let node = apache::start(&["security=sasl_ssl", "connections.max.reauth.ms=2000"]).await;
+    let bootstrap = apache::bootstrap(&node);
     let topic = NewTopic::of_one("trail");
     let admin = Admin::new(reader(bootstrap.clone()));
     assert!(admin.create_topic(&topic).await.unwrap());
@@ -87,8 +87,8 @@ async fn apache_kafka_is_spoken_to_over_tls_and_by_every_mechanism() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apache_kafka_is_shown_our_certificate() {
-    let node = Apache::start(&["security=ssl", "client.auth=required"]).await;
-    let bootstrap = node.bootstrap();
+    let node = apache::start(&["security=ssl", "client.auth=required"]).await;
+    let bootstrap = apache::bootstrap(&node);
     let without = refusal(bootstrap.clone()).await;
     assert!(without.contains("does not take our certificate"), "{without}");
     let in_clear = reader(Bootstrap::new(node.address.to_string()));
@@ -107,7 +107,7 @@ async fn apache_kafka_is_shown_our_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_without_tls_or_logins_says_so() {
-    let node = Apache::start(&[]).await;
+    let node = highwater_testkit::KafkaNode::shared();
     let bootstrap = Bootstrap::new(node.address.to_string());
     let user = sasl(Mechanism::ScramSha256, "app-secret");
     let no_login = refusal(bootstrap.clone().with(Security::sasl(user))).await;

@@ -8,9 +8,10 @@ use std::time::Duration;
 use highwater_broker::{Broker, BrokerConfig, Coordinator, CoordinatorConfig, Endpoint};
 use highwater_kafka::{Admin, NewTopic, Reader};
 use highwater_log::{Log, LogConfig, LogError, RealFileSystem};
+use highwater_testkit::KafkaNode;
 use tempfile::TempDir;
 
-use crate::apache::Apache;
+use crate::apache;
 use crate::proxy::{Line, Proxy};
 
 pub(crate) struct Server {
@@ -20,7 +21,7 @@ pub(crate) struct Server {
 
 enum Engine {
     Embedded { dir: TempDir, running: Option<(Broker, Log)> },
-    Apache(Apache),
+    Apache(Arc<KafkaNode>),
 }
 
 impl Server {
@@ -34,7 +35,7 @@ impl Server {
     /// Apache Kafka, whose clients are told of the proxy.
     pub(crate) async fn apache() -> Self {
         let proxy = Proxy::start().await;
-        let node = Apache::start(&[&format!("advertise={}", proxy.address)]).await;
+        let node = apache::start(&[&format!("advertise={}", proxy.address)]).await;
         proxy.lead_to(node.address);
         Self { proxy, engine: Engine::Apache(node) }
     }
@@ -90,7 +91,7 @@ impl Server {
                     broker.shutdown().await;
                 }
             }
-            Engine::Apache(node) => node.kill().await,
+            Engine::Apache(node) => apache::control(node, "kill").await,
         }
     }
 
@@ -108,7 +109,7 @@ impl Server {
                 self.proxy.lead_to(broker.local_addr());
                 *running = Some((broker, log));
             }
-            Engine::Apache(node) => node.resume().await,
+            Engine::Apache(node) => apache::control(node, "resume").await,
         }
         self.proxy.set(Line::Open);
     }

@@ -183,6 +183,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn no_text_makes_it_panic(text in "[-+0-9.: ]{0,30}|.{0,24}") {
             for write in [date, timestamp, zoned, local, year_to_month, day_to_second] {

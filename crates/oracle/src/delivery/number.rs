@@ -247,6 +247,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn no_digit_is_lost(text in "[+-]?(0{0,3}[0-9]{1,40}[.]?[0-9]{0,20}|[.][0-9]{1,20})([eE][+-]?[0-9]{1,2})?") {
             let plain = decimal(&text).unwrap();

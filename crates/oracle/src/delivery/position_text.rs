@@ -77,6 +77,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn its_byte_order_is_the_order_of_the_log(a in address(), b in address()) {
             let text = |address| ordered(RedoThread(1), address);

@@ -228,6 +228,8 @@ pub(super) mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn a_row_is_read_back(row in any_row()) {
             let mut bytes = Vec::new();

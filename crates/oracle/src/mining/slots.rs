@@ -160,6 +160,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         /// Transactions follow each other in a few slots; each of their rows may come partial.
         // partial-xid
         #[test]

@@ -295,6 +295,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn rows_come_back_in_order_within_the_bound(
             rows in prop::collection::vec(any_row(), 0..20), max_bytes in 0_usize..4000,

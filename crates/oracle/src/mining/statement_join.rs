@@ -161,6 +161,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         /// Statements of 1 to 4 pieces, interleaved at random.
         #[test]
         fn statements_come_whole_and_in_the_order_of_their_first_pieces(

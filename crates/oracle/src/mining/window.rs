@@ -142,6 +142,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn a_step_moves_forward_and_never_beyond_the_safe_end(
             ends in prop::collection::vec(0_u64..60, 0..9),

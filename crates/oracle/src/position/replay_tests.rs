@@ -9,11 +9,6 @@ use super::model::*;
 use super::*;
 use crate::{Scn, TransactionKey};
 
-/// A number of test histories that `HW_CASES` scales.
-fn cases() -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(1_000)
-}
-
 fn identity() -> Identity {
     Identity { dbid: 1_234_567_890, resetlogs: Scn(1) }
 }
@@ -102,7 +97,7 @@ fn set(current: &SourceOffset, wanted: SourceOffset, allow_skip: bool) -> Source
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(highwater_testkit::config(1_000))]
 
     /// The central property: wherever a task stops, whichever of its records are acknowledged, however
     /// the threads are interleaved after it.

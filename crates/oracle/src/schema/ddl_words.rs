@@ -215,6 +215,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn every_text_ends(sql in r#"[a-c'"(). \-/*\n\[\]qQnNé;]{0,60}"#) {
             prop_assert!(words(&sql).count() <= sql.len());

@@ -301,6 +301,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn a_version_is_read_back_as_it_was_stored(version in any_version()) {
             let bytes = serde_json::to_vec(&version.description(("p", 3), |_| true)).unwrap();

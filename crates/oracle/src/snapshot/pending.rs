@@ -31,6 +31,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn any_names_are_read_back(names in prop::collection::btree_set(r#"[A,\. "\[\]]{1,6}"#, 0..4)) {
             let pending = Pending(names);

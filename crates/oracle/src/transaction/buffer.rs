@@ -574,6 +574,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn a_damaged_file_is_told(at in any::<prop::sample::Index>(), flip in 1..=255u8) {
             let (mut held, file) = spilled();

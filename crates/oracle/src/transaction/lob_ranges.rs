@@ -293,6 +293,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn what_is_called_known_is_the_value(
             base in "[xyz]{0,12}",

@@ -444,6 +444,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn frames_are_read_back(frames in frames()) {
             prop_assert_eq!(decoded(&encoded(&frames)), Ok(frames));

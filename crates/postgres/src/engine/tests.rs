@@ -393,13 +393,8 @@ fn sent(history: &History, from: Lsn) -> Vec<Message> {
     messages
 }
 
-/// A number of test histories that `HW_CASES` scales.
-fn cases() -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(1_000)
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(highwater_testkit::config(1_000))]
 
     /// The central property: whatever the history, wherever the crashes, whatever was stored.
     #[test]

@@ -203,6 +203,8 @@ fn a_cut_row_still_says_whose_it_is() {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn any_bytes_are_survived(
         messages in prop::collection::vec(

@@ -94,12 +94,10 @@ fn history() -> impl Strategy<Value = Vec<Vec<String>>> {
 
 #[test]
 fn any_history_crashed_anywhere_and_stored_up_to_anywhere_goes_on_exactly_there() {
-    // HW_CASES counts histories without a server, which cost a thousandth.
-    let scaled: Option<u32> = std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok());
-    let cases = scaled.map_or(6, |cases| (cases / 1_000).max(6));
+    // HW_CASES and HW_SCALE count histories without a server, which cost a thousandth.
+    let cases = (highwater_testkit::cases(1_000) / 1_000).max(6);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    let mut runner =
-        TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
+    let mut runner = TestRunner::new(Config { cases, ..highwater_testkit::config(6) });
     let crashes = prop::collection::vec((any::<prop::sample::Index>(), any::<bool>()), 1..4);
     let strategy = (prop::sample::select(&["trail", "table"][..]), history(), crashes);
     runner

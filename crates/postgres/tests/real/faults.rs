@@ -309,7 +309,7 @@ fn chosen(seed: u64, below: i64) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_may_be_cut_at_any_byte() {
-    let cases: i64 = std::env::var("HW_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(12);
+    let cases: i64 = highwater_testkit::rounds(12).into();
     let server = Server::start();
     for way in [Way::FromServer, Way::ToServer] {
         let proxy = Proxy::start(server.port, way, Fault::Cut).await;

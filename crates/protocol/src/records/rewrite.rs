@@ -229,6 +229,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn what_was_chosen_stays_as_it_was(
             batch in any_batch(),

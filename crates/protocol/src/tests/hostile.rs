@@ -54,6 +54,8 @@ impl Visitor for Flip<'_> {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut bytes = Bytes::from(bytes);
@@ -86,7 +88,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(highwater_testkit::config(32))]
 
     #[test]
     fn a_cut_message_is_an_error(choices in prop::collection::vec(any::<u8>(), 0..300)) {

@@ -107,6 +107,8 @@ same_names! {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn both_codecs_agree(choices in prop::collection::vec(any::<u8>(), 0..600)) {
         every_message_agrees(&choices);

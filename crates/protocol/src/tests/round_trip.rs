@@ -24,6 +24,8 @@ fn choices() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn every_message_comes_back(choices in choices()) {
         every_message(&mut RoundTrip(&choices));

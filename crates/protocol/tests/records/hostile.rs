@@ -44,7 +44,7 @@ fn good(codec: Compression, values: &[Vec<u8>]) -> Vec<u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(highwater_testkit::config(1000))]
 
     #[test]
     fn random_bodies(codec in 0_i16..8, count: i32, body in vec(any::<u8>(), 0..200)) {

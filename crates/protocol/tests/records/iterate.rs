@@ -71,6 +71,8 @@ fn zeros_are_no_batch() {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         batches(bytes.into()).for_each(drop);

@@ -51,6 +51,8 @@ fn theirs(offset: i64, record: &Record) -> theirs::Record {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn they_read_ours(ours in vec(record(), 1..20)) {
         let mut builder = BatchBuilder::new(Compression::None)

@@ -30,6 +30,8 @@ fn push(builder: &mut BatchBuilder, record: &Record) {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn records_come_back(
         codec in prop::sample::select(&Compression::ALL[..]),

@@ -42,6 +42,8 @@ fn records_without_a_time() {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     /// The record that `validate` names is the one that a later search finds.
     #[test]
     fn search_and_validation_agree(

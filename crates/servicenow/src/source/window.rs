@@ -140,6 +140,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
         #[test]
         fn the_middle_lies_between(low in "[0-7][0-9a-zA-Z_.]{0,35}", high in "[9a-z][0-9a-z]{31}") {
             let middle = between(&low, Some(&high)).unwrap();

@@ -122,13 +122,10 @@ pub(crate) fn on_paused_clock<T>(work: impl Future<Output = T>) -> T {
 
 /// `HW_CASES` schedules for each property, drawn from `HW_SEED`.
 pub(crate) fn cases(salt: u64) -> ProptestConfig {
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
     ProptestConfig {
-        cases: number("HW_CASES").unwrap_or(32),
-        rng_seed: RngSeed::Fixed(u64::from(number("HW_SEED").unwrap_or(0)) << 8 | salt),
+        rng_seed: RngSeed::Fixed(highwater_testkit::seed().wrapping_sub(1) << 8 | salt),
         max_shrink_iters: 100,
-        failure_persistence: None,
-        ..ProptestConfig::default()
+        ..highwater_testkit::config(32)
     }
 }
 

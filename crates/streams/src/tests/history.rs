@@ -218,16 +218,12 @@ async fn check_now(choices: &[u8], lanes: usize) {
     }
 }
 
-fn cases() -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(1_000)
-}
-
 fn run(future: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(future);
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases()))]
+    #![proptest_config(highwater_testkit::config(1_000))]
 
     #[test]
     fn each_generation_is_seen_once_and_in_order(

@@ -183,12 +183,8 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
     }
 }
 
-fn cases() -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(1_000)
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases()))]
+    #![proptest_config(highwater_testkit::config(1_000))]
 
     #[test]
     fn each_event_is_seen_once_wherever_source_and_client_break_off(

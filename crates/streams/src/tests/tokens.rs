@@ -148,6 +148,8 @@ fn parameters_are_known_given_once_and_never_weaken_the_stream() {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn whatever_is_sealed_opens(
         offset in 0..i64::MAX,

@@ -98,7 +98,7 @@ async fn holds(transactions: &[Vec<bool>], turns: &[(usize, usize)]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(highwater_testkit::config(40))]
 
     #[test]
     fn indicators_ordinals_and_counts_close_whatever_is_left_out_and_wherever_a_client_resumes(

@@ -14,7 +14,7 @@ use crate::trail::{self, Row};
 
 /// Lives of one history; `HW_CASES` scales it (rule T2).
 fn lives() -> u64 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(20)
+    highwater_testkit::rounds(20).into()
 }
 
 /// What must hold of a trail, whatever happened on the way.

@@ -12,7 +12,6 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::apache::Apache;
 use crate::bench::{Bench, Doomed, Life, PATIENCE, config};
 use crate::source::{Place, Server, events_before};
 use crate::trail::{self, Row};
@@ -83,17 +82,17 @@ fn check(rows: &[Row], server: &Server) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kill_anywhere_leaves_nothing_out_and_nothing_twice() {
     let bench = Bench::start(Server::new(0, 7)).await;
-    let lives = std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(20);
+    let lives = highwater_testkit::rounds(20).into();
     is_killed(&bench.bootstrap, &bench.server, lives, 0x5EED).await;
     check(&settled(&bench.reader).await, &bench.server);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn on_apache_kafka_too_a_kill_anywhere_leaves_nothing_out_and_nothing_twice() {
-    let node = Apache::start().await;
+    let bootstrap = highwater_testkit::KafkaNode::shared().address.to_string();
     let server = Server::new(0, 7);
-    is_killed(&node.bootstrap, &server, 6, 0x5EED).await;
-    check(&settled(&Reader::new(&node.bootstrap)).await, &server);
+    is_killed(&bootstrap, &server, 6, 0x5EED).await;
+    check(&settled(&Reader::new(&bootstrap)).await, &server);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a test may fail so")]
 
-mod apache;
 mod barrier;
 mod bench;
 mod changes;

@@ -129,7 +129,7 @@ fn numbers_have_the_bytes_that_dump_shows() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(cases()) })]
+    #![proptest_config(highwater_testkit::config(500))]
 
     #[test]
     fn values_come_back((value, kind) in typed_value()) {
@@ -168,8 +168,4 @@ proptest! {
         damage.into_iter().for_each(|(at, byte)| sent[at % length] = byte);
         converse(&sent);
     }
-}
-
-fn cases() -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(500)
 }

@@ -62,6 +62,8 @@ fn kind(number: u8, at: u32) -> Change {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn any_row_is_read_back(before in row(), after in row()) {
         let set = |(name, value): (&str, Option<String>)| {

@@ -330,15 +330,8 @@ impl Run {
     }
 }
 
-/// How many histories are tried; `HW_CASES` scales proofs.
-fn cases() -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(1_000)
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: cases(), failure_persistence: None, ..ProptestConfig::default()
-    })]
+    #![proptest_config(highwater_testkit::config(1_000))]
 
     #[test]
     fn every_row_is_applied_once_and_in_the_order_of_its_log(

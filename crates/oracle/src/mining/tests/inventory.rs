@@ -294,6 +294,8 @@ fn fault(copies: &[Copies], from: u64) -> Option<(Code, u64)> {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn the_chosen_logs_cover_the_range_or_an_error_names_the_hole(
         threads in prop::collection::vec(prop::collection::vec(copies(), 0..8), 1..4),

@@ -324,6 +324,8 @@ const VOCABULARY: &[&str] = &[
 ];
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     /// The cut behind a statement is never missed where the class says that numbers change.
     #[test]
     fn what_changes_numbers_is_always_a_reason_to_resolve_them(

@@ -388,7 +388,7 @@ fn row_id(row: u8) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
+    #![proptest_config(highwater_testkit::config(500))]
 
     #[test]
     fn the_same_changes_survive_as_in_the_model(

@@ -186,7 +186,7 @@ fn has_row(change: &Change, done: &[Done]) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
+    #![proptest_config(highwater_testkit::config(1_000))]
 
     // dbz-1914, dbz-1422, dbz-1735
     #[test]

@@ -157,13 +157,8 @@ fn check(actions: &[(u8, Action)], runs: &[Run], broken: Broken) {
     assert!(cluster.start().open() <= open, "a transaction that ended has chunks");
 }
 
-/// `HW_CASES` scales proofs.
-fn cases() -> u32 {
-    std::env::var("HW_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(500)
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), ..ProptestConfig::default() })]
+    #![proptest_config(highwater_testkit::config(500))]
 
     #[test]
     fn restarts_change_nothing(

@@ -183,6 +183,8 @@ fn bytes(value: &LobValue) -> Option<Vec<u8>> {
 }
 
 proptest! {
+    #![proptest_config(highwater_testkit::config(256))]
+
     #[test]
     fn what_is_published_was_in_the_table(steps in prop::collection::vec(step(), 1..12)) {
         let history = History::of(&steps);

@@ -1,0 +1,23 @@
+//! The real binary, run as users run it.
+
+#![allow(
+    unreachable_pub,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "tests"
+)]
+
+mod apache;
+mod backup;
+mod crash;
+mod disk;
+mod files;
+mod forwarding;
+mod guarded;
+mod http_users;
+#[path = "../../../../testing/power-loss/power_loss.rs"]
+mod power_loss;
+mod process;
+mod server;
+mod workers;

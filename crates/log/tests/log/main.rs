@@ -1,0 +1,24 @@
+//! The log on a real file system, and on a model that loses whatever was not synced.
+
+#![allow(unreachable_pub, clippy::print_stdout, clippy::unwrap_used, reason = "tests")]
+
+mod append;
+mod backup;
+mod compacted_transactions;
+mod compaction;
+mod dump_log;
+mod formats;
+mod group_commit;
+mod half_copied;
+mod holds;
+mod list_offsets;
+mod model;
+#[path = "../../../../testing/power-loss/power_loss.rs"]
+mod power_loss;
+mod real_disk;
+mod recovery;
+mod recovery_point;
+mod retention;
+mod slice;
+mod support;
+mod transactions;

@@ -1,0 +1,375 @@
+//! The connector as the worker drives it, over a simulated database.
+
+mod orders;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use highwater_connector::{
+    Config, ConnectorError, Generation, OffsetChange, OffsetVerdict, OwnRecord, Retry,
+    SourceConnector, SourceItem, SourceOffset, SourceRecord, SourceTask, Start, TaskStore,
+};
+use highwater_oracle::settings::{DatabaseSettings, QuerySettings};
+use highwater_oracle::{ErrorClass, OracleConnector, Session, SessionError, Sessions};
+use highwater_oracle_sim::{Call, Moment, Quirk, Simulation, SimulationSettings, ora};
+use serde_json::{Value, json};
+
+const JOURNAL: &str = "shop.cdc.txjournal";
+
+/// Sessions with one simulation, or none while it is away.
+struct Simulated(Mutex<Option<Simulation>>);
+
+impl Simulated {
+    fn of(simulation: &Simulation) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Some(simulation.clone()))))
+    }
+}
+
+impl Sessions for Simulated {
+    fn open(
+        &self,
+        _: &DatabaseSettings,
+        _: &QuerySettings,
+    ) -> Result<Box<dyn Session>, SessionError> {
+        match &*self.0.lock().unwrap() {
+            Some(simulation) => Ok(Box::new(simulation.session())),
+            None => Err(SessionError {
+                ora: Some(12_541),
+                class: ErrorClass::Transient,
+                message: "ORA-12541: no listener".to_owned(),
+            }),
+        }
+    }
+}
+
+/// What was stored without records, and what is in the journal.
+#[derive(Default)]
+struct Stored(Mutex<Vec<SourceOffset>>, Mutex<Vec<OwnRecord>>);
+
+#[async_trait]
+impl TaskStore for Stored {
+    async fn store(&self, offset: &SourceOffset) -> Result<(), ConnectorError> {
+        self.0.lock().unwrap().push(offset.clone());
+        Ok(())
+    }
+
+    async fn read_back(
+        &self,
+        topic: &str,
+        _: i64,
+        take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> Result<(), ConnectorError> {
+        self.1.lock().unwrap().iter().filter(|_| topic == JOURNAL).cloned().for_each(take);
+        Ok(())
+    }
+}
+
+struct Bench {
+    connector: OracleConnector,
+    config: Config,
+    store: Arc<Stored>,
+    _spill: tempfile::TempDir,
+}
+
+impl Bench {
+    fn new(sessions: Arc<Simulated>) -> Self {
+        Self::with(sessions, &[])
+    }
+
+    fn with(sessions: Arc<Simulated>, more: &[(&str, &str)]) -> Self {
+        let spill = tempfile::tempdir().unwrap();
+        let connector = OracleConnector::new(sessions);
+        let pairs = [
+            ("cdc.database.url", "simulated"),
+            ("cdc.database.user", "capture"),
+            ("cdc.database.password", "hush"),
+            ("cdc.tables.include", r"SHOP\..*"),
+            ("cdc.users.exclude", "BATCH"),
+            ("cdc.topic.prefix", "shop"),
+            ("cdc.snapshot.mode", "none"),
+            ("cdc.buffer.spill.dir", spill.path().to_str().unwrap()),
+        ];
+        let pairs = pairs.into_iter().chain(more.iter().copied());
+        let given: BTreeMap<_, _> =
+            pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let config = connector.config().parse(&given, &[]).unwrap();
+        assert!(connector.problems(&config).is_empty());
+        Self { connector, config, store: Arc::default(), _spill: spill }
+    }
+
+    async fn start(
+        &self,
+        offset: Option<SourceOffset>,
+    ) -> Result<Box<dyn SourceTask>, ConnectorError> {
+        let mut task = self.connector.task(&self.config)?;
+        let start = Start { offset, generation: Generation::from_bits(1), tables: Vec::new() };
+        task.start(start, self.store.clone()).await?;
+        Ok(task)
+    }
+}
+
+/// Everything until no change came for so long; each poll is stored.
+async fn records(task: &mut dyn SourceTask) -> Vec<SourceRecord> {
+    let (mut records, mut heard) = (Vec::new(), Instant::now());
+    while heard.elapsed() < Duration::from_millis(1_500) {
+        let polled = records.len();
+        records.extend(task.poll().await.unwrap().into_iter().filter_map(record));
+        let new: &[SourceRecord] = &records[polled..];
+        if new.iter().any(|record| record.hw.is_some()) {
+            heard = Instant::now();
+        }
+        if let Some(last) = new.last() {
+            task.committed(&*last.position).await.unwrap();
+        }
+    }
+    records
+}
+
+/// The redo position and number of each change, and the position behind all.
+async fn drain(task: &mut dyn SourceTask) -> (Vec<String>, Option<SourceOffset>) {
+    let records = records(task).await;
+    (changes(&records), records.last().map(|last| last.position.offset()))
+}
+
+fn changes(records: &[SourceRecord]) -> Vec<String> {
+    let hw = records.iter().filter_map(|record| record.hw.as_ref());
+    hw.map(|hw| format!("{} {}", hw.position, hw.index)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_position_is_stored_before_any_redo_is_read() {
+    let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
+    let bench = Bench::new(Simulated::of(&simulation));
+    let mut task = bench.start(None).await.unwrap();
+    let first = bench.store.0.lock().unwrap().clone();
+    assert_eq!(first.len(), 1, "{first:?}");
+    simulation.run(600);
+    let (changes, last) = drain(&mut *task).await;
+    assert!(changes.len() > 20, "{}", changes.len());
+    assert!(task.activity().starts_with("redo is read up to SCN "), "{}", task.activity());
+    assert!(task.facts().iter().any(|(name, _)| *name == "mined_to_scn"));
+    task.stop().await;
+
+    // From the first position all comes again, and from the last one nothing.
+    let mut again = bench.start(Some(first[0].clone())).await.unwrap();
+    assert_eq!(drain(&mut *again).await.0, changes);
+    again.stop().await;
+    let mut behind = bench.start(last).await.unwrap();
+    assert_eq!(drain(&mut *behind).await.0, Vec::<String>::new());
+    behind.stop().await;
+    assert_eq!(bench.store.0.lock().unwrap().len(), 1, "only the first start stores");
+}
+
+/// A slow machine only lengthens the measured time, so it cannot fail this test.
+#[tokio::test(flavor = "multi_thread")]
+async fn mining_pauses_at_the_end_of_the_redo_although_the_scn_always_advances() {
+    for actions_per_poll in [0, 1] {
+        let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
+        simulation.advance_scn_on_read();
+        let bench = Bench::new(Simulated::of(&simulation));
+        let mut task = bench.start(None).await.unwrap();
+        // Steps through the first backlog need no pause.
+        while simulation.mining_starts() < 8 {
+            task.poll().await.unwrap();
+        }
+        let (begun, before) = (Instant::now(), simulation.mining_starts());
+        while simulation.mining_starts() < before + 10 {
+            simulation.run(actions_per_poll);
+            task.poll().await.unwrap();
+        }
+        let starts = u128::from(simulation.mining_starts() - before);
+        let pauses = begun.elapsed().as_millis() / 100;
+        // A log switch takes one more step.
+        assert!(starts <= pauses + 3, "{starts} starts of LogMiner in {:?}", begun.elapsed());
+        task.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_is_away_is_tried_again_and_redo_that_is_missing_is_not() {
+    let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
+    let sessions = Simulated::of(&simulation);
+    let bench = Bench::new(sessions.clone());
+    *sessions.0.lock().unwrap() = None;
+    let away = bench.start(None).await.err().unwrap();
+    assert_eq!((away.code, away.retry), ("CDC-1001", Retry::Backoff), "{}", away.what);
+    assert!(bench.store.0.lock().unwrap().is_empty());
+
+    let missing = Simulation::at(SimulationSettings::seeded(3).with(Quirk::MissingScn), 200);
+    *sessions.0.lock().unwrap() = Some(missing.clone());
+    let mut task = bench.start(None).await.unwrap();
+    missing.run(2_000);
+    let mut records = Vec::new();
+    let failed = loop {
+        match task.poll().await {
+            Ok(items) => records.extend(items.into_iter().filter_map(record)),
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(failed.retry, Retry::Never, "{} {}", failed.code, failed.what);
+    assert_eq!(task.activity(), "not reading");
+
+    let told: Vec<Value> = records.iter().filter_map(event).collect();
+    let [startup, .., stop] = &told[..] else { panic!("{told:?}") };
+    assert_eq!(startup["type"], "startup");
+    assert_eq!((&stop["type"], &stop["details"]["code"]), (&json!("stop"), &json!(failed.code)));
+    // It is the last record of all, and its position no later than that of the one before.
+    let [.., before, last] = &records[..] else { panic!("{} records", records.len()) };
+    assert_eq!(event(last).as_ref(), Some(stop));
+    assert_eq!(last.position.offset(), before.position.offset());
+}
+
+fn record(item: SourceItem) -> Option<SourceRecord> {
+    match item {
+        SourceItem::Record(record) => Some(record),
+        _ => None,
+    }
+}
+
+/// What a record of the ops topic tells.
+fn event(record: &SourceRecord) -> Option<Value> {
+    let is_event = &*record.topic == "shop.cdc.ops";
+    is_event.then(|| serde_json::from_slice(record.value.as_ref().unwrap()).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_ends_while_its_database_is_lost() {
+    let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
+    let sessions = Simulated::of(&simulation);
+    let bench = Bench::new(sessions.clone());
+    let mut task = bench.start(None).await.unwrap();
+    let lost = || simulation.fail_next(Call::CurrentScn, Moment::Before, ora(3113, "end-of-file"));
+    for _ in 0..50 {
+        lost();
+        task.poll().await.unwrap();
+    }
+    let begun = Instant::now();
+    task.stop().await;
+    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_is_moved_only_to_redo_that_is_there() {
+    let simulation = Simulation::at(SimulationSettings::seeded(3), 600);
+    let bench = Bench::new(Simulated::of(&simulation));
+    let mut task = bench.start(None).await.unwrap();
+    task.stop().await;
+    let current = bench.store.0.lock().unwrap()[0].clone();
+    let verdict = async |scn: u64| {
+        let mut wanted = current.clone();
+        wanted.set("resume_scn", scn);
+        let change = OffsetChange {
+            current: Some(current.clone()),
+            wanted: Some(wanted),
+            allow_skip: false,
+        };
+        bench.connector.check_offset_change(&bench.config, &change).await.unwrap()
+    };
+    let now = current.number("resume_scn").unwrap().unsigned_abs();
+    assert!(matches!(verdict(now).await, OffsetVerdict::Accepted(Some(_))));
+    let OffsetVerdict::Refused { what, .. } = verdict(1).await else { panic!("it was accepted") };
+    assert!(what.contains("SCN"), "{what}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_transaction_comes_back_from_the_journal() {
+    let simulation = Simulation::at(SimulationSettings::seeded(5), 200);
+    let long = [("cdc.txjournal.threshold.events", "1")];
+    let bench = Bench::with(Simulated::of(&simulation), &long);
+    let mut task = bench.start(None).await.unwrap();
+    let first = bench.store.0.lock().unwrap()[0].clone();
+    simulation.run(600);
+    let before = records(&mut *task).await;
+    task.stop().await;
+    assert!(live(&before) > 0, "{} records", before.len());
+
+    *bench.store.1.lock().unwrap() = journal(&before);
+    let last = before.last().unwrap().position.offset();
+    let mut again = bench.start(Some(last)).await.unwrap();
+    let mut after = records(&mut *again).await;
+    let told = again.facts().into_iter().find(|(name, _)| *name == "journaled_transactions");
+    assert_eq!(told.unwrap().1, live(&before).to_string(), "{}", again.activity());
+    simulation.run(2_000);
+    after.extend(records(&mut *again).await);
+    again.stop().await;
+    let whole: Vec<SourceRecord> = before.iter().chain(&after).cloned().collect();
+    assert!(live(&whole) < live(&before) + 10, "what has ended is removed");
+
+    // The same as without a journal and without a stop.
+    let bench = Bench::new(Simulated::of(&simulation));
+    let mut undisturbed = bench.start(Some(first)).await.unwrap();
+    assert_eq!(drain(&mut *undisturbed).await.0, changes(&whole));
+    undisturbed.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_share_a_transaction_of_the_log_which_ends_with_one_of_them() {
+    let boundaries = async |most: &str| {
+        let simulation = Simulation::at(SimulationSettings::seeded(5), 100);
+        let start = simulation.scn().to_string();
+        simulation.run(1_000);
+        let more = [("cdc.eos.batch.max.records", most), ("cdc.start.scn", &start)];
+        let bench = Bench::with(Simulated::of(&simulation), &more);
+        let mut task = bench.start(None).await.unwrap();
+        let records = records(&mut *task).await;
+        task.stop().await;
+        assert!(records.last().unwrap().boundary);
+        let ends = records.iter().filter(|it| it.boundary).filter_map(|it| it.hw.as_ref());
+        ends.inspect(|hw| assert_eq!(hw.count, Some(hw.index + 1))).count()
+    };
+    let (single, shared) = (boundaries("1").await, boundaries("5000").await);
+    assert!(single > 3 * shared, "{single} and {shared}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_not_captured_any_more_comes_neither_from_the_redo_nor_from_the_journal() {
+    let simulation =
+        Simulation::new(SimulationSettings { pdbs: 2, ..SimulationSettings::seeded(5) });
+    let bench = |pdbs| {
+        let tables = ("cdc.tables.include", r".*\.SHOP\..*");
+        let more = [tables, ("cdc.database.pdbs", pdbs), ("cdc.txjournal.threshold.events", "1")];
+        Bench::with(Simulated::of(&simulation), &more)
+    };
+    let run = async |bench: &Bench, offset| {
+        let mut task = bench.start(offset).await.unwrap();
+        simulation.run(600);
+        simulation.switch_log(highwater_oracle::RedoThread(1));
+        let records = records(&mut *task).await;
+        task.stop().await;
+        records
+    };
+    let before = run(&bench("PDB1,PDB2"), None).await;
+    let last = before.last().unwrap().position.offset();
+    assert!(live(&before) > 1, "{last}");
+    let narrow = bench("pdb1");
+    *narrow.store.1.lock().unwrap() = journal(&before);
+    let after = run(&narrow, Some(last)).await;
+    let rows = after.iter().filter(|record| record.hw.is_some());
+    let rows =
+        rows.map(|row| serde_json::from_slice::<Value>(row.value.as_ref().unwrap()).unwrap());
+    assert!(rows.inspect(|row| assert_eq!(row["source"]["pdb"], "PDB1")).count() > 0);
+}
+
+/// The records of the journal, as they are read back.
+fn journal(records: &[SourceRecord]) -> Vec<OwnRecord> {
+    let own = records.iter().filter(|record| &*record.topic == JOURNAL);
+    let read = |(record, offset): (&SourceRecord, i64)| OwnRecord {
+        offset,
+        key: record.key.clone(),
+        value: record.value.clone(),
+    };
+    own.zip(0..).map(read).collect()
+}
+
+/// How many transactions have chunks.
+fn live(records: &[SourceRecord]) -> usize {
+    let mut chunks = BTreeMap::new();
+    for OwnRecord { key, value, .. } in journal(records) {
+        chunks.insert(key.unwrap(), value.is_some());
+    }
+    let held = chunks.iter().filter(|(_, is_held)| **is_held);
+    let key = held.map(|(key, _)| serde_json::from_slice::<Value>(key).unwrap());
+    key.map(|key| key["xid"].to_string()).collect::<BTreeSet<_>>().len()
+}

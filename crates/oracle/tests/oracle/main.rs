@@ -1,0 +1,9 @@
+//! The Oracle source over the simulated database, and its statement decoder.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, reason = "tests")]
+
+mod connector;
+mod replay;
+mod round_trip;
+mod sql_redo;
+mod two_readers;

@@ -1,0 +1,278 @@
+//! Histories that once came out wrong.
+
+use highwater_oracle_sim::{Quirk, SimulationSettings};
+
+use crate::replay::judge;
+use crate::replay::life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
+
+/// What such a history is made of.
+struct Case<'a> {
+    seed: u64,
+    threads: u32,
+    pdbs: u32,
+    quirks: &'a [Quirk],
+    actions: u64,
+    pace: u64,
+    stops: &'a [Stop],
+    journal: Long,
+}
+
+fn holds(case: Case<'_>) {
+    let Case { seed, threads, pdbs, quirks, actions, pace, stops, journal } = case;
+    let plan = Plan {
+        settings: SimulationSettings {
+            threads,
+            pdbs,
+            log_bytes: 6_000,
+            quirks: quirks.iter().copied().collect(),
+            ..SimulationSettings::seeded(seed)
+        },
+        actions,
+        pace,
+        stops: stops.to_vec(),
+        delivery: Delivery::AtLeastOnce,
+        faults: None,
+        edit: None,
+        reads: Reads::Redo,
+        wire: None,
+        journal,
+    };
+    assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
+}
+
+#[test]
+fn tables_that_came_and_went_before_they_are_read() {
+    use Quirk::*;
+    holds(Case {
+        seed: 16_494_114_470_084_023_421,
+        threads: 2,
+        pdbs: 0,
+        quirks: &[
+            LateStrands,
+            ZeroAddress,
+            ZeroCommitAddress,
+            PartialXid,
+            SplitStatements,
+            ArrayDeletes,
+            SamePdbXids,
+            ZeroXid,
+            Orphans,
+            ReusedXid,
+            MissingStart,
+            Ddl,
+        ],
+        actions: 68,
+        pace: 1,
+        stops: &[Stop { records: 130, acknowledged: 17, lost: Lost::Nothing }],
+        journal: Long::None,
+    });
+}
+
+#[test]
+fn a_ddl_whose_transaction_has_ended_and_whose_key_is_used_again() {
+    use Quirk::*;
+    holds(Case {
+        seed: 14_909_225_543_577_717_750,
+        threads: 1,
+        pdbs: 0,
+        quirks: &[PartialXid, SamePdbXids, ZeroXid, ReusedXid, Partitions],
+        actions: 109,
+        pace: 1,
+        stops: &[Stop { records: 230, acknowledged: 21, lost: Lost::Nothing }],
+        journal: Long::None,
+    });
+}
+
+#[test]
+fn a_part_of_a_transaction_whose_commit_has_no_address() {
+    use Quirk::*;
+    holds(Case {
+        seed: 1_283_137_695_612_320_328,
+        threads: 2,
+        pdbs: 0,
+        quirks: &[
+            LateStrands,
+            ZeroAddress,
+            ZeroCommitAddress,
+            PartialXid,
+            SplitStatements,
+            ArrayDeletes,
+            SamePdbXids,
+            ZeroXid,
+            MissingStart,
+            ClosedPdb,
+        ],
+        actions: 231,
+        pace: 8,
+        stops: &[Stop { records: 109, acknowledged: 24, lost: Lost::Nothing }],
+        journal: Long::None,
+    });
+}
+
+/// The rows of an array DELETE share an address, and a chunk of the journal ended between them: those behind
+/// it were taken for rows that had come back, and lost.
+#[test]
+fn rows_at_one_address_that_a_chunk_of_the_journal_parts() {
+    use Quirk::*;
+    holds(Case {
+        seed: 12_995_180_501_351_377_377,
+        threads: 1,
+        pdbs: 0,
+        quirks: &[
+            ZeroAddress,
+            ZeroCommitAddress,
+            ArrayDeletes,
+            SamePdbXids,
+            Orphans,
+            LobPieces,
+            IndexOrganised,
+        ],
+        actions: 189,
+        pace: 2,
+        stops: &[Stop { records: 155, acknowledged: 48, lost: Lost::Nothing }],
+        journal: Long::Above(2),
+    });
+}
+
+/// A ROLLBACK row without sequence and address, of an earlier transaction of the slot, is read again with each
+/// step of its log: it closed what the present one had open for large objects.
+#[test]
+fn the_end_of_an_earlier_transaction_of_the_slot_closes_nothing() {
+    use Quirk::*;
+    holds(Case {
+        seed: 1_460_838_685_716_876_326,
+        threads: 1,
+        pdbs: 2,
+        quirks: &[
+            LateStrands,
+            ZeroAddress,
+            ZeroCommitAddress,
+            PartialXid,
+            ZeroXid,
+            Orphans,
+            ReusedXid,
+            MissingStart,
+            LobPieces,
+            IndexOrganised,
+            TimedOut,
+            LaggingLog,
+        ],
+        actions: 264,
+        pace: 1,
+        stops: &[
+            Stop { records: 1, acknowledged: 0, lost: Lost::Nothing },
+            Stop { records: 1, acknowledged: 0, lost: Lost::Nothing },
+        ],
+        journal: Long::None,
+    });
+}
+
+/// The row that ends a rollback to a savepoint, without sequence and address, is read again with each step of
+/// its log: it closed what its own transaction had opened for large objects since.
+#[test]
+fn the_end_of_a_rollback_to_a_savepoint_closes_nothing_later() {
+    use Quirk::*;
+    holds(Case {
+        seed: 4_760_966_915_330_156_882,
+        threads: 3,
+        pdbs: 1,
+        quirks: &[
+            LateStrands,
+            ZeroAddress,
+            ZeroCommitAddress,
+            PartialXid,
+            ZeroXid,
+            MissingStart,
+            LobPieces,
+        ],
+        actions: 260,
+        pace: 13,
+        stops: &[
+            Stop { records: 281, acknowledged: 86, lost: Lost::Others },
+            Stop { records: 369, acknowledged: 37, lost: Lost::Others },
+        ],
+        journal: Long::All,
+    });
+}
+
+/// A row of an object that came and went ended a step when it was read by the present dictionary, and was not
+/// asked for when the step was read again by one in the redo: a late row behind it moved the mark over it.
+#[test]
+fn a_row_of_an_object_that_is_gone_ends_a_step_in_both_readings() {
+    use Quirk::*;
+    let plan = Plan {
+        settings: SimulationSettings {
+            threads: 3,
+            pdbs: 1,
+            log_bytes: 6_000,
+            quirks: [
+                LateStrands,
+                PartialXid,
+                SplitStatements,
+                ArrayDeletes,
+                SamePdbXids,
+                IndexOrganised,
+                Partitions,
+                Ddl,
+                LogSwitchInRead,
+            ]
+            .into_iter()
+            .collect(),
+            ..SimulationSettings::seeded(89_667_879_458_331_494)
+        },
+        actions: 347,
+        pace: 20,
+        stops: vec![
+            Stop { records: 362, acknowledged: 45, lost: Lost::Journal },
+            Stop { records: 164, acknowledged: 59, lost: Lost::Journal },
+        ],
+        delivery: Delivery::ExactlyOnce,
+        faults: None,
+        edit: None,
+        reads: Reads::Redo,
+        wire: None,
+        journal: Long::Above(2),
+    };
+    assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
+}
+
+/// A chunk that was not acknowledged, of a start whose position had no address yet, was used, and with it the rows
+/// of an earlier transaction of the key were left out.
+#[test]
+fn chunks_behind_a_position_without_address_are_mined_again() {
+    use Quirk::*;
+    let plan = Plan {
+        settings: SimulationSettings {
+            threads: 2,
+            pdbs: 1,
+            log_bytes: 6_000,
+            quirks: [
+                LateStrands,
+                PartialXid,
+                SplitStatements,
+                ArrayDeletes,
+                ReusedXid,
+                MissingStart,
+                IndexOrganised,
+                ClosedPdb,
+                LaggingLog,
+            ]
+            .into_iter()
+            .collect(),
+            ..SimulationSettings::seeded(14_293_873_501_569_080_058)
+        },
+        actions: 70,
+        pace: 41,
+        stops: vec![
+            Stop { records: 319, acknowledged: 3, lost: Lost::Others },
+            Stop { records: 164, acknowledged: 79, lost: Lost::Journal },
+        ],
+        delivery: Delivery::AtLeastOnce,
+        faults: Some(53),
+        edit: None,
+        reads: Reads::Redo,
+        wire: None,
+        journal: Long::Above(1),
+    };
+    assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
+}

@@ -1,0 +1,251 @@
+//! Cases that other capture engines had trouble with, by the number of the issue.
+
+use std::ops::ControlFlow;
+
+use highwater_connector::SourceRecord;
+use highwater_oracle::mining::table_filter::{ColumnFilter, TableFilter};
+use highwater_oracle::{
+    ArchiveDestination, ClientSession, Code, Database, LogQuery, MiningStart, OpenTransaction,
+    RedoLog, RedoRow, RowQuery, Scn, Session, SessionError, TableLayout, TableName, TableObject,
+    TableRead, TableRow, ThreadState,
+};
+use highwater_oracle_sim::{Quirk, SimSession, Simulation, SimulationSettings};
+
+use crate::replay::judge::{self, value};
+use crate::replay::life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
+use crate::replay::watch::{Watch, sparing};
+
+/// Histories of a kind, each with an early stop, a later one, and two transactions acknowledged in part.
+fn hold(quirks: &[Quirk], delivery: Delivery) {
+    for seed in 1..=40 {
+        let plan = Plan {
+            settings: SimulationSettings {
+                log_bytes: 6_000,
+                quirks: quirks.iter().copied().collect(),
+                ..sparing(seed)
+            },
+            actions: 200,
+            pace: 5,
+            stops: vec![stop(6, 99), stop(40, 55), stop(90, 80)],
+            delivery,
+            faults: None,
+            edit: None,
+            reads: Reads::Redo,
+            wire: None,
+            journal: Long::None,
+        };
+        let run = Run::of(&plan);
+        assert_eq!((judge::judge(&run, &plan), run.failure), (Ok(()), None), "seed {seed}");
+    }
+}
+
+/// A stop that loses nothing of what was given out.
+fn stop(records: usize, acknowledged: u8) -> Stop {
+    Stop { records, acknowledged, lost: Lost::Nothing }
+}
+
+/// dbz-2779: a transaction that is open at the first start, and commits after a restart, arrives whole;
+/// those that had ended stay out.
+#[test]
+fn what_is_open_at_the_first_start_arrives_whole_after_a_restart() {
+    hold(&[Quirk::LateStrands, Quirk::MissingStart], Delivery::AtLeastOnce);
+}
+
+/// ddl-under-dml: definitions change while others commit and transactions stay open.
+#[test]
+fn a_ddl_among_changes_loses_no_row() {
+    hold(&[Quirk::Ddl, Quirk::Partitions], Delivery::AtLeastOnce);
+}
+
+/// dbz-2184: a row that is inserted and then updated in its transaction, with large objects.
+#[test]
+fn an_update_of_a_new_row_with_large_objects_is_delivered() {
+    hold(&[Quirk::LobPieces], Delivery::ExactlyOnce);
+}
+
+/// dbz-1914, dbz-1422, dbz-1735, dbz-1917: a rollback to a savepoint takes back what is behind it, large
+/// objects included, also over several steps.
+#[test]
+fn a_rollback_to_a_savepoint_takes_back_what_is_behind_it() {
+    let rollbacks = [Quirk::PartialXid, Quirk::ZeroAddress, Quirk::ArrayDeletes, Quirk::LobPieces];
+    hold(&rollbacks, Delivery::AtLeastOnce);
+}
+
+/// dbz-2683: START rows of zeros open nothing.
+#[test]
+fn start_rows_of_zeros_open_nothing() {
+    hold(&[Quirk::ZeroXid], Delivery::AtLeastOnce);
+}
+
+/// dbz-2781, dbz-2475: nothing that is captured changes, and the position goes on with the database.
+#[test]
+fn the_position_goes_on_where_nothing_captured_changes() {
+    let simulation = Simulation::at(SimulationSettings::seeded(4), 100);
+    let others = TableFilter::new(&[r"NOBODY\..*".to_owned()], &[], false).unwrap();
+    let records = Watch::first(&simulation, |it| it.tables = others).run().records();
+    let resumes: Vec<i64> = records
+        .iter()
+        .map(|record| record.position.offset().number("resume_scn").unwrap())
+        .collect();
+    assert!(resumes.is_sorted(), "{resumes:?}");
+    let (first, last) = (resumes[0], resumes[resumes.len() - 1]);
+    let now = i64::try_from(simulation.scn().0).unwrap();
+    assert!(last > first && now - last < (now - first) / 10, "{first} to {last}, now {now}");
+    assert!(records.iter().all(|record| record.hw.is_none()));
+}
+
+/// The database does not know a transaction any more, but its session is there: nobody says that its end
+/// will not come.
+#[test]
+fn a_transaction_whose_session_lives_is_no_orphan() {
+    let released = |is_alive: bool| {
+        let orphans = SimulationSettings::seeded(7).with(Quirk::Orphans);
+        let simulation = Simulation::at(orphans, 100);
+        let session = Watched { is_alive, ..Watched::rewriting(simulation.session(), |_| {}) };
+        let mut watch = Watch::open(&simulation, Box::new(session), None, |_| {}).unwrap();
+        watch.run().events("transaction-orphan-released").len()
+    };
+    assert!(released(false) > 0, "there are orphans");
+    assert_eq!(released(true), 0);
+}
+
+/// dbz-1599: columns that are left out are so when a DDL brings them, too, and in rows from before it that
+/// a dictionary in the redo has read.
+#[test]
+fn columns_that_a_ddl_brings_are_left_out() {
+    let shown = |patterns: &[String]| {
+        let has_added = |record: &&SourceRecord| {
+            record.hw.is_some() && value(record)["after"].to_string().contains("\"ADDED_")
+        };
+        let histories = (1..=10).map(|seed| {
+            let simulation = Simulation::at(sparing(seed).with(Quirk::Ddl), 100);
+            let left_out = ColumnFilter::new(patterns, false).unwrap();
+            let records = Watch::first(&simulation, |it| it.columns = left_out).run().records();
+            records.iter().filter(has_added).count()
+        });
+        histories.sum::<usize>()
+    };
+    assert!(shown(&[]) > 0, "columns are added");
+    assert_eq!(shown(&[r".*\.ADDED_\d+".to_owned()]), 0);
+}
+
+/// A TRUNCATE takes all rows of a table, and stands in the trail where it was done.
+#[test]
+fn a_truncate_is_a_record_of_the_trail() {
+    let (mut told, mut done) = (0, 0);
+    for seed in 1..=5 {
+        let simulation = Simulation::at(sparing(seed).with(Quirk::Ddl), 100);
+        let records = Watch::first(&simulation, |_| {}).run().records();
+        told += records.iter().filter(|record| value(record)["op"] == "t").count();
+        let definitions = simulation.definitions();
+        let is_truncate = |text: &str| text.to_uppercase().starts_with("TRUNCATE TABLE");
+        done += definitions.iter().filter(|definition| is_truncate(&definition.text)).count();
+    }
+    assert!(0 < told && told == done, "{told} of {done}");
+}
+
+/// The dictionary has the object under a name that is not captured, so its rows were in no query.
+#[test]
+fn a_table_that_was_renamed_before_it_was_looked_up_stops_the_task() {
+    let rewrite = |row: &mut RedoRow| {
+        if row.sql_redo.as_ref().is_some_and(|sql| sql.starts_with("GRANT")) {
+            row.sql_redo = Some("ALTER TABLE SHOP.CARTS RENAME TO \"BIN$1\"".to_owned());
+            (row.table, row.object.number) = (Some("CARTS".to_owned()), 7);
+        }
+    };
+    let simulation = Simulation::at(sparing(1).with(Quirk::Ddl), 100);
+    let session = Box::new(Watched::rewriting(simulation.session(), rewrite));
+    let mut watch = Watch::open(&simulation, session, None, |_| {}).unwrap();
+    assert_eq!(watch.follow(), Err(Code::DictionaryUnavailable));
+}
+
+/// A session with a database of which every client is there, or none.
+pub(crate) struct Watched {
+    session: SimSession,
+    is_alive: bool,
+    /// Changes each row.
+    rewrite: fn(&mut RedoRow),
+    /// Whether the dictionary lists one object a table.
+    pub(crate) hides_partitions: bool,
+}
+
+impl Watched {
+    pub(crate) const fn rewriting(session: SimSession, rewrite: fn(&mut RedoRow)) -> Self {
+        Self { session, is_alive: true, rewrite, hides_partitions: false }
+    }
+}
+
+impl Session for Watched {
+    fn database(&mut self) -> Result<Database, SessionError> {
+        self.session.database()
+    }
+
+    fn current_scn(&mut self) -> Result<Scn, SessionError> {
+        self.session.current_scn()
+    }
+
+    fn threads(&mut self) -> Result<Vec<ThreadState>, SessionError> {
+        self.session.threads()
+    }
+
+    fn archive_destinations(&mut self) -> Result<Vec<ArchiveDestination>, SessionError> {
+        self.session.archive_destinations()
+    }
+
+    fn logs(&mut self, query: &LogQuery) -> Result<Vec<RedoLog>, SessionError> {
+        self.session.logs(query)
+    }
+
+    fn start_mining(&mut self, start: &MiningStart) -> Result<(), SessionError> {
+        self.session.start_mining(start)
+    }
+
+    fn rows(
+        &mut self,
+        query: &RowQuery,
+        take: &mut dyn FnMut(RedoRow) -> ControlFlow<()>,
+    ) -> Result<(), SessionError> {
+        self.session.rows(query, &mut |mut row| {
+            (self.rewrite)(&mut row);
+            take(row)
+        })
+    }
+
+    fn end_mining(&mut self) {
+        self.session.end_mining();
+    }
+
+    fn open_transactions(&mut self) -> Result<Vec<OpenTransaction>, SessionError> {
+        self.session.open_transactions()
+    }
+
+    fn is_alive(&mut self, _: &ClientSession) -> Result<bool, SessionError> {
+        Ok(self.is_alive)
+    }
+
+    fn table_objects(&mut self) -> Result<Vec<TableObject>, SessionError> {
+        let mut objects = self.session.table_objects()?;
+        objects.dedup_by(|one, other| self.hides_partitions && one.table == other.table);
+        Ok(objects)
+    }
+
+    fn layout(&mut self, table: &TableName) -> Result<Option<TableLayout>, SessionError> {
+        self.session.layout(table)
+    }
+
+    fn scn_at(&mut self, time_us: i64) -> Result<Option<Scn>, SessionError> {
+        self.session.scn_at(time_us)
+    }
+
+    fn table_rows(
+        &mut self,
+        read: &TableRead<'_>,
+        take: &mut dyn FnMut(TableRow) -> ControlFlow<()>,
+    ) -> Result<(), SessionError> {
+        self.session.table_rows(read, take)
+    }
+
+    fn reconnect(&mut self) -> Result<(), SessionError> {
+        self.session.reconnect()
+    }
+}

@@ -1,0 +1,363 @@
+//! Holds what was delivered against the books of the database.
+
+use std::collections::{BTreeMap, HashSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use highwater_connector::SourceRecord;
+use highwater_oracle::transaction::journal_record::JournalRecord;
+use highwater_oracle::{Code, OracleError, Scn, Verb};
+use highwater_oracle_sim::{CommittedChange, CommittedTransaction, Definitions, Quirk, RowImage};
+use serde_json::Value;
+
+use crate::replay::edit::{Edited, Intent};
+use crate::replay::life::{self, Plan, Restart, Run};
+use crate::replay::settings;
+
+/// A change by its place: the position of its commit, which names its thread, and its index.
+type Identity = (String, u64);
+
+/// What is wrong with a run, if anything is.
+pub(crate) fn judge(run: &Run, plan: &Plan) -> Result<(), String> {
+    judge_lanes(run, plan).map_err(|wrong| format!("{wrong}\n  {}", books(run)))
+}
+
+/// The commits of the books, for a person.
+fn books(run: &Run) -> String {
+    let commits = run.simulation.history().into_iter().flat_map(|history| history.transactions);
+    let commits = commits.map(|it| {
+        let address = it.commit.address.map(|address| address.to_string()).unwrap_or_default();
+        format!(
+            "{} {} scn {} at {address}, {} changes",
+            it.commit.thread,
+            it.key,
+            it.commit.scn,
+            it.changes.len()
+        )
+    });
+    let commits: Vec<_> = commits.take(120).collect();
+    format!(
+        "began at {}, {:?}, starts {:?}, commits:\n  {}",
+        run.began,
+        run.edited,
+        run.starts,
+        commits.join("\n  ")
+    )
+}
+
+/// Whether an engine may stop for good: where redo is not known to be of a captured table, or not in
+/// which layout. What it delivered before is judged all the same.
+pub(crate) fn may_stop(failure: &OracleError, run: &Run, plan: &Plan) -> bool {
+    let has_definitions =
+        [Quirk::Partitions, Quirk::Ddl].iter().any(|quirk| plan.settings.quirks.contains(quirk));
+    let may_be_unknown = plan.settings.definitions == Definitions::Restless || !was_described(run);
+    // A column that was added and dropped again before either DDL was read leaves no version.
+    let is_unseen_column = failure.code == Code::Decode && failure.what.contains("names column");
+    has_definitions
+        && may_be_unknown
+        && (failure.code == Code::DictionaryUnavailable || is_unseen_column)
+}
+
+/// Whether the first life came further than to describe its tables.
+fn was_described(run: &Run) -> bool {
+    let first = &run.log[..run.starts.first().map_or(run.log.len(), |second| second.begins)];
+    first.iter().any(|record| record.hw.is_some())
+}
+
+fn judge_lanes(run: &Run, plan: &Plan) -> Result<(), String> {
+    if let Some(failure) = run.failure.as_ref().filter(|failure| !may_stop(failure, run, plan)) {
+        return Err(format!("the engine failed: {failure}"));
+    }
+    repeats(run)?;
+    let edited = run.edited.as_ref().filter(|edited| edited.intent != Intent::MineAgain);
+    let delivered = delivered(&run.log[edited.map_or(0, |edited| edited.begins)..]);
+    let acknowledged = acknowledged(&run.log[..edited.map_or(0, |edited| edited.stored)]);
+    for history in run.simulation.history() {
+        let (mut expected, mut cut) = (Vec::new(), HashSet::new());
+        for transaction in history.transactions {
+            match owed(run, edited, &acknowledged, &transaction) {
+                Owed::Whole => expected.extend(transaction.changes),
+                Owed::Any => drop(cut.insert(name(&transaction))),
+                Owed::Nothing => {}
+            }
+        }
+        let thread = history.thread.0;
+        let own = delivered.iter().filter(|came| came["source"]["redo_thread"] == thread);
+        let rows: Vec<_> =
+            own.filter(|came| is_row(came) && !cut.contains(&transaction_of(came))).collect();
+        compare(thread, &rows, &expected, run.failure.is_none())?;
+    }
+    if run.failure.is_some() {
+        return Ok(());
+    }
+    if plan.settings.definitions != Definitions::Restless {
+        definitions(run, &delivered, edited.map_or(run.began, |edited| edited.scn.max(run.began)))?;
+    }
+    journal(run)
+}
+
+/// What has to come of a transaction.
+enum Owed {
+    Nothing,
+    Whole,
+    /// An edit has cut it.
+    Any,
+}
+
+/// A transaction by the SCN of its commit, and its id.
+type Name = (String, String);
+
+fn name(transaction: &CommittedTransaction) -> Name {
+    (transaction.commit.scn.to_string(), transaction.key.xid.to_string())
+}
+
+fn transaction_of(came: &Value) -> Name {
+    let text = |field: &str| came["source"][field].as_str().unwrap().to_owned();
+    (text("commit_scn"), text("txId"))
+}
+
+/// Transactions whose last change is among these records.
+fn acknowledged(records: &[SourceRecord]) -> HashSet<Name> {
+    let is_last =
+        |it: &&SourceRecord| it.hw.as_ref().is_some_and(|hw| hw.count == Some(hw.index + 1));
+    records.iter().filter(is_last).map(|record| transaction_of(&value(record))).collect()
+}
+
+/// To go back never loses what was not acknowledged; to go forward never brings what lies before.
+fn owed(
+    run: &Run,
+    edited: Option<&Edited>,
+    acknowledged: &HashSet<Name>,
+    transaction: &CommittedTransaction,
+) -> Owed {
+    let commit = transaction.commit.scn;
+    let is_new = commit >= run.began && !acknowledged.contains(&name(transaction));
+    match edited.map(|edited| (edited.intent, edited.scn.max(run.began))) {
+        // The present SCN may still get redo, so that no step reads it.
+        _ if commit >= run.simulation.scn() => Owed::Nothing,
+        None | Some((Intent::DeliverAgain, _)) if is_new => Owed::Whole,
+        None => Owed::Nothing,
+        Some((_, scn)) if transaction.start >= scn => Owed::Whole,
+        Some((Intent::SkipForward, scn)) if commit < scn => Owed::Nothing,
+        Some(_) => Owed::Any,
+    }
+}
+
+/// Each DDL from an SCN on that changed a table or its rows came as a record, once.
+fn definitions(run: &Run, delivered: &[Value], from: Scn) -> Result<(), String> {
+    let owed = run.simulation.definitions().into_iter().filter(|ddl| ddl.at.scn >= from);
+    for ddl in owed.filter(|ddl| !ddl.text.starts_with("GRANT")) {
+        let op = if ddl.text.starts_with("TRUNCATE") { "t" } else { "ddl" };
+        let scn = ddl.at.scn.to_string();
+        let is_it = |came: &&Value| came["op"] == op && came["source"]["scn"] == scn;
+        let count = delivered.iter().filter(is_it).count();
+        if count != 1 {
+            return Err(format!("{count} records came of {ddl:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Of what has ended nothing is left in the journal.
+fn journal(run: &Run) -> Result<(), String> {
+    let mut chunks = BTreeMap::new();
+    for JournalRecord { key, value } in life::journal(&run.log) {
+        match value {
+            Some(_) => drop(chunks.insert(key, ())),
+            None => drop(chunks.remove(&key)),
+        }
+    }
+    let of = |key: &Vec<u8>| -> Value { serde_json::from_slice(key).unwrap() };
+    let left: HashSet<String> =
+        chunks.keys().map(of).map(|key| format!("{}:{}", key["con_id"], key["xid"])).collect();
+    if left.len() != run.journaled {
+        return Err(format!(
+            "{} transactions are journaled, and chunks left of {left:?}",
+            run.journaled
+        ));
+    }
+    Ok(())
+}
+
+/// The values of changes, in the order in which each came first.
+fn delivered(log: &[SourceRecord]) -> Vec<Value> {
+    let mut seen = HashSet::new();
+    let is_first = |record: &&SourceRecord| identity(record).is_some_and(|it| seen.insert(it));
+    log.iter().filter(is_first).map(value).collect()
+}
+
+pub(crate) fn identity(record: &SourceRecord) -> Option<Identity> {
+    record.hw.as_ref().map(|hw| (hw.position.clone(), hw.index))
+}
+
+fn is_row(came: &Value) -> bool {
+    matches!(came["op"].as_str(), Some("c" | "u" | "d"))
+}
+
+pub(crate) fn value(record: &SourceRecord) -> Value {
+    record.value.as_ref().map_or(Value::Null, |value| serde_json::from_slice(value).unwrap())
+}
+
+/// Nothing that a start's position covers comes again.
+pub(crate) fn repeats(run: &Run) -> Result<(), String> {
+    for (nth, Restart { covered, begins }) in run.starts.iter().enumerate() {
+        let stored = covered.iter().cloned().flatten().filter_map(|at| identity(run.log.get(at)?));
+        let stored: HashSet<_> = stored.collect();
+        let ends = run.starts.get(nth + 1).map_or(run.log.len(), |next| next.begins);
+        for record in run.log.get(*begins..ends).unwrap_or_default() {
+            if let Some(again) = identity(record).filter(|identity| stored.contains(identity)) {
+                let value = value(record);
+                return Err(format!(
+                    "start {nth} covers {covered:?}, and brings again {again:?}: {value}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn compare(
+    thread: u32,
+    delivered: &[&Value],
+    expected: &[CommittedChange],
+    is_whole: bool,
+) -> Result<(), String> {
+    let mut wanted = expected.iter();
+    for (at, record) in delivered.iter().enumerate() {
+        let Some(change) = wanted.as_slice().first() else {
+            left_over(record, || format!("thread {thread} delivered more than there is"))?;
+            continue;
+        };
+        let Err(wrong) = same(record, change) else {
+            wanted.next();
+            continue;
+        };
+        left_over(record, || {
+            format!("change {at} of thread {thread}: {wrong}\n  expected {change:?}")
+        })?;
+    }
+    match wanted.next() {
+        Some(next) if is_whole => {
+            Err(format!("thread {thread} did not deliver all that was committed; next {next:?}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// How many calls of `DBMS_LOB` a group of rows stands for is not told, so that one of which some were
+/// taken back is kept as an update of which no large object is known: it may say nothing new.
+fn left_over(came: &Value, wrong: impl FnOnce() -> String) -> Result<(), String> {
+    let (before, after) = (came["before"].as_object(), came["after"].as_object());
+    let says_nothing = before.zip(after).is_some_and(|(before, after)| {
+        let new = after.iter().filter(|(column, value)| before.get(*column) != Some(value));
+        new.map(|(_, value)| is_unknown(value)).reduce(|one, other| one && other) == Some(true)
+    });
+    if came["op"] == "u" && says_nothing {
+        return Ok(());
+    }
+    Err(format!("{}\n  came {came}", wrong()))
+}
+
+fn same(came: &Value, change: &CommittedChange) -> Result<(), String> {
+    let op = match change.verb {
+        Verb::Insert => "c",
+        Verb::Update => "u",
+        Verb::Delete => "d",
+    };
+    if came["op"] != op || came["source"]["table"] != *change.table.table {
+        return Err("another row".to_owned());
+    }
+    image(&came["before"], change.before.as_ref()).map_err(|wrong| format!("before: {wrong}"))?;
+    image(&came["after"], change.after.as_ref()).map_err(|wrong| format!("after: {wrong}"))
+}
+
+fn image(came: &Value, expected: Option<&RowImage>) -> Result<(), String> {
+    let Some(expected) = expected else {
+        return if came.is_null() { Ok(()) } else { Err("there is one".to_owned()) };
+    };
+    for (column, text) in expected {
+        let value = came.get(column).ok_or_else(|| format!("column {column} is absent"))?;
+        if !is_same(value, text.as_deref()) {
+            return Err(format!("column {column} is {value}, not {text:?}"));
+        }
+    }
+    let is_told =
+        |(column, value): &(&String, &Value)| expected.contains_key(*column) || !is_unknown(value);
+    let told = came.as_object().map_or(0, |came| came.iter().filter(is_told).count());
+    if told == expected.len() { Ok(()) } else { Err(format!("it has {told} columns")) }
+}
+
+/// Whether a value is what the books show as this text.
+pub(crate) fn is_same(value: &Value, text: Option<&str>) -> bool {
+    match (value, text) {
+        (Value::Null, None) => true,
+        _ if is_unknown(value) => false,
+        (Value::String(value), Some(text)) => is_same_text(value, text),
+        (Value::Number(value), Some(text)) => is_same_number(&value.to_string(), text),
+        _ => false,
+    }
+}
+
+/// Text is the same, or the numbers of a time are; bytes are the same, in base64 and in hexadecimal digits.
+fn is_same_text(value: &str, text: &str) -> bool {
+    let is_bytes = || hex(&STANDARD.decode(value).unwrap_or_default()).eq_ignore_ascii_case(text);
+    value == text
+        || time(text).is_some_and(|text| time(value) == Some(text))
+        || (!value.is_empty() && is_bytes())
+        || is_same_number(value, text)
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A word stands for a large object whose value the redo does not tell.
+pub(crate) fn is_unknown(value: &Value) -> bool {
+    *value == settings::UNAVAILABLE || *value == settings::UNAVAILABLE_BYTES
+}
+
+/// A moment or an interval without what says nothing: zeros around its numbers, plus signs, and the zone of UTC.
+fn time(text: &str) -> Option<String> {
+    let is_separator = |letter| " :+-".contains(letter);
+    let text = text.trim_end_matches("+00:00").replace(" +", "+").replace(" -", "-");
+    let text = text.trim_start_matches('+').trim_end();
+    let mut plain = String::new();
+    for part in text.split_inclusive(is_separator) {
+        let number = part.trim_end_matches(is_separator);
+        plain += &(digits(number)? + &part[number.len()..]);
+    }
+    let is_zero = !plain.contains(|letter: char| letter.is_ascii_digit());
+    let unsigned = usize::from(is_zero && text.starts_with('-'));
+    text.contains([':', '-']).then(|| plain.split_off(unsigned))
+}
+
+/// A decimal without the zeros in front of it and behind its fraction.
+fn digits(number: &str) -> Option<String> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let is_number = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    let plain = format!("{}.{}", whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+    is_number.then(|| plain.trim_end_matches('.').to_owned())
+}
+
+/// Binary floating point is written with an exponent; decimals have to be the same digit by digit.
+fn is_same_number(value: &str, text: &str) -> bool {
+    let decimal = |it: &str| Some((it.starts_with('-'), digits(it.trim_start_matches('-'))?));
+    match decimal(text) {
+        Some(text) => decimal(value) == Some(text),
+        None => value.parse::<f64>().is_ok_and(|value| text.parse() == Ok(value)),
+    }
+}
+
+#[test]
+fn values_that_only_look_alike_are_told_apart() {
+    assert!(is_same_text("2024-05-06 07:08:09.5+02:00", "2024-05-06 07:08:09.500 +02:00"));
+    assert!(is_same_text("-1-11", "-0001-11") && is_same_text("0.5", ".5"));
+    for (value, text) in [
+        ("2024-10-01", "2024-01-10"),
+        ("1-11", "-0001-11"),
+        ("07:08:09.5", "07:08:09.05"),
+        ("12345678901234567890", "12345678901234567891"),
+    ] {
+        assert!(!is_same_text(value, text), "{value} {text}");
+    }
+}

@@ -1,0 +1,234 @@
+//! The central property: whatever the history, wherever the engine is stopped and whatever was
+//! acknowledged, what was delivered plus what is delivered after each restart is the committed history of
+//! each redo thread, in its order, and only what was not acknowledged comes again.
+
+mod cases;
+mod corpus;
+mod edit;
+mod joined;
+mod judge;
+mod life;
+mod settings;
+mod snapshots;
+mod troubles;
+mod watch;
+mod wire;
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use highwater_oracle_sim::{Definitions, Quirk, Quirks, SimulationSettings};
+use highwater_testkit::seed;
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed, TestCaseError, TestRunner};
+
+use edit::{Edit, Intent};
+use life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
+
+/// How many histories are tried.
+fn cases() -> u32 {
+    highwater_testkit::cases(1_000)
+}
+
+/// How long a smaller history is looked for that fails, too.
+fn shrinks() -> u32 {
+    highwater_testkit::number("HW_SHRINKS").unwrap_or(400)
+}
+
+fn stop() -> impl Strategy<Value = Stop> {
+    let lost = prop_oneof![Just(Lost::Nothing), Just(Lost::Journal), Just(Lost::Others)];
+    (1..400usize, 0..100u8, lost).prop_map(|(records, acknowledged, lost)| Stop {
+        records,
+        acknowledged,
+        lost,
+    })
+}
+
+/// What the engine is known to live with.
+const QUIRKS: [Quirk; 17] = [
+    Quirk::LateStrands,
+    Quirk::ZeroAddress,
+    Quirk::ZeroCommitAddress,
+    Quirk::PartialXid,
+    Quirk::SplitStatements,
+    Quirk::ArrayDeletes,
+    Quirk::SamePdbXids,
+    Quirk::ZeroXid,
+    Quirk::Orphans,
+    Quirk::ReusedXid,
+    Quirk::MissingStart,
+    Quirk::IndexOrganised,
+    Quirk::TimedOut,
+    Quirk::LogSwitchInRead,
+    Quirk::LaggingLog,
+    Quirk::LobPieces,
+    Quirk::ClosedPdb,
+];
+
+/// The same of definitions that change. An engine may stop at them, so that most histories have none.
+const DEFINITIONS: [Quirk; 2] = [Quirk::Partitions, Quirk::Ddl];
+
+/// Quirks that every history has, by the names in `HW_QUIRKS`.
+fn forced() -> Quirks {
+    let names = std::env::var("HW_QUIRKS").unwrap_or_default();
+    names.split(',').filter_map(|name| Quirk::named(name.trim())).collect()
+}
+
+/// How often calls fail, in half of the cases or as `HW_FAULTS` says.
+fn faults() -> impl Strategy<Value = Option<u64>> {
+    let forced = highwater_testkit::number("HW_FAULTS");
+    (any::<bool>(), 10..60u64).prop_map(move |(has, one_in)| forced.or(has.then_some(one_in)))
+}
+
+fn quirks() -> impl Strategy<Value = Quirks> {
+    let quirks = proptest::sample::subsequence(&QUIRKS, 0..=QUIRKS.len());
+    let definitions = proptest::sample::subsequence(&DEFINITIONS, 1..=DEFINITIONS.len());
+    let definitions = prop_oneof![3 => Just(Vec::new()), 1 => definitions];
+    (quirks, definitions)
+        .prop_map(|(quirks, more)| quirks.into_iter().chain(more).chain(forced()).collect())
+}
+
+fn definitions() -> impl Strategy<Value = Definitions> {
+    prop_oneof![Just(Definitions::Restless), Just(Definitions::Sparing { rarity: 1 })]
+}
+
+fn long() -> impl Strategy<Value = Long> {
+    prop_oneof![2 => Just(Long::None), 2 => (0..4u64).prop_map(Long::Above), 1 => Just(Long::All)]
+}
+
+fn plan() -> impl Strategy<Value = Plan> {
+    let sizes = (1..=3u32, 0..=2u32, 40..400u64, 1..60u64);
+    let ends = (proptest::collection::vec(stop(), 0..6), faults());
+    let delivery = prop_oneof![Just(Delivery::AtLeastOnce), Just(Delivery::ExactlyOnce)];
+    (any::<u64>(), sizes, (quirks(), definitions()), ends, (delivery, long())).prop_map(
+        |(seed, sizes, (quirks, definitions), (stops, faults), (delivery, journal))| {
+            let (threads, pdbs, actions, pace) = sizes;
+            Plan {
+                settings: SimulationSettings {
+                    threads,
+                    pdbs,
+                    log_bytes: 6_000,
+                    quirks,
+                    definitions,
+                    ..SimulationSettings::seeded(seed)
+                },
+                actions,
+                pace,
+                stops,
+                delivery,
+                faults,
+                journal,
+                edit: None,
+                reads: Reads::Redo,
+                wire: None,
+            }
+        },
+    )
+}
+
+/// A history whose offset is edited by hand behind its first stop.
+fn edited(intent: Intent) -> impl Strategy<Value = Plan> {
+    let reach = prop_oneof![0..5u64, 0..=100u64];
+    (plan(), stop(), reach).prop_map(move |(mut plan, stop, reach)| {
+        plan.stops.insert(0, stop);
+        Plan { edit: Some(Edit { intent, reach }), ..plan }
+    })
+}
+
+/// A history whose first start has a snapshot, by keys or by ROWIDs.
+fn joined() -> impl Strategy<Value = Plan> {
+    let reads = prop_oneof![Just(Reads::Tables), Just(Reads::TablesAndLobs)];
+    (plan(), reads, any::<bool>(), 0..15u64).prop_map(
+        |(plan, reads, has_primary_keys, first_rows)| {
+            let settings = SimulationSettings { has_primary_keys, first_rows, ..plan.settings };
+            Plan { settings, reads, pace: plan.pace.div_ceil(6), ..plan }
+        },
+    )
+}
+
+/// Histories are tried by so many threads, each with a seed of its own.
+const RUNNERS: u32 = 4;
+
+/// Histories that are tried, and what is counted of them.
+#[derive(Default)]
+struct Trial {
+    cases: u32,
+    tried: AtomicU32,
+    /// How many had something from the journal.
+    restored: AtomicU32,
+    /// How many ended with a stop at a layout that cannot be known.
+    stopped: AtomicU32,
+}
+
+impl Trial {
+    fn run(&self, runner: u32, plans: &impl Strategy<Value = Plan>) -> Result<(), String> {
+        let config = Config {
+            cases: self.cases.div_ceil(RUNNERS),
+            rng_seed: RngSeed::Fixed(seed().wrapping_mul(RUNNERS.into()) + u64::from(runner)),
+            max_shrink_iters: shrinks(),
+            ..highwater_testkit::config(self.cases)
+        };
+        let tried = TestRunner::new(config).run(plans, |plan| self.judge(&plan));
+        tried.map_err(|error| format!("HW_SEED={}: {error}", seed()))
+    }
+
+    fn judge(&self, plan: &Plan) -> Result<(), TestCaseError> {
+        let run = Run::of(plan);
+        self.restored.fetch_add(u32::from(run.restored > 0), Ordering::Relaxed);
+        self.stopped.fetch_add(u32::from(run.failure.is_some()), Ordering::Relaxed);
+        let tried = self.tried.fetch_add(1, Ordering::Relaxed) + 1;
+        if tried.is_multiple_of(10_000) {
+            println!("{tried} of {} histories", self.cases);
+        }
+        judged(&run, plan).map_err(|wrong| TestCaseError::fail(format!("{wrong}\n{plan:?}")))
+    }
+}
+
+fn judged(run: &Run, plan: &Plan) -> Result<(), String> {
+    if plan.reads == Reads::Redo { judge::judge(run, plan) } else { joined::judge(run, plan) }
+}
+
+/// Tries so many histories of a kind.
+fn hold<S: Strategy<Value = Plan>>(cases: u32, plans: impl Fn() -> S + Sync) {
+    let trial = Trial { cases, ..Trial::default() };
+    let run = |runner| trial.run(runner, &plans());
+    let failures: Vec<String> = std::thread::scope(|scope| {
+        let runners: Vec<_> = (0..RUNNERS).map(|runner| scope.spawn(move || run(runner))).collect();
+        runners.into_iter().filter_map(|runner| runner.join().unwrap().err()).collect()
+    });
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    let (restored, stopped) = (trial.restored.into_inner(), trial.stopped.into_inner());
+    let counts = format!("of {cases} histories {restored} had the journal, {stopped} were stopped");
+    println!("{counts}");
+    // Or too little is said of the journal, or of how histories end.
+    assert!(restored > cases / 20 && stopped < cases / 4, "{counts}");
+}
+
+#[test]
+fn a_restart_delivers_what_was_not_acknowledged() {
+    hold(cases(), plan);
+}
+
+#[test]
+fn snapshot_and_stream_together_are_the_tables() {
+    hold(cases() / 5, joined);
+}
+
+#[test]
+fn both_hold_through_driver_and_double() {
+    hold(cases() / 20, || wire::wired(prop_oneof![2 => plan(), 1 => joined()]));
+}
+
+#[test]
+fn to_mine_again_loses_nothing_and_brings_nothing_twice() {
+    hold(cases() / 10, || edited(Intent::MineAgain));
+}
+
+#[test]
+fn without_the_last_commit_what_lies_behind_the_scn_comes_again() {
+    hold(cases() / 10, || edited(Intent::DeliverAgain));
+}
+
+#[test]
+fn to_skip_forward_leaves_out_what_lies_before_and_nothing_else() {
+    hold(cases() / 10, || edited(Intent::SkipForward));
+}

@@ -1,0 +1,112 @@
+//! Between engine and simulation: the real driver, and a server that speaks to it and fails.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_oracle::engine::Stopped;
+use highwater_oracle::mining::MiningError;
+use highwater_oracle::settings::{Settings, definition};
+use highwater_oracle::{OracleError, Session, Sessions as _};
+use highwater_oracle_double::{Double, Fault, Instance, Listening, Profile};
+use highwater_oracle_driver::Driver;
+use highwater_oracle_sim::{Simulation, SimulationSettings};
+use proptest::prelude::*;
+
+use crate::replay::life::{Delivery, Long, Plan, Reads, Run};
+
+/// What an engine has to get over, whichever answer it befalls.
+const FAULTS: [Fault; 4] = [Fault::Cut, Fault::CutInside, Fault::Corrupt, Fault::Refuse(1089)];
+
+const PROFILES: [Profile; 2] = [Profile::V19, Profile::V23];
+
+/// Answers at the end of a run that are all of turns in which nothing is new, at least: three a turn, and most of
+/// the quiet turns.
+const IDLE_ANSWERS: u64 = 3 * 28;
+
+/// The server of a case.
+#[derive(Clone, Debug)]
+pub(crate) struct Wire {
+    profile: Profile,
+    /// Each with the number of the answer that it befalls.
+    faults: Vec<(u64, Fault)>,
+}
+
+/// These cases, through the driver. A call of the engine is several of the simulation there.
+pub(crate) fn wired(plans: impl Strategy<Value = Plan>) -> impl Strategy<Value = Plan> {
+    let faults = proptest::collection::vec((0..1_500u64, proptest::sample::select(&FAULTS)), 0..10);
+    (plans, proptest::sample::select(&PROFILES), faults).prop_map(|(plan, profile, faults)| Plan {
+        wire: Some(Wire { profile, faults }),
+        faults: plan.faults.map(|one_in| one_in * 3),
+        ..plan
+    })
+}
+
+/// A simulation behind a listener.
+pub(crate) struct Served {
+    double: Double,
+    settings: Settings,
+}
+
+impl Served {
+    pub(crate) fn new(simulation: &Simulation, wire: &Wire) -> Self {
+        let listening =
+            Listening { profile: wire.profile, largest_packet: 8_192, ..Listening::default() };
+        let double = Double::start(listening, Arc::new(Instance::new(simulation.clone()))).unwrap();
+        wire.faults.iter().for_each(|(at, fault)| double.plan(*at, *fault));
+        let keys = [
+            ("cdc.database.host", "127.0.0.1"),
+            ("cdc.database.port", &double.port().to_string()),
+            ("cdc.database.service", "ORCL"),
+            ("cdc.database.user", "c##cdc"),
+            ("cdc.database.password", "secret"),
+            ("cdc.tables.include", ".*"),
+            ("cdc.topic.prefix", "shop"),
+            // So small that there are several lists, fetches and ranges of ROWIDs.
+            ("cdc.mining.inlist.max", "3"),
+            ("cdc.mining.fetch.size", "100"),
+            ("cdc.snapshot.fetch.size", "2"),
+        ];
+        let keys = BTreeMap::from(keys.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        Self { double, settings: Settings::new(&definition().parse(&keys, &[]).unwrap()).unwrap() }
+    }
+
+    pub(crate) fn session(&self) -> Result<Box<dyn Session>, Stopped> {
+        let opened = Driver::default().open(&self.settings.database, &self.settings.queries);
+        opened.map_err(|error| OracleError::from(MiningError::from(error)).into())
+    }
+}
+
+/// A short history with a snapshot: logon, dictionary, chunks and steps.
+fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
+    Plan {
+        settings: SimulationSettings {
+            first_rows: 2,
+            ..SimulationSettings::seeded(crate::replay::seed())
+        },
+        actions: 16,
+        pace: 16,
+        stops: Vec::new(),
+        delivery: Delivery::ExactlyOnce,
+        faults: None,
+        journal: Long::None,
+        edit: None,
+        reads: Reads::Tables,
+        wire: Some(Wire { profile, faults }),
+    }
+}
+
+/// Each answer has one of the faults in `make test`, and all of them where there are more cases.
+#[test]
+fn a_fault_at_any_answer_loses_nothing() {
+    let whole = Run::of(&short(Profile::V19, Vec::new()));
+    let answers = whole.served.unwrap().double.messages() - IDLE_ANSWERS;
+    assert!(answers > 100, "{answers}");
+    for (answer, round) in (0..answers)
+        .flat_map(|at| (0..crate::replay::cases().div_ceil(1_000).min(8)).map(move |it| (at, it)))
+    {
+        let nth = answer as usize + round as usize;
+        let plan =
+            short(PROFILES[nth / FAULTS.len() % 2], vec![(answer, FAULTS[nth % FAULTS.len()])]);
+        assert_eq!(crate::replay::judged(&Run::of(&plan), &plan), Ok(()), "{plan:?}");
+    }
+}
