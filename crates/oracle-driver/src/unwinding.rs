@@ -51,22 +51,18 @@ mod tests {
         }
     }
 
-    /// In a process of its own: the harness ends by taking the hook away, which waits for whoever stands in it.
     #[test]
     fn a_panic_that_would_abort_the_process_is_told() {
-        if std::env::var_os("HW_PANICS").is_none() {
-            let mut own = std::process::Command::new(std::env::current_exe().unwrap());
-            let ended = own.arg("a_panic_that_would").env("HW_PANICS", "1").output().unwrap();
-            return assert_eq!(ended.status.code(), Some(7), "{ended:?}");
-        }
-        let (said, heard) = mpsc::channel();
-        let work = || {
-            let _statement = PanicsAgain;
-            panic!("first");
-        };
-        std::thread::spawn(move || {
-            super::never(move |words| said.send(words.to_owned()).unwrap(), work);
+        highwater_testkit::in_own_process("a_panic_that_would", || {
+            let (said, heard) = mpsc::channel();
+            let work = || {
+                let _statement = PanicsAgain;
+                panic!("first");
+            };
+            std::thread::spawn(move || {
+                super::never(move |words| said.send(words.to_owned()).unwrap(), work);
+            });
+            assert_eq!(heard.recv().unwrap(), "first");
         });
-        std::process::exit(if heard.recv().is_ok_and(|words| words == "first") { 7 } else { 8 });
     }
 }

@@ -125,6 +125,10 @@ fn nobody_waits_for_a_server_that_is_frozen() {
 /// Some of these make the driver panic over a number.
 #[test]
 fn no_damaged_byte_of_an_answer_ends_the_process() {
+    highwater_testkit::in_own_process("no_damaged_byte_of_an_answer", damage_each_byte);
+}
+
+fn damage_each_byte() {
     let flip = |place: usize| {
         let rig = rig(Listening {
             profile: [Profile::V19, Profile::V23][place % 2],
