@@ -1,4 +1,4 @@
-.PHONY: help demo demo-oracle demo-servicenow test test-oracle-server soak bench-postgres bench-log bench-worker bench-oracle bench-servicenow bench-streams compat compat-connect compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
+.PHONY: help demo demo-oracle demo-servicenow test test-full release-build test-oracle-server soak bench-postgres bench-log bench-worker bench-oracle bench-servicenow bench-streams compat compat-connect compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -12,7 +12,8 @@ help:
 	@echo "KAFKA=apache make demo  the same on Apache Kafka; KAFKA=apache-sasl: over TLS and with a SCRAM login"
 	@echo "make demo-oracle   the same for the Oracle source, over a SIMULATED Oracle of two redo threads"
 	@echo "make demo-servicenow  a SIMULATED ServiceNow to the log to a stream, and back through the sink"
-	@echo "make test          everything that is checked: format, lints, tests, the demo and its four breaks"
+	@echo "make test          what CI runs: lints, tests with fixed seeds, the demos, the tutorials, the release checks"
+	@echo "make test-full     the same with new seeds and more cases, plus comparisons with peers, mutants and floods"
 	@echo "make test-oracle-server URL=host:port/service ORACLE_USER=name  the Oracle source against a real server of yours"
 	@echo "make soak          the proofs of the log, of the sources and of streams in full length: two or three days; SHARE=100 make soak: a hundredth"
 	@echo "make mutants-log   leaves out each sync and each cut of the log: a test must notice every one"
@@ -48,7 +49,11 @@ demo-servicenow:
 
 test:
 	@testing/install/install.sh test compat
-	@python3 testing/test.py
+	@python3 testing/suite/run.py
+
+test-full:
+	@testing/install/install.sh test compat
+	@python3 testing/suite/run.py --full
 
 test-oracle-server:
 	@testing/install/install.sh test
@@ -78,29 +83,34 @@ mutants-log:
 fuzz:
 	@testing/fuzz/fuzz.sh $(or $(MINUTES),10) $(ENTRIES)
 
-bench-postgres:
-	@testing/install/install.sh test
-	@python3 testing/bench/drain.py
+# Benchmarks measure the release build. The server is built last and alone, so it gets no test's features.
+RELEASE = HIGHWATER_BUILT="$(abspath $(or $(CARGO_TARGET_DIR),target))/release"
+bench-oracle: BENCH_TOOL = -p highwater --example bench_oracle
+bench-servicenow: BENCH_TOOL = -p highwater-servicenow-sim
+bench-streams: BENCH_TOOL = -p highwater --example bench_streams
 
-bench-log:
+release-build:
 	@testing/install/install.sh test
-	@python3 testing/bench/log.py
+	$(if $(BENCH_TOOL),cargo build --release --locked $(BENCH_TOOL))
+	cargo build --release --locked -p highwater
 
-bench-worker:
-	@testing/install/install.sh test
-	@python3 testing/bench/worker.py
+bench-postgres: release-build
+	@$(RELEASE) python3 testing/bench/drain.py
 
-bench-streams:
-	@testing/install/install.sh test
-	@python3 testing/bench/streams.py
+bench-log: release-build
+	@$(RELEASE) python3 testing/bench/log.py
 
-bench-oracle:
-	@testing/install/install.sh test
-	@python3 testing/bench/oracle.py
+bench-worker: release-build
+	@$(RELEASE) python3 testing/bench/worker.py
 
-bench-servicenow:
-	@testing/install/install.sh
-	@python3 testing/bench/servicenow.py
+bench-streams: release-build
+	@$(RELEASE) python3 testing/bench/streams.py
+
+bench-oracle: release-build
+	@$(RELEASE) python3 testing/bench/oracle.py
+
+bench-servicenow: release-build
+	@$(RELEASE) python3 testing/bench/servicenow.py
 
 compat:
 	@testing/install/install.sh test compat

@@ -19,6 +19,7 @@ RULE = re.compile(r'\brule!\(\s*"([^"]+)"\s*,')
 ENVIRONMENT = {
     "HW_SHRINKS": "0",
     "HW_SEED": "1",
+    "HW_SCALE": "4",
     "PROPTEST_MAX_SHRINK_ITERS": "0",
 }
 

@@ -90,10 +90,10 @@ class Bench:
     @staticmethod
     def build_load():
         """The load of librdkafka."""
-        command = ["cargo", "build", "--locked", "-p", "highwater-broker", "--example", "load"]
+        command = ["cargo", "build", "--release", "--locked", "-p", "highwater-broker", "--example", "load"]
         subprocess.run(command, cwd=REPOSITORY, check=True)
         folder = os.environ.get("CARGO_TARGET_DIR") or os.path.join(REPOSITORY, "target")
-        return os.path.join(folder, "debug", "examples", "load")
+        return os.path.join(folder, "release", "examples", "load")
 
     def run(self):
         """Everything; returns the exit code."""

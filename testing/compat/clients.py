@@ -90,7 +90,7 @@ def in_rust(_name):
     """The command of rdkafka's program, built unless the tests built it."""
     if built := os.environ.get("HIGHWATER_BUILT"):
         return [os.path.join(built, "examples", "rdkafka_client")]
-    run("cargo", "build", "--locked", "-p", "highwater-broker", "--example", "rdkafka_client", cwd=REPOSITORY)
+    run("cargo", "build", "--locked", "--workspace", "--example", "rdkafka_client", cwd=REPOSITORY)
     return [os.path.join(target(), "debug", "examples", "rdkafka_client")]
 
 

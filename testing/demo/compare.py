@@ -33,6 +33,7 @@ for it:
 """
 
 import argparse
+import gc
 import json
 import os
 import sys
@@ -316,6 +317,7 @@ def main():
     parser.add_argument("folder", help="a recorded run, as collect.py and the client leave it")
     parser.add_argument("--exactly-once", action="store_true", help="no record may stand twice in the log")
     arguments = parser.parse_args()
+    gc.disable()  # millions of rows stay alive to the end, so collecting only costs time
     result, remarks = compare(arguments.folder)
     for remark in remarks:
         print(f"  {remark}")

@@ -16,7 +16,7 @@ def build():
     """The server, the program that reads the books of a simulated database, and the one that serves it."""
     built = os.environ.get("HIGHWATER_BUILT")
     if not built:
-        packages = ["-p", "highwater", "-p", "highwater-oracle-sim", "-p", "highwater-oracle-double", "--bins"]
+        packages = ["--workspace", "--bins"]
         subprocess.run(["cargo", "build", "--locked", *packages], cwd=REPOSITORY, check=True)
         built = os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
     return [os.path.join(built, name) for name in ("highwater", "oracle-sim", "oracle-double")]

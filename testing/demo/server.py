@@ -15,7 +15,7 @@ def build():
     """Builds the binary with the profile that the tests use, unless they built it; returns its path."""
     if built := os.environ.get("HIGHWATER_BUILT"):
         return os.path.relpath(os.path.join(built, "highwater"))
-    subprocess.run(["cargo", "build", "--locked", "-p", "highwater"], cwd=REPOSITORY, check=True)
+    subprocess.run(["cargo", "build", "--locked", "--workspace", "--bin", "highwater"], cwd=REPOSITORY, check=True)
     described = subprocess.run(
         ["cargo", "metadata", "--format-version", "1", "--no-deps", "--locked"],
         cwd=REPOSITORY, check=True, stdout=subprocess.PIPE,

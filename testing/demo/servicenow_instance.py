@@ -17,7 +17,7 @@ def build():
     """The server and the simulator."""
     built = os.environ.get("HIGHWATER_BUILT")
     if not built:
-        packages = ["-p", "highwater", "-p", "highwater-servicenow-sim"]
+        packages = ["--workspace", "--bin", "highwater", "--bin", "servicenow-sim"]
         subprocess.run(["cargo", "build", "--locked", *packages], cwd=REPOSITORY, check=True)
         built = os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
     return os.path.join(built, "highwater"), os.path.join(built, "servicenow-sim")

@@ -3,7 +3,7 @@
 
 The built book (target/book) is checked as a browser sees it: pages, anchors, images. The pages beside
 it (README.md and the like) are checked as they stand. Every page must also be in SUMMARY.md, or
-mdBook would leave it out.
+mdBook would leave it out. With --sources there is no book, and the links of its Markdown files are checked.
 """
 
 import html.parser
@@ -86,12 +86,12 @@ def broken_in_book(pages):
                 yield f"{path}: {link}: no such anchor"
 
 
-def broken_beside():
+def broken_beside(names=BESIDE):
     """What the links of the pages beside the book miss."""
-    for name in BESIDE:
+    for name in names:
         for link in MARKDOWN_LINK.findall(FENCE.sub("", read(os.path.join(REPOSITORY, name)))):
             target, _, anchor = link.partition("#")
-            there = os.path.join(REPOSITORY, target or name)
+            there = os.path.join(REPOSITORY, os.path.join(os.path.dirname(name), target) if target else name)
             if is_elsewhere(link):
                 continue
             if not os.path.exists(there):
@@ -109,13 +109,13 @@ def left_out():
 
 def main():
     """Prints what is wrong; the exit code says whether anything was."""
-    pages = book_pages()
-    problems = [*broken_in_book(pages), *broken_beside(), *left_out()]
+    sources = [os.path.join("docs", path) for path in files_below(DOCS, ".md")] if "--sources" in sys.argv else []
+    pages = {} if sources else book_pages()
+    problems = [*broken_in_book(pages), *broken_beside([*BESIDE, *sources]), *left_out()]
     for problem in problems:
         print(problem)
-    links = sum(len(page.links) for page in pages.values())
-    print(f"{len(pages)} pages, {links} links, {len(problems)} problems")
-    sys.exit(1 if problems or not pages else 0)
+    print(f"{len(pages or sources)} pages, {len(problems)} problems")
+    sys.exit(1 if problems or not (pages or sources) else 0)
 
 
 if __name__ == "__main__":

@@ -65,7 +65,7 @@ def binary_folder():
     """Where the tests' binary is built."""
     if built := os.environ.get("HIGHWATER_BUILT"):
         return built
-    subprocess.run(["cargo", "build", "--locked", "-q", "-p", "highwater", "-p", "highwater-oracle-double"], cwd=REPOSITORY, check=True)
+    subprocess.run(["cargo", "build", "--locked", "-q", "--workspace", "--bins"], cwd=REPOSITORY, check=True)
     return os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
 
 

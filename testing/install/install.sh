@@ -52,6 +52,7 @@ if [ "${2:-}" = compat ]; then
     # kafkajs is one of the clients that `make compat` runs.
     want node nodejs
     want npm npm
+    want shellcheck shellcheck
 fi
 have_postgres || missing+=(postgresql)
 

@@ -24,7 +24,7 @@ def build():
     """The scripted server, built unless the tests built it."""
     built = os.environ.get("HIGHWATER_BUILT")
     if not built:
-        run("cargo", "build", "--locked", "-p", "highwater-oracle-double", "--example", "scripted_oracle", cwd=REPOSITORY)
+        run("cargo", "build", "--locked", "--workspace", "--example", "scripted_oracle", cwd=REPOSITORY)
     return os.path.join(built or os.path.join(target(), "debug"), "examples", "scripted_oracle")
 
 

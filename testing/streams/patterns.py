@@ -112,7 +112,7 @@ def judge(shop, clients):
 def main():
     """One run."""
     install()
-    rounds, seed = int(os.environ.get("HW_CASES", 4)), int(os.environ.get("HW_SEED", random.randrange(10**6)))
+    rounds, seed = int(os.environ.get("HW_CASES", 4)), int(os.environ.get("HW_SEED", 1))
     print(f"{rounds} rounds, HW_SEED={seed}", flush=True)
     rng = random.Random(seed)
     with opened() as shop:

@@ -21,7 +21,7 @@ def install():
     if "HIGHWATER_INSTALLED" in os.environ:
         return
     if "HIGHWATER_BUILT" not in os.environ:
-        run("cargo", "build", "--locked", "-p", "highwater-client", "--examples", cwd=REPOSITORY)
+        run("cargo", "build", "--locked", "--workspace", "--examples", cwd=REPOSITORY)
     python = os.path.join(prepared("-".join(PACKAGES).replace("==", "-"), make_environment), "bin", "python")
     with tempfile.TemporaryDirectory(prefix="highwater-library-") as folder:
         run(python, *INSTALL, "--no-deps", "--no-build-isolation", "--target", folder, str(LIBRARY))

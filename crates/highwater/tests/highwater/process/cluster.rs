@@ -58,7 +58,7 @@ impl Server {
                 return Self { child, said, url: url.trim().to_owned() };
             }
         }
-        panic!("the server ended: {said}");
+        panic!("the server ended with {}: {said}", child.wait().unwrap());
     }
 }
 

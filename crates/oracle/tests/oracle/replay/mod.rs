@@ -26,7 +26,7 @@ use life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 
 /// How many histories are tried.
 fn cases() -> u32 {
-    highwater_testkit::cases(1_000)
+    highwater_testkit::cases(300)
 }
 
 /// How long a smaller history is looked for that fails, too.

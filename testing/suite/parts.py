@@ -1,0 +1,88 @@
+"""The parts of `make test` and `make test-full`, apart from the Rust test programs."""
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+
+import demos
+from runner import REPOSITORY, Part, Result
+
+TESTING = REPOSITORY / "testing"
+PYTHON = sys.executable
+
+
+def commands(name: str, *steps: Sequence[str], full: bool = False, alone: bool = False) -> Part:
+    """Returns a part that runs commands one after another."""
+
+    def work(result: Result) -> None:
+        for step in steps:
+            result.test(step)
+
+    return Part(name, work, full=full, alone=alone)
+
+
+def script(path: str, *arguments: str) -> list[str]:
+    """Returns the command for a Python script under testing/."""
+    return [PYTHON, str(TESTING / path), *arguments]
+
+
+def unit_tests(folder: str) -> list[str]:
+    """Returns the command for the unit tests of a folder under testing/."""
+    return [PYTHON, "-m", "unittest", "discover", "-s", str(TESTING / folder), "-t", str(TESTING / folder)]
+
+
+def documentation(result: Result) -> None:
+    """Checks links, error pages and promises. The book is built only where mdBook needs no compiling."""
+    has_book = result.run([TESTING / "docs" / "book.sh", "--find"])[0] == 0
+    if has_book:
+        result.test([TESTING / "docs" / "book.sh"])
+    result.test(script("docs/links.py", *([] if has_book else ["--sources"])))
+    for step in (script("docs/codes.py"), script("docs/promises.py"), unit_tests("docs")):
+        result.test(step)
+
+
+# These need no build.
+STATIC = [
+    commands("format", ["cargo", "fmt", "--all", "--check"]),
+    commands("house", script("house/house.py"), unit_tests("house")),
+    commands("lint", script("lint/lint.py"), unit_tests("lint")),
+    Part("docs", documentation),
+    commands("comparator", unit_tests("demo")),
+    commands("suite", unit_tests("suite")),
+]
+
+BUILT = [
+    # Cargo runs one command at a time in a target folder, so these share a part.
+    commands(
+        "clippy",
+        ["cargo", "test", "--workspace", "--locked", "--doc"],
+        ["nice", "cargo", "clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"],
+    ),
+    Part("demo", demos.passes),
+    Part("demo-apache", partial(demos.passes, KAFKA="apache-sasl")),
+    Part("demo-oracle", partial(demos.passes_and_notices_damage, prefix="oracle_")),
+    Part("demo-servicenow", partial(demos.passes_and_notices_damage, prefix="servicenow_")),
+    commands("tutorial", script("docs/tutorial.py")),
+    commands("released", *(script(f"released/{name}.py") for name in ("stored", "resume", "surface", "python_client"))),
+    commands("dist", [str(REPOSITORY / "packaging" / "test.sh")]),
+    commands("libraries", script("streams/libraries/check.py")),
+    commands("asyncapi", script("streams/asyncapi.py")),
+    commands("oracle-position", script("demo/oracle_position.py")),
+    commands("oracle-tools", script("demo/oracle_tools.py")),
+    commands("oracle-snapshot", script("demo/oracle_snapshot.py")),
+    commands("servicenow", script("servicenow/check.py")),
+    Part("demo-damage", partial(demos.passes_and_notices_damage, prefix=""), full=True),
+    Part("nosuppress", demos.fails_without_suppression, full=True),
+    Part("demo-exactly-once", partial(demos.passes, DEMO_EXACTLY_ONCE="1"), full=True),
+    commands("patterns", script("streams/patterns.py"), full=True),
+    commands("oracle-drivers", script("oracle/drivers.py"), full=True),
+    commands("compat", script("compat/compat.py"), full=True),
+    commands("connect", unit_tests("connect"), script("connect/connect.py"), full=True),
+    commands("takeover", script("connect/takeover.py"), full=True),
+    commands("mutants-log", script("mutants_log.py"), full=True),
+    commands("streams", script("streams/proofs.py"), full=True, alone=True),
+    commands("hostile", script("hostile/hostile.py"), full=True, alone=True),
+]
+
+# The longest parts start first, so that no core is idle at the end.
+LONGEST = ["cargo/oracle/replay", "clippy", "demo-apache", "demo", "demo-oracle", "cargo/log/model", "cargo/postgres"]

@@ -1,0 +1,155 @@
+"""Runs the parts of a test suite in parallel and reports their results."""
+
+import os
+import re
+import signal
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+# Only ends a command that hangs. HW_SCALE multiplies it, as it does the work.
+TIMEOUT_SECONDS = 3600
+# How long the scripts that hold servers may take to stop them after a test has ended.
+CLEANUP_SECONDS = 30
+RUST_RESULT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.M)
+PYTHON_RESULT = re.compile(r"^Ran (\d+) tests? in", re.M)
+
+_running: set[int] = set()
+_interrupted = threading.Event()
+
+
+@dataclass
+class Result:
+    """Collects the output, the test counts and the CPU time of one part."""
+
+    name: str
+    output: str = ""
+    passed: int = 0
+    failed: int = 0
+    seconds: float = 0.0
+    cpu_seconds: float = 0.0
+
+    def run(
+        self, command: Sequence[str | Path], cwd: Path = REPOSITORY, env: Mapping[str, str] | None = None
+    ) -> tuple[int, str]:
+        """Runs a command and returns its exit code and output. Ends every process that it leaves running."""
+        if _interrupted.is_set():
+            raise InterruptedError
+        environment = {**os.environ, **(env or {})}
+        # A pipe would stay open for as long as a leaked server lives.
+        with tempfile.TemporaryFile() as log:
+            child = subprocess.Popen(
+                command, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
+            )
+            limit = TIMEOUT_SECONDS * int(environment.get("HW_SCALE") or 1)
+            timer = threading.Timer(limit, _signal, [child.pid, signal.SIGKILL])
+            _running.add(child.pid)
+            timer.start()
+            _, status, usage = os.wait4(child.pid, 0)
+            timed_out = timer.finished.is_set()
+            timer.cancel()
+            _running.discard(child.pid)
+            _end_group(child.pid)
+            child.returncode = os.waitstatus_to_exitcode(status)
+            log.seek(0)
+            output = log.read().decode(errors="replace")
+        self.output += output + (f"\nKilled after {limit} s.\n" if timed_out else "")
+        self.cpu_seconds += usage.ru_utime + usage.ru_stime
+        return child.returncode, output
+
+    def test(
+        self, command: Sequence[str | Path], cwd: Path = REPOSITORY, env: Mapping[str, str] | None = None
+    ) -> None:
+        """Runs a command and counts the tests that it reports. A command that reports none is one test."""
+        code, output = self.run(command, cwd, env)
+        rust = [(int(passed), int(failed)) for passed, failed in RUST_RESULT.findall(output)]
+        python = [int(count) for count in PYTHON_RESULT.findall(output)]
+        if not rust and not python:
+            self.check(code == 0, f"exit code {code}")
+            return
+        passed = sum(passed for passed, _ in rust) + (sum(python) if code == 0 else 0)
+        failed = sum(failed for _, failed in rust)
+        self.passed += passed
+        self.failed += failed
+        if not failed and (code != 0 or not passed):
+            self.check(False, f"exit code {code}, {passed} tests passed")
+
+    def check(self, is_good: bool, problem: str) -> None:
+        """Counts one test."""
+        self.passed += is_good
+        self.failed += not is_good
+        if not is_good:
+            self.output += f"FAILED: {problem}\n"
+
+
+@dataclass(frozen=True)
+class Part:
+    """A unit of work that may run beside other parts."""
+
+    name: str
+    work: Callable[[Result], None]
+    # Runs in `make test-full` only.
+    full: bool = field(default=False, kw_only=True)
+    # Measures the machine or fills it, so nothing runs beside it.
+    alone: bool = field(default=False, kw_only=True)
+
+
+def run_part(part: Part) -> Result:
+    """Runs a part. Prints one line if it passes, and all its output if it fails or VERBOSE is set."""
+    result, started = Result(part.name), time.monotonic()
+    try:
+        part.work(result)
+    except (OSError, ValueError, KeyError) as error:
+        result.check(False, repr(error))
+    result.seconds = time.monotonic() - started
+    verdict = "FAILED" if result.failed else "ok"
+    details = f"{result.output.rstrip()}\n" if result.failed or os.environ.get("VERBOSE") else ""
+    tests = f"{result.passed + result.failed} tests, {result.cpu_seconds:.0f} s of CPU"
+    print(f"{details}{verdict:6} {result.seconds:6.1f} s  {part.name} ({tests})\n", end="", flush=True)
+    return result
+
+
+def run_parts(parts: Sequence[Part], jobs: int) -> list[Result]:
+    """Starts the parts in order, `jobs` at a time, and then those that run alone. A failure stops nothing."""
+    with ThreadPoolExecutor(jobs) as pool:
+        try:
+            results = list(pool.map(run_part, [part for part in parts if not part.alone]))
+            return results + [pool.submit(run_part, part).result() for part in parts if part.alone]
+        except KeyboardInterrupt:
+            # Each command has its own process group, which the terminal's signal does not reach.
+            _interrupted.set()
+            pool.shutdown(wait=False, cancel_futures=True)
+            for group in list(_running):
+                _signal(group, signal.SIGINT)
+            raise
+
+
+def summary(results: Sequence[Result]) -> str:
+    """Returns the slowest parts, the failed parts and the totals."""
+    slowest = sorted(results, key=lambda result: result.seconds, reverse=True)[:10]
+    lines = ["Slowest parts:", *(f"{result.seconds:8.1f} s  {result.name}" for result in slowest), ""]
+    if failed := [result.name for result in results if result.failed]:
+        lines.append(f"Run the failed parts again with PARTS={','.join(failed)}")
+    lines.append(f"{sum(it.passed for it in results)} passed, {sum(it.failed for it in results)} failed")
+    return "\n".join(lines)
+
+
+def _end_group(group: int) -> None:
+    deadline = time.monotonic() + CLEANUP_SECONDS
+    while _signal(group, 0) and time.monotonic() < deadline:
+        time.sleep(0.1)
+    _signal(group, signal.SIGKILL)
+
+
+def _signal(group: int, number: int) -> bool:
+    try:
+        os.killpg(group, number)
+    except (ProcessLookupError, PermissionError):
+        return False
+    return True

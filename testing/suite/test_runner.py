@@ -1,0 +1,67 @@
+"""The runner counts every kind of failure, and selects the right parts."""
+
+import contextlib
+import io
+import threading
+import unittest
+from unittest import mock
+
+import runner
+from run import select
+from runner import Part, Result
+
+
+def counts(script):
+    result = Result("part")
+    result.test(["sh", "-c", script])
+    return result.passed, result.failed
+
+
+class Counting(unittest.TestCase):
+    def test_reported_tests_are_counted(self):
+        self.assertEqual(counts("echo 'test result: ok. 3 passed; 0 failed'"), (3, 0))
+        self.assertEqual(counts("echo 'test result: FAILED. 3 passed; 2 failed'; exit 101"), (3, 2))
+        self.assertEqual(counts("echo 'Ran 4 tests in 0.1s'"), (4, 0))
+        self.assertEqual(counts("true"), (1, 0))
+
+    def test_a_crash_or_an_empty_selection_fails(self):
+        for script in (
+            "exit 1",
+            "kill -9 $$",
+            "echo 'test result: ok. 3 passed; 0 failed'; kill -ABRT $$",
+            "echo 'test result: ok. 0 passed; 0 failed'",
+            "echo 'Ran 4 tests in 0.1s'; exit 1",
+            "echo 'Ran 0 tests in 0.0s'",
+        ):
+            self.assertEqual(counts(script)[1], 1, script)
+
+    def test_a_command_that_hangs_fails(self):
+        with mock.patch.object(runner, "TIMEOUT_SECONDS", 0.001):
+            self.assertEqual(counts("sleep 3600"), (0, 1))
+
+
+class Scheduling(unittest.TestCase):
+    def test_parts_run_together_and_a_failure_stops_nothing(self):
+        both = threading.Barrier(2, timeout=120)
+        parts = [
+            Part("alone", lambda result: result.check(True, ""), alone=True),
+            Part("missing", lambda result: result.test(["/nonexistent"])),
+            *(Part(name, lambda _: both.wait()) for name in ("a", "b")),
+        ]
+        with contextlib.redirect_stdout(io.StringIO()):
+            results = runner.run_parts(parts, 2)
+        self.assertEqual([result.name for result in results], ["missing", "a", "b", "alone"])
+        self.assertTrue(runner.summary(results).endswith("PARTS=missing\n1 passed, 1 failed"))
+
+    def test_selection(self):
+        available = [Part("x", print), Part("x/slow", print, full=True), Part("xy", print)]
+        for names, is_full, expected in (
+            ([], False, ["x", "xy"]),
+            ([], True, ["x", "x/slow", "xy"]),
+            (["x"], False, ["x"]),
+            (["x"], True, ["x", "x/slow"]),
+            (["x/slow"], False, ["x/slow"]),
+        ):
+            self.assertEqual([part.name for part in select(available, names, is_full)], expected)
+        with self.assertRaisesRegex(ValueError, "there is no part y"):
+            select(available, ["x", "y"], False)
