@@ -28,7 +28,7 @@ mod piggyback;
 mod properties;
 mod reader;
 mod request;
-mod rowid;
+pub(crate) mod rowid;
 mod session;
 mod time;
 mod type_code;

@@ -2,6 +2,7 @@
 //! capture session give, and so converted to and fro by doing nothing.
 
 use super::relation::Environment;
+use crate::tns::rowid;
 use crate::{Ora, Value};
 
 pub(super) fn call(
@@ -20,6 +21,9 @@ pub(super) fn call(
         ("RAWTOHEX", [Raw(bytes)]) => Text(base16ct::upper::encode_string(bytes)),
         ("HEXTORAW", [Text(digits)]) => Raw(base16ct::mixed::decode_vec(digits)
             .map_err(|_| Ora::new(1465, "invalid hex number"))?),
+        ("CHARTOROWID", [Text(text)]) => {
+            Raw(rowid::digits(text).ok_or_else(|| Ora::new(1410, "invalid ROWID"))?)
+        }
         ("DBMS_LOB.GETLENGTH", [Text(text)]) => Number(text.encode_utf16().count().to_string()),
         ("DBMS_LOB.GETLENGTH", [Raw(bytes)]) => Number(bytes.len().to_string()),
         _ => return environment.call(name, arguments),

@@ -116,6 +116,7 @@ impl Parser<'_> {
         let condition = if self.takes("WHERE") { self.any()? } else { Condition::All(Vec::new()) };
         let is_ordered = self.expect("ORDER BY").is_some();
         let order = if is_ordered { self.list(",", Self::expression)? } else { Vec::new() };
+        let order = order.into_iter().map(|column| self.sort_key(&column)(column)).collect();
         Some(Select {
             from,
             as_of,
@@ -131,6 +132,17 @@ impl Parser<'_> {
         self.expect("OF SCN")?;
         let Expression::Constant(Value::Number(scn)) = self.expression()? else { return None };
         scn.parse().ok()
+    }
+
+    /// Returns the conversion for values that are compared with `column`. Oracle orders ROWIDs by their
+    /// numbers, and their base-64 digits are not in ASCII order.
+    fn sort_key(&self, column: &Expression) -> fn(Expression) -> Expression {
+        match column {
+            Expression::Column(at) if self.names[*at] == "ROWID" => {
+                |value| Expression::Call("CHARTOROWID".to_owned(), vec![value])
+            }
+            _ => |value| value,
+        }
     }
 
     fn name(&mut self) -> Option<String> {
@@ -157,7 +169,8 @@ impl Parser<'_> {
     fn predicate(&mut self) -> Option<Condition> {
         let left = self.expression()?;
         if let Some((_, wanted)) = COMPARISONS.iter().find(|(sign, _)| self.takes(sign)) {
-            return Some(Condition::Compare(left, wanted, self.expression()?));
+            let (key, right) = (self.sort_key(&left), self.expression()?);
+            return Some(Condition::Compare(key(left), wanted, key(right)));
         }
         let (is_null, is_negated) = (self.takes("IS"), self.takes("NOT"));
         let condition = match () {

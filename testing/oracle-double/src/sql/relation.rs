@@ -167,6 +167,15 @@ mod tests {
     }
 
     #[test]
+    fn row_ids_are_ordered_by_their_numbers() {
+        let view =
+            Relation::of("N ROWID", [row![3, "A+"], row![2, "A0"], row![1, "Az"], row![0, "AA"]]);
+        let select = parse("SELECT N FROM V WHERE ROWID > 'AZ' ORDER BY ROWID", &[]).unwrap();
+        let Ok(Reply::Rows(_, rows)) = view.answer(&select, &()) else { panic!() };
+        assert_eq!(rows.map(Result::unwrap).collect::<Vec<_>>(), [row![1], row![2], row![3]]);
+    }
+
+    #[test]
     fn what_is_not_known_is_refused() {
         for (sql, number) in [
             ("SELECT M FROM V WHERE 1 = 0", 904),

@@ -21,6 +21,11 @@ pub(super) fn write(text: &str, out: &mut Writer) -> Option<()> {
     Some(())
 }
 
+/// Returns the values of a ROWID's digits, which sort as the ROWID does.
+pub(crate) fn digits(text: &str) -> Option<Vec<u8>> {
+    text.as_bytes().chunks(1).map(number).collect()
+}
+
 fn number<T: TryFrom<u64>>(digits: &[u8]) -> Option<T> {
     let next = |sum: u64, digit| {
         Some(sum * DIGITS.len() as u64 + DIGITS.iter().position(|known| known == digit)? as u64)

@@ -106,6 +106,9 @@ const QUIET: u32 = 30;
 /// Turns at the end that may be disturbed; where reads were for ever, there would be no end.
 const DISTURBED: u32 = 12;
 
+/// Turns after the last action of the database beyond which an engine is taken to loop.
+const MOST_TURNS: u32 = 5_000;
+
 /// What came of a case.
 pub(crate) struct Run {
     pub(crate) simulation: Simulation,
@@ -341,6 +344,11 @@ impl Run {
                 self.simulation.step();
             }
             at_end += u32::from(left == 0);
+            assert!(
+                at_end < MOST_TURNS,
+                "the engine never comes to rest: {:?}\n{plan:?}",
+                engine.progress()
+            );
             if at_end > DISTURBED {
                 self.simulation.calm();
             }
