@@ -13,11 +13,14 @@ use crate::keys::given;
 /// Bytes of a body that a report holds: one that the log refuses would stop the task.
 const LONGEST_BODY: usize = 256 << 10;
 
+/// A header that marks a record as a report.
+pub(super) const OFFSET_HEADER: &str = "snow.source.offset";
+
 /// Headers, and where their values stand in the report.
 const HEADERS: [(&str, &str); 6] = [
     ("snow.source.topic", "/source/topic"),
     ("snow.source.partition", "/source/partition"),
-    ("snow.source.offset", "/source/offset"),
+    (OFFSET_HEADER, "/source/offset"),
     ("snow.table", "/table"),
     ("snow.operation", "/operation"),
     ("snow.classification", "/classification"),

@@ -27,6 +27,8 @@ pub(super) struct Operations {
     /// Name of the header; empty if no header is read.
     pub(super) header: String,
     pub(super) is_header_required: bool,
+    /// Whether the header also counts on another sink's reports, where it describes a past write.
+    pub(super) obeys_reports: bool,
     /// The operation of a record without the header; `None` infers it from key and value.
     pub(super) fixed: Option<Operation>,
 }
@@ -182,6 +184,7 @@ fn operations(config: &Config) -> Result<Operations, Problem> {
     Ok(Operations {
         header: config.text(keys::OPERATION_HEADER).into(),
         is_header_required: is_required,
+        obeys_reports: mode == "header",
         fixed: (mode == "fixed").then(|| choice(config, keys::OPERATION_FIXED)).transpose()?,
     })
 }

@@ -5,6 +5,7 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 use super::body::{self, Body, Fields};
+use super::reporter;
 use super::settings::{Creates, Operations, Precedence, Routing, Settings};
 
 pub(super) const ID_HEADER: &str = "snow.sys_id";
@@ -112,9 +113,11 @@ fn operation(
 ) -> Result<Operation, String> {
     let upsert = if id.is_some() { settings.update } else { Operation::Create };
     let inferred = if record.value.value.is_null() { Operation::Delete } else { upsert };
-    let Operations { header: name, is_header_required, fixed } = &settings.operations;
-    let is_present = !name.is_empty() && record.headers.iter().any(|it| *it.name == **name);
-    if !is_present && !is_header_required {
+    let Operations { header: name, is_header_required, obeys_reports, fixed } =
+        &settings.operations;
+    let has = |name: &str| !name.is_empty() && record.headers.iter().any(|it| &*it.name == name);
+    let is_command = has(name) && (*obeys_reports || !has(reporter::OFFSET_HEADER));
+    if !is_command && !is_header_required {
         return Ok(fixed.unwrap_or(inferred));
     }
     match header(record, name).map(str::to_uppercase).as_deref() {

@@ -96,6 +96,11 @@ async fn the_operation_header_takes_precedence_in_every_mode() {
         }
     }
     assert_eq!(request("operation.header=", &delete).await, "PATCH incident/A {}");
+    // A sink that opens a ticket for each rejected DELETE must not delete the row.
+    let mut report = delete;
+    report["headers"]["snow.source.offset"] = json!("7");
+    let ticket = request("operation.mode=fixed operation.fixed=create", &report).await;
+    assert_eq!(ticket, "POST incident {}");
 }
 
 #[tokio::test(start_paused = true)]
