@@ -19,7 +19,7 @@ use crate::name::TableName;
 use crate::pgoutput::{Relation, ReplicaIdentity};
 use crate::preflight::{Capacity, Publication, Published, Table, row_security};
 use crate::relation::RelationFacts;
-use crate::session::{NEVER_IDLE, PINNED, silent};
+use crate::session::{NEVER_IDLE, PINNED, Session, silent};
 use crate::settings::Login;
 use crate::shape::{JsonKind, type_id};
 use crate::start_decision::Slot;
@@ -235,11 +235,15 @@ impl Catalog {
     }
 
     /// Makes the open transaction read all rows of a table or fail. The caller must hold a lock on the table,
-    /// which keeps its policies from changing.
+    /// which keeps its policies from changing. `other` is a connection outside the transaction.
     ///
     /// # Errors
     /// When row-level security may hide rows.
-    pub(crate) async fn require_all_rows(&self, table: &Published) -> Result<(), ConnectorError> {
+    pub(crate) async fn require_all_rows(
+        &self,
+        table: &Published,
+        other: &mut Session,
+    ) -> Result<(), ConnectorError> {
         let doing = "checking row-level security";
         let active = "SELECT row_security_active($1::oid)";
         if !self.one(doing, active, &[&table.oid]).await?.get::<_, bool>(0) {
@@ -247,9 +251,8 @@ impl Catalog {
             return self.statement(doing, "SET LOCAL row_security = off").await;
         }
         // The server applies the current policies, but this transaction sees those of its snapshot.
-        let current = Self::connect(&self.login).await?;
-        let sql = format!("SELECT {HIDES_ROWS} FROM pg_class c WHERE c.oid = $1");
-        if current.one(doing, &sql, &[&table.oid]).await?.get(0) {
+        let sql = format!("SELECT 1 FROM pg_class c WHERE c.oid = {} AND {HIDES_ROWS}", table.oid);
+        if !other.query(&sql).await?.is_empty() {
             return Err(row_security::error(&self.login.user, &[&table.name]));
         }
         self.statement(doing, "SET LOCAL row_security = on").await
@@ -385,7 +388,7 @@ fn options() -> String {
     settings.map(|(name, value)| format!("-c {name}={value}")).collect::<Vec<_>>().join(" ")
 }
 
-/// The setting is in megabytes, -1 for no bound.
+/// The setting is in megabytes, -1 for no bound. Slots of other owners are left out, so that no advice drops them.
 const HOLDING: &str = "
     SELECT s.wal_status, s.restart_lsn::text, (w.lsn - s.restart_lsn)::int8,
            (w.lsn - s.confirmed_flush_lsn)::int8,
@@ -396,7 +399,7 @@ const HOLDING: &str = "
     FROM pg_replication_slots s, (
         SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn()
                     ELSE pg_current_wal_lsn() END AS lsn) w
-    WHERE s.slot_name::text = $1";
+    WHERE s.slot_name::text = $1 AND s.plugin = 'pgoutput' AND s.database = current_database()";
 
 const TABLE_COLUMNS: &str = "
            c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', c.relreplident::text,

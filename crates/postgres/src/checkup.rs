@@ -47,7 +47,7 @@ pub(crate) async fn examine(
     findings.extend(hold.filter(|hold| hold.pressing && !is_given_up(slot.as_ref())).map(of_hold));
     findings.extend(holding.as_ref().and_then(of_limit));
     findings.extend(of_plan(settings, &plan, &found));
-    findings.extend(preflight::identity::warning(settings, &found));
+    findings.extend(preflight::identity::warnings(settings, &found));
     Ok(findings)
 }
 

@@ -365,7 +365,7 @@ async fn publish(
     let publication = found.as_ref();
     let state = Found { capacity, tables: &tables, publication, new_slots, first };
     let plan = preflight::check(settings, &state)?;
-    if let Some(warning) = preflight::identity::warning(settings, &state) {
+    for warning in preflight::identity::warnings(settings, &state) {
         tracing::warn!(code = %warning.code, remedy = warning.remedy, "{}", warning.what);
     }
     if let (Some(publication), Action::Resume(offset)) = (publication, &mut *action) {
@@ -447,7 +447,7 @@ async fn carry_out(
         if *plan == Plan::CreateForAll {
             tracing::warn!(
                 "publication {} covers future tables too: UPDATE and DELETE will fail on any that has \
-                 no replica identity",
+                 no replica identity or, from PostgreSQL 18, an unpublished generated column in it",
                 settings.publication
             );
         }

@@ -256,7 +256,7 @@ impl Snapshot {
         items: &mut Vec<SourceItem>,
     ) -> Result<Reading, ConnectorError> {
         self.lock(&table).await?;
-        self.catalog.require_all_rows(&table).await?;
+        self.catalog.require_all_rows(&table, &mut self.holder).await?;
         let columns = self.catalog.columns(&table).await?;
         let sql = copy_statement(&table, columns.iter().map(|column| column.name.as_str()));
         let facts = match self.maker.output.forms {

@@ -99,7 +99,10 @@ fn intent(
         None => Ok(Action::Begin),
         // Another program may have taken the name after the intent was stored.
         Some(slot) if ours => {
-            compatible(situation.slot_name, slot, situation.server).map(|()| Action::DropAndBegin)
+            compatible(situation.slot_name, slot, situation.server)?;
+            // Our own slot is active only while it is being created, when it has no position yet.
+            let reader = slot.active_pid.filter(|_| slot.confirmed_flush.is_some());
+            reader.map_or(Ok(Action::DropAndBegin), |pid| Err(in_use(situation.slot_name, pid)))
         }
         // The intent was for another server, database or name, so it does not cover this slot.
         Some(slot) => adopt(situation, slot),
@@ -148,7 +151,7 @@ fn adopt(situation: &Situation<'_>, slot: &Slot) -> Result<Action, ConnectorErro
 fn in_use(name: &str, pid: i32) -> ConnectorError {
     refusal(
         code::SLOT_FOREIGN,
-        format!("slot {name} is in use by server process {pid}, so slot.adopt does not drop it"),
+        format!("slot {name} is in use by server process {pid}, so it is not dropped"),
         format!(
             "choose another slot.name; or stop the program that reads the slot, then highwater \
              connector restart {CONNECTOR_NAME}"

@@ -3,11 +3,11 @@
 //! PostgreSQL rejects both on a published table without a replica identity. Since release 18 it also rejects
 //! them if the identity has a generated column that is not published. Virtual columns cannot be published.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use highwater_connector::{ConnectorError, Finding, Severity};
 
-use super::{Found, Plan, Table, captured_in, list, refusal};
+use super::{Found, Plan, Table, list, refusal};
 use crate::error::code;
 use crate::name::quoted;
 use crate::pgoutput::ReplicaIdentity;
@@ -18,7 +18,7 @@ use crate::settings::Settings;
 pub(super) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
 
 /// Why a table's replica identity cannot be published.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Defect {
     Missing,
     VirtualColumn,
@@ -62,7 +62,8 @@ pub(super) fn check(
     let added = plan.added(found.tables).into_iter();
     let defects: Vec<_> =
         added.filter_map(|table| Some((table, table.defect(|_| generated)?))).collect();
-    let Some((cause, remedy)) = explain(settings, found, &defects) else { return Ok(()) };
+    let Some((_, first)) = defects.first() else { return Ok(()) };
+    let (cause, remedy) = explain(settings, found, *first, &defects);
     let filter = match plan {
         Plan::CreateForAll => "set publication.autocreate.mode=filtered and ",
         _ => "",
@@ -76,38 +77,44 @@ pub(super) fn check(
     ))
 }
 
-/// Reports captured tables that are already published with an unusable replica identity.
+/// Reports tables that are already published with an unusable replica identity, captured or not.
 ///
-/// This is only a warning: stopping the capture would not help the application, and a table may be insert-only.
-pub(crate) fn warning(settings: &Settings, found: &Found<'_>) -> Option<Finding> {
-    let published: HashMap<_, _> =
-        found.publication?.tables.iter().map(|table| (table.oid, table)).collect();
+/// These are only warnings: stopping the capture would not help the application, and a table may be insert-only.
+pub(crate) fn warnings(settings: &Settings, found: &Found<'_>) -> Vec<Finding> {
+    let published = found.publication.iter().flat_map(|publication| &publication.tables);
+    let published: HashMap<_, _> = published.map(|table| (table.oid, table)).collect();
     let defect = |table: &Table| {
         let entry =
             table.ancestors.iter().chain([&table.oid]).find_map(|oid| published.get(oid))?;
-        let defect =
-            table.defect(|column| entry.columns.iter().flatten().any(|it| it == column))?;
-        captured_in(settings, &table.name, table, found.tables).then_some(defect)
+        table.defect(|column| entry.columns.iter().flatten().any(|it| it == column))
     };
     let defects: Vec<_> =
         found.tables.iter().filter_map(|table| Some((table, defect(table)?))).collect();
-    let (cause, remedy) = explain(settings, found, &defects)?;
-    Some(Finding::new(
-        Severity::Warning,
-        code::REPLICA_IDENTITY,
-        format!("publication {} makes UPDATE and DELETE fail: {cause}", settings.publication),
-        "PostgreSQL rejects these statements while the table is published; inserts are still captured",
-        remedy,
-    ))
+    let warning = |defect: Defect| {
+        let (cause, mut remedy) = explain(settings, found, defect, &defects);
+        if defect == Defect::StoredColumn && !found.first {
+            remedy += ". If the column is part of a primary key, record keys gain it: reload the \
+                       consumers of that table";
+        }
+        Finding::new(
+            Severity::Warning,
+            code::REPLICA_IDENTITY,
+            format!("publication {} makes UPDATE and DELETE fail: {cause}", settings.publication),
+            "PostgreSQL rejects these statements while the table is published; INSERT still works",
+            remedy,
+        )
+    };
+    let kinds: BTreeSet<Defect> = defects.iter().map(|(_, defect)| *defect).collect();
+    kinds.into_iter().map(warning).collect()
 }
 
-/// Returns the cause and the remedy for all tables with the same defect as the first.
+/// Returns the cause and the remedy for the tables that have `defect`.
 fn explain(
     settings: &Settings,
     found: &Found<'_>,
+    defect: Defect,
     defects: &[(&Table, Defect)],
-) -> Option<(String, String)> {
-    let (_, defect) = *defects.first()?;
+) -> (String, String) {
     let tables = || defects.iter().filter(|(_, other)| *other == defect).map(|(table, _)| *table);
     let names = list(tables().map(|table| &table.name));
     let set_identity = |identity: &str| {
@@ -116,7 +123,7 @@ fn explain(
         tables().map(alter).collect::<Vec<_>>().join("; ")
     };
     let use_key = format!("add a primary key if there is none, then {}", set_identity("DEFAULT"));
-    Some(match defect {
+    match defect {
         Defect::Missing => (
             format!("{names} has no primary key and no other replica identity"),
             if tables().all(|table| table.virtual_columns.is_empty()) {
@@ -143,5 +150,5 @@ fn explain(
                 if found.first { String::new() } else { format!("; then {}", accept_change()) }
             ),
         ),
-    })
+    }
 }

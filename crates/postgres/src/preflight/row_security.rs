@@ -50,7 +50,8 @@ pub(crate) fn error(user: &str, tables: &[&TableName]) -> ConnectorError {
             list(tables.iter().copied())
         ),
         format!(
-            "ALTER ROLE {} BYPASSRLS; then highwater connector restart {CONNECTOR_NAME}",
+            "ALTER ROLE {} BYPASSRLS; then highwater connector restart {CONNECTOR_NAME}. Instead of \
+             BYPASSRLS, a policy USING (true) works if no restrictive policy applies to the user",
             quoted(user)
         ),
     )

@@ -167,6 +167,24 @@ fn generated_columns_of_an_identity_must_be_published() {
 }
 
 #[test]
+fn every_published_table_that_blocks_updates_is_reported_even_if_it_is_not_captured() {
+    let full = |oid, name| Table { identity: ReplicaIdentity::Full, ..table(oid, name) };
+    let tables = [
+        table(1, "a"),
+        Table { stored_columns: vec!["g".to_owned()], ..full(2, "stored") },
+        Table { virtual_columns: vec!["g".to_owned()], ..full(3, "virtual") },
+        Table { identity_columns: Vec::new(), ..table(4, "unpublished") },
+    ];
+    let found =
+        publication(vec![published(1, "a"), published(2, "stored"), published(3, "virtual")]);
+    let (capacity, publication) = (&capacity(), Some(&found));
+    let found = Found { capacity, tables: &tables, publication, new_slots: 0, first: false };
+    let warnings = identity::warnings(&settings(&[("table.include.list", "public.a")]), &found);
+    let [first, second] = &warnings[..] else { panic!("{warnings:?}") };
+    assert!(first.what.contains("public.virtual") && second.what.contains("public.stored"));
+}
+
+#[test]
 fn a_column_list_must_hold_the_identity() {
     let listed = |columns: &[&str]| {
         let columns = Some(columns.iter().map(|column| (*column).to_owned()).collect());

@@ -142,6 +142,9 @@ fn a_slot_of_another_owner_is_never_dropped() {
     }
     let in_use = Slot { active_pid: Some(7), ..slot() };
     assert_eq!(with(None, Some(&in_use), Adopt::Resnapshot), Err(code::SLOT_FOREIGN));
+    assert_eq!(with(Some(&intent), Some(&in_use), Adopt::No), Err(code::SLOT_FOREIGN));
+    let being_created = Slot { confirmed_flush: None, ..in_use };
+    assert_eq!(with(Some(&intent), Some(&being_created), Adopt::No), Ok(Action::DropAndBegin));
     let other_database = StoredOffset { database: Some("else".to_owned()), ..intent };
     assert_eq!(with(Some(&other_database), Some(&slot()), Adopt::No), Err(code::SLOT_FOREIGN));
 }

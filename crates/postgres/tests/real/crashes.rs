@@ -94,8 +94,8 @@ fn history() -> impl Strategy<Value = Vec<Vec<String>>> {
 
 #[test]
 fn any_history_crashed_anywhere_and_stored_up_to_anywhere_goes_on_exactly_there() {
-    // HW_CASES and HW_SCALE count histories without a server, which cost a thousandth.
-    let cases = (highwater_testkit::cases(1_000) / 1_000).max(6);
+    // Six histories, times HW_SCALE. HW_CASES counts histories without a server, which cost a thousandth.
+    let cases = (highwater_testkit::cases(6_000) / 1_000).max(6);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let mut runner = TestRunner::new(Config { cases, ..highwater_testkit::config(6) });
     let crashes = prop::collection::vec((any::<prop::sample::Index>(), any::<bool>()), 1..4);

@@ -191,6 +191,7 @@ async fn resnapshot_does_not_drop_a_slot_of_another_owner() {
         assert_eq!(rig.refused().await.remedy, "choose another slot.name");
         assert_eq!(rig.set("slot.adopt", "resnapshot").refused().await.code, code);
         assert_eq!(rig.ask(&describe).await, before);
+        assert_eq!(rig.idle_hold().await, None, "no advice may drop the slot");
         rig.set("slot.name", &format!("{name}_own")).started().await;
     }
 }
