@@ -167,6 +167,7 @@ def loggers(both):
     both.call("PUT", "/admin/loggers/nowhere.x", {"level": "INFO"})
     both.call("PUT", "/admin/loggers/nowhere.x", {"level": "DEBUG"})
     both.call("PUT", "/admin/loggers/root?scope=cluster", {"level": "INFO"})
+    both.applied("/admin/loggers/nowhere.x", "DEBUG")
     for scope in ["worker", "WORKER", "galaxy"]:
         both.call("PUT", f"/admin/loggers/root?scope={scope}", {"level": "info"})
     both.call("PUT", "/admin/loggers/root?scope=CLUSTER", {"level": "INFO"})

@@ -134,6 +134,12 @@ class Both:
         if not is_right:
             print(f"different: {requests} at once: {statuses[0]} there, {statuses[1]} here", flush=True)
 
+    def applied(self, path, old):
+        """Waits until neither answer contains `old`. A change for the whole cluster is applied asynchronously."""
+        deadline = time.monotonic() + SOON
+        while any(old in str(answer.body) for answer in self.ask("GET", path)[1:]) and time.monotonic() < deadline:
+            time.sleep(0.1)
+
     def until(self, name, holds):
         """Waits until the status of a connector holds at both, and compares it."""
         self.eventually("GET", f"/connectors/{name}/status", holds)

@@ -11,7 +11,7 @@ folder=$PWD/target/debezium${1:+-$1}
 if ! cmp -s "$pom" "$folder/pom.xml" || [ ! -s "$folder/classpath" ]; then
     mkdir -p "$folder"
     # Two tests may come here at once.
-    exec 9>"$folder/lock"
+    exec 9>"$folder/../maven.lock"
     flock 9
     if ! cmp -s "$pom" "$folder/pom.xml" || [ ! -s "$folder/classpath" ]; then
         rm -rf "$folder/lib"

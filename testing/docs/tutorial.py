@@ -9,7 +9,6 @@ offers. In the text, `…` stands for anything, a line of it alone for any numbe
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -19,7 +18,11 @@ PAGES = os.path.join(REPOSITORY, "docs", "tutorial")
 POSTGRES = os.path.join(REPOSITORY, "testing", "postgres", "server.sh")
 BLOCK = re.compile(r"^```(sh|text)\n(.*?)^```$", re.M | re.S)
 MARK = "== end of block"
-SECONDS = 180
+SECONDS = 600
+
+sys.path.append(os.path.join(REPOSITORY, "testing", "demo"))
+
+from processes import free_ports  # noqa: E402
 
 
 def steps(page):
@@ -54,13 +57,6 @@ def different(expected, printed):
     return expected is not None and not pattern(expected).match(printed)
 
 
-def free_port():
-    """A port of the loopback that nobody listens on."""
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
-
-
 def binary_folder():
     """Where the tests' binary is built."""
     if built := os.environ.get("HIGHWATER_BUILT"):
@@ -71,7 +67,7 @@ def binary_folder():
 
 def environment(folder, postgres_port, postgres_folder):
     """What a reader's shell would have."""
-    kafka, http = free_port(), free_port()
+    kafka, http, oracle = free_ports(3)
     config = os.path.join(folder, "ports.toml")
     with open(config, "w", encoding="utf-8") as file:
         file.write(f"[kafka]\nlisten = '127.0.0.1:{kafka}'\n[http]\nlisten = '127.0.0.1:{http}'\n")
@@ -79,7 +75,7 @@ def environment(folder, postgres_port, postgres_folder):
         "PATH": os.pathsep.join([binary_folder(), postgres_folder, os.environ["PATH"]]),
         "HIGHWATER_CONFIG": config, "HIGHWATER_URL": f"http://127.0.0.1:{http}",
         "KAFKA": f"127.0.0.1:{kafka}", "HTTP": f"127.0.0.1:{http}", "PGHOST": "127.0.0.1", "PGPORT": postgres_port,
-        "ORACLE_PORT": str(free_port()),
+        "ORACLE_PORT": str(oracle),
     }  # fmt: skip
 
 

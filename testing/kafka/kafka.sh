@@ -46,7 +46,7 @@ fetch() {
     if ! cmp -s "$here/pom.xml" "$home/pom.xml"; then
         mkdir -p "$home"
         # Two tests may come here at once.
-        exec 9>"$home/lock"
+        exec 9>"$home/../maven.lock"
         flock 9
         if ! cmp -s "$here/pom.xml" "$home/pom.xml"; then
             rm -rf "$home/lib"
@@ -104,9 +104,10 @@ tool() {
     become_java -Xmx"${KAFKA_TOOL_HEAP:-128m}" $brief "$class" "$@"
 }
 
+# The JVM binds its ports seconds later, so no other test server uses this range.
 free_port() {
     local port
-    while port=$((20000 + RANDOM % 12000)) && (: >"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do :; done
+    while port=$((24000 + RANDOM % 8000)) && (: >"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do :; done
     echo "$port"
 }
 

@@ -102,7 +102,7 @@ start() {
     bin=$(find_bin) || { install_server; bin=$(find_bin); }
     make_cluster "$dir" "$bin"
     for _ in 1 2 3 4 5 6 7 8; do
-        port=$((20000 + RANDOM % 12000))
+        port=$((20000 + RANDOM % 4000))
         if as_owner "$bin/pg_ctl" -D "$dir/data" -l "$dir/log" -o "-p $port" -w start >"$dir/start.log" 2>&1; then
             PGPASSWORD=secret "$bin/psql" -h 127.0.0.1 -p "$port" -U postgres -q \
                 -c "create role open superuser login" \
@@ -150,7 +150,7 @@ follow() {
         -D "$dir/standby" -R -X stream -c fast >"$dir/follow.log" 2>&1 ||
         { cat "$dir/follow.log" >&2; exit 1; }
     for _ in 1 2 3 4 5 6 7 8; do
-        standby=$((20000 + RANDOM % 12000))
+        standby=$((20000 + RANDOM % 4000))
         if as_owner "$bin/pg_ctl" -D "$dir/standby" -l "$dir/standby.log" -o "-p $standby" -w start \
             >"$dir/follow.log" 2>&1; then
             echo "$standby"

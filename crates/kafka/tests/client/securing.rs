@@ -106,7 +106,7 @@ async fn apache_kafka_is_shown_our_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_without_tls_or_logins_says_so() {
+async fn an_apache_kafka_port_without_tls_or_logins_says_so() {
     let node = highwater_testkit::KafkaNode::shared();
     let bootstrap = Bootstrap::new(node.address.to_string());
     let user = sasl(Mechanism::ScramSha256, "app-secret");

@@ -110,15 +110,17 @@ impl Bench {
     }
 }
 
-/// Everything until no change came for so long; each poll is stored.
+/// Polls and stores until the engine has run and then neither advanced nor delivered a change for 1.5 s.
 async fn records(task: &mut dyn SourceTask) -> Vec<SourceRecord> {
     let (mut records, mut heard) = (Vec::new(), Instant::now());
-    while heard.elapsed() < Duration::from_millis(1_500) {
+    let mut mined_to = None;
+    while mined_to.is_none() || heard.elapsed() < Duration::from_millis(1_500) {
         let polled = records.len();
         records.extend(task.poll().await.unwrap().into_iter().filter_map(record));
         let new: &[SourceRecord] = &records[polled..];
-        if new.iter().any(|record| record.hw.is_some()) {
-            heard = Instant::now();
+        let now = task.facts().into_iter().find(|(name, _)| *name == "mined_to_scn");
+        if now != mined_to || new.iter().any(|record| record.hw.is_some()) {
+            (heard, mined_to) = (Instant::now(), now);
         }
         if let Some(last) = new.last() {
             task.committed(&*last.position).await.unwrap();

@@ -110,7 +110,7 @@ impl Drop for Server {
 /// A port that no outgoing connection is given: a client could meet itself there while the server is down.
 fn free_port() -> u16 {
     static GIVEN: AtomicU16 = AtomicU16::new(0);
-    let first = 20_000 + u16::try_from(std::process::id() % 10_000).unwrap();
+    let first = 19_000 + u16::try_from(std::process::id() % 900).unwrap();
     let mut ports = std::iter::from_fn(|| Some(first + GIVEN.fetch_add(1, Ordering::Relaxed)));
     ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
 }
