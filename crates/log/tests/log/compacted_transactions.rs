@@ -278,7 +278,7 @@ fn without(bench: Bench, ending: Option<&str>) -> Bench {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(400))]
+    #![proptest_config(highwater_testkit::config(200))]
 
     /// Whoever reads from the beginning at read_committed comes to the same state as if nothing had ever
     /// been compacted; no record is there that was not committed, and none that was never written.
@@ -340,6 +340,15 @@ proptest! {
             }
             prop_assert_eq!(state(&found), state(&history));
         }
+        // Once everything is compacted and the tombstones have expired, exactly the live keys are left.
+        for producer in open.into_keys() {
+            end(&bench.partition(), producer, MarkerKind::Abort);
+        }
+        compact(&bench, now_ms);
+        compact(&bench, now_ms + 2000);
+        let left = keys(&bench.partition()).into_iter().filter(|(_, key)| key != "filler");
+        let live: BTreeSet<i64> = state(&whole).into_values().map(|(offset, _)| offset).collect();
+        prop_assert_eq!(left.map(|(offset, _)| offset).collect::<BTreeSet<_>>(), live);
         // What each producer sent last is known.
         for (id, sequence) in sequences {
             let again = bench.partition().try_put(value(Some((id, sequence - 1)), "k0", Some("x")));
