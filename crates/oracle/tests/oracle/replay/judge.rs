@@ -53,9 +53,18 @@ pub(crate) fn may_stop(failure: &OracleError, run: &Run, plan: &Plan) -> bool {
     let may_be_unknown = plan.settings.definitions == Definitions::Restless || !was_described(run);
     // A column that was added and dropped again before either DDL was read leaves no version.
     let is_unseen_column = failure.code == Code::Decode && failure.what.contains("names column");
-    has_definitions
-        && may_be_unknown
-        && (failure.code == Code::DictionaryUnavailable || is_unseen_column)
+    let is_unknown =
+        may_be_unknown && (failure.code == Code::DictionaryUnavailable || is_unseen_column);
+    has_definitions && (is_unknown || is_unseen_column && skipped_its_ddl(failure, run))
+}
+
+/// Returns true if a forward move passed over the DDL that added the column which the error names. When a later
+/// DDL follows, neither the stored layout nor the dictionary describes the rows in between.
+fn skipped_its_ddl(failure: &OracleError, run: &Run) -> bool {
+    let skip = run.edited.as_ref().filter(|edited| edited.intent == Intent::SkipForward);
+    let (Some(skip), Some(column)) = (skip, failure.what.split('"').nth(1)) else { return false };
+    let definitions = run.simulation.definitions();
+    definitions.iter().any(|ddl| ddl.at.scn < skip.scn && ddl.text.contains(column))
 }
 
 /// Whether the first life came further than to describe its tables.
