@@ -120,9 +120,10 @@ def signals(server, history):
 
 def damage(server):
     """A record in the journal that is no chunk. Nobody else may write to the connector's own, so it gets another."""
+    # First, because the restarted connector would create the topic itself.
+    command(server, "topic", "create", "odd", "cleanup.policy=compact", "--bootstrap", server.kafka)
     server.rest("PATCH", f"/connectors/{NAME}/config", {"cdc.txjournal.topic": "odd"})
     assert answer(server, "oracle", "journal", "inspect", NAME)["records"] == 0
-    command(server, "topic", "create", "odd", "cleanup.policy=compact", "--bootstrap", server.kafka)
     kcat = ["kcat", "-P", "-b", server.kafka, "-t", "odd", "-k", "odd"]
     subprocess.run(kcat, input=b"odd\n", check=True, timeout=PATIENCE)
     assert answer(server, "oracle", "journal", "inspect", NAME, ends=FAILED)["damage"]["code"] == "CDC-4002"
