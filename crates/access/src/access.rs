@@ -9,18 +9,18 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::{Mutex, RwLock};
 use zeroize::Zeroizing;
 
-use crate::attempts::Attempts;
+use crate::authn::mechanism::Hash;
+use crate::authn::password::Password;
+use crate::authn::rate_limit::Attempts;
+use crate::authn::token::Shown;
+use crate::authn::verifier::{SALT, Verifier};
+use crate::authz::operation::Operation;
+use crate::authz::principal::Principal;
+use crate::authz::resource::{Kind, Resource};
 use crate::error::AccessError;
-use crate::mechanism::Hash;
-use crate::operation::Operation;
-use crate::password::Password;
-use crate::principal::Principal;
 use crate::random;
-use crate::resource::{Kind, Resource};
-use crate::token::Shown;
-use crate::user::{User, Users};
-use crate::users_file::{Contents, Stamp, UsersFile};
-use crate::verifier::{SALT, Verifier};
+use crate::users::file::{Contents, Stamp, UsersFile};
+use crate::users::user::{User, Users};
 
 /// Name of the server's own parts.
 const OWN_NAME: &str = "highwater";

@@ -4,17 +4,17 @@
 use std::num::NonZeroU32;
 use std::sync::LazyLock;
 
-use crate::authorization::Authorization;
-use crate::certificate::{Certificate, SubjectRules};
-use crate::grant::Grant;
-use crate::mechanism::Hash;
-use crate::password::Password;
-use crate::plain;
-use crate::principal::Principal;
-use crate::scram::ClientFirst;
-use crate::token::Token;
-use crate::users_file::UsersFile;
-use crate::verifier::Verifier;
+use crate::authn::certificate::{Certificate, SubjectRules};
+use crate::authn::http_header::Authorization;
+use crate::authn::mechanism::Hash;
+use crate::authn::password::Password;
+use crate::authn::plain;
+use crate::authn::scram::ClientFirst;
+use crate::authn::token::Token;
+use crate::authn::verifier::Verifier;
+use crate::authz::grant::Grant;
+use crate::authz::principal::Principal;
+use crate::users::file::UsersFile;
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));

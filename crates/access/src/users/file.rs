@@ -9,13 +9,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 
-use crate::decoy::Decoy;
+use super::user::{User, Users};
+use crate::authn::mock_credentials::Decoy;
+use crate::authn::token::Token;
+use crate::authn::verifier::Verifier;
+use crate::authz::grant::Grant;
+use crate::authz::role::Role;
 use crate::error::AccessError;
-use crate::grant::Grant;
-use crate::role::Role;
-use crate::token::Token;
-use crate::user::{User, Users};
-use crate::verifier::Verifier;
 
 /// The largest file that is read: 10,000 users with their grants, and more.
 const LARGEST: u64 = 16 << 20;
@@ -259,8 +259,8 @@ pub fn check_name(name: &str) -> Result<(), AccessError> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::mechanism::Hash;
-    use crate::password::Password;
+    use crate::authn::mechanism::Hash;
+    use crate::authn::password::Password;
 
     fn user(name: &str) -> User {
         User {

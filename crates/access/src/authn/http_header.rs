@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use zeroize::Zeroizing;
 
-use crate::password::Password;
-use crate::refusal::Refusal;
+use super::login_error::Refusal;
+use super::password::Password;
 
 /// What a header says.
 pub enum Authorization {

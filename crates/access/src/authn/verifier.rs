@@ -10,8 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use subtle::ConstantTimeEq as _;
 
-use crate::mechanism::{Hash, Mechanism};
-use crate::password::Password;
+use super::mechanism::{Hash, Mechanism};
+use super::password::Password;
 use crate::random;
 
 /// The fewest iterations that are taken (RFC 7677; Kafka's least).

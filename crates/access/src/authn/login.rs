@@ -1,11 +1,11 @@
 //! A login by SASL, step by step, without I/O.
 
+use super::login_error::Refusal;
+use super::mechanism::{Hash, Mechanism};
+use super::plain;
+use super::scram::{self, Challenge, ClientFirst};
 use crate::access::Access;
-use crate::mechanism::{Hash, Mechanism};
-use crate::plain;
-use crate::principal::Principal;
-use crate::refusal::Refusal;
-use crate::scram::{self, Challenge, ClientFirst};
+use crate::authz::principal::Principal;
 
 /// A login under way.
 pub struct Login(State);

@@ -2,11 +2,11 @@
 
 use ring::digest::{SHA256, digest};
 
-use crate::grant::Grant;
-use crate::operation::Operation::Read;
-use crate::resource::{Kind, Resource};
-use crate::role::Role;
-use crate::user::User;
+use super::grant::Grant;
+use super::operation::Operation::Read;
+use super::resource::{Kind, Resource};
+use super::role::Role;
+use crate::users::user::User;
 
 /// See the module; nothing by default. Two that are equal see the same.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -5,9 +5,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use super::operation::Operation;
+use super::resource::{Kind, Resource};
 use crate::error::AccessError;
-use crate::operation::Operation;
-use crate::resource::{Kind, Resource};
 
 /// A permission of a user. There are no denials: what no grant and no role gives is refused.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use super::password::Password;
+use super::token::Shown;
+use super::verifier::Verifier;
 use crate::access::Access;
-use crate::operation::Operation;
-use crate::password::Password;
-use crate::principal::Principal;
-use crate::resource::Resource;
-use crate::sight::Sight;
-use crate::token::Shown;
-use crate::user::User;
-use crate::verifier::Verifier;
+use crate::authz::operation::Operation;
+use crate::authz::principal::Principal;
+use crate::authz::resource::Resource;
+use crate::authz::visible_columns::Sight;
+use crate::users::user::User;
 
 /// Who came in, and by what. It holds no secret.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! What a client says in PLAIN: `[authzid] NUL user NUL password` (RFC 4616).
 
-use crate::password::Password;
-use crate::refusal::Refusal;
+use super::login_error::Refusal;
+use super::password::Password;
 
 /// User and password of a PLAIN message. Who wants to act for another user is refused, as Apache
 /// Kafka does.

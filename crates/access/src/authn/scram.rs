@@ -8,11 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use subtle::ConstantTimeEq as _;
 
-use crate::mechanism::Hash;
-use crate::principal::Principal;
+use super::login_error::Refusal;
+use super::mechanism::Hash;
+use super::verifier::Verifier;
+use crate::authz::principal::Principal;
 use crate::random;
-use crate::refusal::Refusal;
-use crate::verifier::Verifier;
 
 /// Random bytes of a nonce, before base64.
 const NONCE: usize = 18;
@@ -169,7 +169,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::password::Password;
+    use crate::authn::password::Password;
 
     /// A whole login with what the client says given.
     fn login(

@@ -7,9 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use zeroize::Zeroizing;
 
-use crate::mechanism::Hash;
+use super::mechanism::Hash;
+use super::verifier::{ITERATIONS, SALT, Verifier};
 use crate::random;
-use crate::verifier::{ITERATIONS, SALT, Verifier};
 
 /// The key that made-up salts come from. It lies with the users, so that they stay the same over
 /// restarts and restores.

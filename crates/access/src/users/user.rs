@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use subtle::Choice;
 
-use crate::grant::Grant;
-use crate::mechanism::Hash;
-use crate::operation::Operation;
-use crate::principal::Principal;
-use crate::resource::{Kind, Resource};
-use crate::role::Role;
-use crate::token::{Shown, Token};
-use crate::verifier::Verifier;
+use crate::authn::mechanism::Hash;
+use crate::authn::token::{Shown, Token};
+use crate::authn::verifier::Verifier;
+use crate::authz::grant::Grant;
+use crate::authz::operation::Operation;
+use crate::authz::principal::Principal;
+use crate::authz::resource::{Kind, Resource};
+use crate::authz::role::Role;
 
 /// Somebody who can log in.
 #[derive(Clone, Debug)]

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::operation::Operation;
-use crate::resource::{Kind, Resource};
+use super::operation::Operation;
+use super::resource::{Kind, Resource};
 
 /// A role; each has what the one before it has.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

@@ -1,0 +1,13 @@
+pub(crate) mod certificate;
+pub(crate) mod http_header;
+pub(crate) mod login;
+pub(crate) mod login_error;
+pub(crate) mod mechanism;
+pub(crate) mod mock_credentials;
+pub(crate) mod password;
+pub(crate) mod plain;
+pub(crate) mod rate_limit;
+pub(crate) mod scram;
+pub(crate) mod session;
+pub(crate) mod token;
+pub(crate) mod verifier;
