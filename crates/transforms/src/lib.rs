@@ -22,34 +22,19 @@
 
 #![forbid(unsafe_code)]
 
-mod cast;
+mod builtin;
 mod chain;
-mod drop_headers;
-mod extract_field;
 mod field_path;
-mod filter;
-mod flatten;
 #[doc(hidden)]
 pub mod fuzz;
-mod header_from;
-mod hoist_field;
-mod insert_field;
-mod insert_header;
-mod mask_field;
 mod number;
 mod options;
 mod pattern;
 mod place;
 mod predicate;
 mod record;
-mod regex_router;
-mod replace_field;
-mod set_schema_metadata;
 mod stray_keys;
-mod timestamp_converter;
-mod timestamp_router;
 mod transform;
-mod value_to_key;
 
 pub use chain::{Chain, TransformError};
 pub use place::Place;

@@ -6,14 +6,14 @@ use std::fmt::Debug;
 use highwater_config::{Config, ConfigDef, ConfigKey};
 use highwater_data::DataError;
 
-use crate::options::{Problems, wrong};
-use crate::place::Place;
-use crate::record::Record;
-use crate::{
+use crate::builtin::{
     cast, drop_headers, extract_field, filter, flatten, header_from, hoist_field, insert_field,
     insert_header, mask_field, regex_router, replace_field, set_schema_metadata,
     timestamp_converter, timestamp_router, value_to_key,
 };
+use crate::options::{Problems, wrong};
+use crate::place::Place;
+use crate::record::Record;
 
 /// What becomes of a record: another, or none when it is dropped.
 pub type Applied = Result<Option<Record>, DataError>;
