@@ -43,7 +43,7 @@ class Measures(unittest.TestCase):
 
 class Words(unittest.TestCase):
     def test_an_empty_name_is_found(self):
-        self.assertEqual(len(list(house.names(["crates/log/src/utils.rs", "crates/log/src/cut.rs"]))), 1)
+        self.assertEqual(len(list(house.names(["crates/log/src/utils.rs", "crates/log/src/partition/truncate.rs"]))), 1)
 
     def test_an_allowance_wants_a_reason(self):
         text = '#[allow(dead_code)]\n#[allow(dead_code, reason = "kept for the shim")]\n'

@@ -6,7 +6,7 @@ use metrics::{
     Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 
-use crate::cleaning::Cleaned;
+use crate::compaction::pass::Cleaned;
 
 const SYNC: &str = "highwater_log_sync_seconds";
 const ARCHIVED: &str = "highwater_log_archived_bytes_total";

@@ -8,15 +8,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_protocol::records::Batch;
 
-use crate::epochs::Epochs;
-use crate::fs::{Entry, File, FileSystem, Lock, OpenMode};
-use crate::offset_index::OffsetIndex;
-use crate::scan::{Depth, Scan, Step};
-use crate::time_index::TimeIndex;
-use crate::transaction_index::TransactionIndex;
-use crate::{
-    EndMarker, Overrides, TopicConfig, catalog, file_name, producer_snapshot, recovery_point,
-};
+use crate::disk::file_name;
+use crate::disk::fs::{Entry, File, FileSystem, Lock, OpenMode};
+use crate::partition::leader_epochs::Epochs;
+use crate::producer::snapshot;
+use crate::recovery::recovery_point;
+use crate::segment::offset_index::OffsetIndex;
+use crate::segment::scan::{Depth, Scan, Step};
+use crate::segment::time_index::TimeIndex;
+use crate::segment::transaction_index::TransactionIndex;
+use crate::topic::catalog;
+use crate::{EndMarker, Overrides, TopicConfig};
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
@@ -57,8 +59,8 @@ fn producers(input: &[u8]) {
         head[2..].copy_from_slice(&crc32c::crc32c(body).to_be_bytes());
     }
     for bytes in [input, &mended] {
-        let Some(producers) = producer_snapshot::decode(bytes) else { continue };
-        let again = producer_snapshot::decode(&producer_snapshot::encode(&producers));
+        let Some(producers) = snapshot::decode(bytes) else { continue };
+        let again = snapshot::decode(&snapshot::encode(&producers));
         assert_eq!(again.map(|again| again.kept().len()), Some(producers.kept().len()));
     }
 }

@@ -9,23 +9,26 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
-use crate::archive::{Archive, ArchiveConfig};
+use crate::background::scheduler;
 use crate::background::{Background, Stop};
-use crate::catalog::{Catalog, Stage, Stored};
-use crate::checkpoint::Place;
-use crate::cleaner::CompactionConfig;
-use crate::directory::Directory;
-use crate::flush::FlushQueue;
-use crate::opening::Opening;
+use crate::backup::archive::{Archive, ArchiveConfig};
+use crate::backup::archiver;
+use crate::compaction::cleaner;
+use crate::compaction::cleaner::CompactionConfig;
+use crate::disk::data_dir::Directory;
+use crate::disk::space::Space;
 use crate::partition::Partition;
+use crate::partition::checkpoint::Place;
+use crate::partition::flush::FlushQueue;
 use crate::recovery::Ended;
-use crate::space::Space;
+use crate::recovery::progress::Opening;
+use crate::retention::hold;
+use crate::topic::catalog::{Catalog, Stage, Stored};
 use crate::topic::{MAX_PARTITIONS, check_name};
 use crate::wall_clock::now_ms;
 use crate::{
     CopyError, FileSystem, LogError, Overrides, PartitionState, TopicConfig, TopicInfo, Volume,
 };
-use crate::{archiver, cleaner, hold, housekeeper};
 
 /// Producer ids set aside on disk at a time; those not given are lost with a crash.
 const PRODUCER_ID_BLOCK: i64 = 1000;
@@ -614,7 +617,7 @@ impl Inner {
     /// What is done from time to time, if the log is to do something by itself.
     fn start_threads(self: &Arc<Self>) -> Result<(), LogError> {
         let Some(every) = self.config.housekeeping else { return Ok(()) };
-        self.start_thread("log-housekeeper", move |log, stop| housekeeper::run(log, stop, every))?;
+        self.start_thread("log-housekeeper", move |log, stop| scheduler::run(log, stop, every))?;
         if self.archive.is_some() {
             self.start_thread("log-archiver", archiver::run)?;
         }
