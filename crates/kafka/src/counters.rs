@@ -3,7 +3,7 @@
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
-use crate::connection::{CallError, Connection};
+use crate::network::connection::{CallError, Connection};
 
 const CONNECTIONS: &str = "highwater_kafka_client_connections";
 const CONNECTS: &str = "highwater_kafka_client_connects_total";

@@ -1,7 +1,9 @@
 //! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
 //! a panic, or much memory for little input, is a fault.
 
-use crate::{Mechanism, Security, jaas, properties, scram};
+use crate::config::properties;
+use crate::security::{jaas, scram};
+use crate::{Mechanism, Security};
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));

@@ -27,79 +27,46 @@
 //! # }
 //! ```
 
-mod accumulator;
 mod admin;
-mod alter_topic;
-mod assignor;
-mod at_least_once;
 mod backoff;
-mod client_config;
-mod cluster;
-mod committed;
-mod connection;
+mod config;
 mod consumer;
-mod consumer_settings;
-mod coordinator;
 mod counters;
-mod delivery;
 mod error;
-mod fencing;
-mod fetch;
 pub mod fuzz;
-mod group_admin;
-mod group_offsets;
-mod jaas;
-mod journal;
-mod lease;
-mod ledger;
-mod log_dirs;
-mod member;
-mod membership;
-mod offsets;
-mod open_transaction;
-mod partitioner;
-mod places;
-mod pool;
-pub mod properties;
-mod queue;
+mod group;
+mod network;
+mod producer;
 mod reader;
-mod sasl;
-mod scram;
 mod security;
-mod sender;
-mod subscription;
-mod tls;
 mod topic_name;
-mod transaction_coordinator;
-mod transactional;
-mod watch;
-mod writer;
 
+pub use admin::alter_topic::SettingChange;
+pub use admin::groups::{GroupDescription, GroupMemberDescription};
+pub use admin::log_dirs::Volume;
+pub use admin::open_transaction::OpenTransaction;
 pub use admin::{Admin, NewTopic, PartitionDescription, TopicDescription, TopicSetting};
-pub use alter_topic::SettingChange;
-pub use client_config::SecurityError;
+pub use config::SecurityError;
+pub use config::properties;
+pub use consumer::settings::{ConsumerSettings, OffsetReset};
+pub use consumer::subscription::{Awaited, Subscription};
 pub use consumer::{Consumer, Polled};
-pub use consumer_settings::{ConsumerSettings, OffsetReset};
 pub use counters::describe_metrics;
 pub use error::KafkaError;
-pub use group_admin::{GroupDescription, GroupMemberDescription};
-pub use group_offsets::{Commit, GroupOffsets};
+pub use group::lease::Lease;
+pub use group::member::{Assigned, GroupEvent, GroupMember, GroupProtocol, Member, MemberSettings};
+pub use group::membership::Identity;
+pub use group::offsets::{Commit, GroupOffsets};
 pub use highwater_protocol::{ErrorCode, TopicPartition};
-pub use journal::Journal;
-pub use lease::Lease;
-pub use log_dirs::Volume;
-pub use member::{Assigned, GroupEvent, GroupMember, GroupProtocol, Member, MemberSettings};
-pub use membership::Identity;
-pub use open_transaction::OpenTransaction;
-pub use partitioner::partition_of;
-pub use reader::{
-    EpochEnd, Fetched, ListedOffset, OffsetSpec, ReadRecord, Reader, ReaderSettings, Watermarks,
-};
-pub use security::{Bootstrap, Mechanism, Password, Pem, PemPlace, Sasl, Security, Tls};
-pub use subscription::{Awaited, Subscription};
-pub use tls::encrypt;
-pub use topic_name::{TOPIC_NAME_RULE, is_topic_name};
-pub use writer::{
+pub use producer::partitioner::partition_of;
+pub use producer::sync_writer::Journal;
+pub use producer::{
     Acknowledgement, OutgoingRecord, TransactionSettings, Writer, WriterSettings, at_least_once,
     writer,
 };
+pub use reader::{
+    EpochEnd, Fetched, ListedOffset, OffsetSpec, ReadRecord, Reader, ReaderSettings, Watermarks,
+};
+pub use security::tls::encrypt;
+pub use security::{Bootstrap, Mechanism, Password, Pem, PemPlace, Sasl, Security, Tls};
+pub use topic_name::{TOPIC_NAME_RULE, is_topic_name};

@@ -1,0 +1,80 @@
+//! Who holds the last stable offset of a partition back (rule L8, KIP-664).
+
+use highwater_protocol::{
+    ActiveProducer, DescribeProducersRequest, DescribeProducersTopic, DescribeTransactionsRequest,
+    ListTransactionsRequest,
+};
+
+use crate::network::cluster::{Cluster, Failure};
+use crate::{Admin, KafkaError};
+
+/// A transaction that has written to a partition and not ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OpenTransaction {
+    /// Its producer.
+    pub producer_id: i64,
+    /// `None` where no coordinator tells of it.
+    pub transactional_id: Option<String>,
+    /// When it began, in milliseconds since 1970; where no coordinator tells, when it wrote last.
+    pub since_ms: i64,
+}
+
+impl Admin {
+    /// The open transaction that has written to a partition first.
+    ///
+    /// # Errors
+    /// When a broker refuses, or cannot be reached.
+    pub async fn oldest_open_transaction(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Option<OpenTransaction>, KafkaError> {
+        let cluster = self.cluster();
+        let Some(producer) = cluster.persist(|| oldest(cluster, topic, partition)).await? else {
+            return Ok(None);
+        };
+        let ActiveProducer { producer_id, last_timestamp, .. } = producer;
+        let (transactional_id, began) = coordinated(cluster, producer_id).await.unzip();
+        Ok(Some(OpenTransaction {
+            producer_id,
+            transactional_id,
+            since_ms: began.unwrap_or(last_timestamp),
+        }))
+    }
+}
+
+async fn oldest(
+    cluster: &Cluster,
+    topic: &str,
+    partition: i32,
+) -> Result<Option<ActiveProducer>, Failure> {
+    let leader = cluster.leader(topic, partition).await?;
+    let topics =
+        vec![DescribeProducersTopic { name: topic.to_owned(), partition_indexes: vec![partition] }];
+    let answer = cluster.ask(&leader, &DescribeProducersRequest { topics }).await?;
+    let Some(told) = answer.topics.into_iter().flat_map(|topic| topic.partitions).next() else {
+        return Ok(None);
+    };
+    cluster.check(&leader, told.error_code, || {
+        format!("describe the producers of {topic}-{partition}")
+    })?;
+    let open = told.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
+    Ok(open.min_by_key(|it| it.current_txn_start_offset))
+}
+
+/// The transactional id of a producer, and when its transaction began.
+async fn coordinated(cluster: &Cluster, producer_id: i64) -> Option<(String, i64)> {
+    let request =
+        ListTransactionsRequest { producer_id_filters: vec![producer_id], ..Default::default() };
+    let listed = cluster.ask_each(&request).await.ok()?;
+    let id = listed.into_iter().flat_map(|(_, it)| it.transaction_states).next()?.transactional_id;
+    let described = cluster
+        .ask_each(&DescribeTransactionsRequest { transactional_ids: vec![id] })
+        .await
+        .ok()?;
+    let found = described
+        .into_iter()
+        .flat_map(|(_, it)| it.transaction_states)
+        .find(|it| it.error_code.is_ok())?;
+    Some((found.transactional_id, found.transaction_start_time_ms))
+}

@@ -1,0 +1,4 @@
+pub(crate) mod lease;
+pub(crate) mod member;
+pub(crate) mod membership;
+pub(crate) mod offsets;
