@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use highwater_log::Log;
 
-use crate::group_coordinator::GroupCoordinator;
-use crate::group_settings::GroupSettings;
-use crate::groups::Groups;
-use crate::transactions::{Transactions, TransactionsConfig};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::registry::Groups;
+use crate::group::settings::GroupSettings;
+use crate::transaction::coordinator::{Transactions, TransactionsConfig};
 
 /// Bounds of both coordinators.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

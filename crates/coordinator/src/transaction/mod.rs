@@ -1,0 +1,12 @@
+pub(crate) mod coordinator;
+pub(crate) mod counters;
+pub(crate) mod describe;
+mod expiration;
+mod force_abort;
+mod markers;
+pub(crate) mod metadata;
+mod record;
+mod transactional_id;
+
+#[cfg(test)]
+mod tests;
