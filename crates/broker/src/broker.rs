@@ -11,12 +11,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::budget::Budget;
 use crate::config::{BrokerConfig, Endpoint, Reach};
 use crate::counters;
 use crate::error::BrokerError;
-use crate::listener;
-use crate::node::{HASHED_AT_ONCE, Node};
+use crate::network::listener;
+use crate::network::memory_pool::Budget;
+use crate::state::{HASHED_AT_ONCE, Node};
 
 /// A running broker. Dropping it stops it without waiting.
 #[derive(Debug)]

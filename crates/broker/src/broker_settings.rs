@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use highwater_coordinator::CoordinatorConfig;
 
+use crate::api::topics::config_source::{BROKER, DEFAULT};
 use crate::config::AutoCreate;
-use crate::config_source::{BROKER, DEFAULT};
-use crate::node::Node;
+use crate::state::Node;
 
 /// Name, value and source of every setting.
 pub(crate) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use highwater_access::{Access, SubjectRules};
 use highwater_log::Overrides;
 
-use crate::sasl::SaslSettings;
-use crate::tls::Tls;
+use crate::auth::sasl::SaslSettings;
+use crate::auth::tls::Tls;
 
 /// Settings of a broker. [`BrokerConfig::local`] has the defaults.
 #[derive(Clone, Debug)]

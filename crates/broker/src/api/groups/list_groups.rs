@@ -1,0 +1,12 @@
+//! ListGroups.
+
+use highwater_protocol::{ListGroupsRequest, ListGroupsResponse};
+
+use crate::state::Node;
+
+pub(crate) fn answer(node: &Node, request: &ListGroupsRequest) -> ListGroupsResponse {
+    match node.coordinator.groups().list(request) {
+        Ok(groups) => ListGroupsResponse { groups, ..Default::default() },
+        Err(error_code) => ListGroupsResponse { error_code, ..Default::default() },
+    }
+}

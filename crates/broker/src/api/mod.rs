@@ -1,0 +1,11 @@
+pub(crate) mod api_error;
+mod cluster;
+pub(crate) mod dedup_names;
+mod delayed;
+pub(crate) mod dispatch;
+mod error_counts;
+mod groups;
+mod records;
+pub(crate) mod reply;
+pub(crate) mod topics;
+mod transactions;

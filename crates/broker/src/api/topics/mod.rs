@@ -1,0 +1,9 @@
+pub(crate) mod alter_configs;
+pub(crate) mod config_source;
+pub(crate) mod create_partitions;
+pub(crate) mod create_topics;
+pub(crate) mod creation;
+pub(crate) mod delete_topics;
+pub(crate) mod describe_configs;
+pub(crate) mod incremental_alter_configs;
+pub(crate) mod internal_topic;

@@ -1,0 +1,8 @@
+pub(crate) mod connection;
+pub(crate) mod connection_limit;
+mod frame;
+pub(crate) mod listener;
+pub(crate) mod memory_pool;
+mod min_rate;
+pub(crate) mod sendfile_writer;
+mod stream;
