@@ -7,14 +7,14 @@ use highwater_kafka::ReadRecord;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::begin::ConnectionRequest;
-use crate::change::Change;
-use crate::marks::Marks;
-use crate::position::{Sealer, decode, encode};
-use crate::qos::QualityOfService;
+use crate::pipeline::dedup::Marks;
+use crate::position::query::ConnectionRequest;
+use crate::position::token::{Sealer, decode, encode};
+use crate::resource::qos::QualityOfService;
+use crate::resource::store;
 use crate::resource::{Resource, is_stream_name, merge};
-use crate::state;
-use crate::trail::TopicPartition;
+use crate::source::decode::Change;
+use crate::source::log::TopicPartition;
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
@@ -45,7 +45,7 @@ fn body(input: &[u8]) {
     assert_eq!(decode(&encode(&place, &marks)), Some((place, marks.clone())));
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
     let token = sealer.seal(&place, &marks);
-    if token.len() <= crate::position::LONGEST {
+    if token.len() <= crate::position::token::LONGEST {
         assert!(matches!(sealer.open(&token), Ok(opened) if opened == (place, marks)));
     }
 }
@@ -86,7 +86,7 @@ fn patch(input: &[u8]) {
 
 /// A record of the topic that keeps the streams.
 fn stored(input: &[u8]) {
-    let _ = state::parse(&read(Some(input), Vec::new()));
+    let _ = store::parse(&read(Some(input), Vec::new()));
 }
 
 /// The headers `hw` and `hw.states`, a line each, then the value.

@@ -8,17 +8,17 @@ use highwater_connector::Finding;
 use highwater_kafka::KafkaError;
 use tokio::sync::{Mutex, MutexGuard, Semaphore};
 
-use crate::checkup;
+use crate::api::rest;
 use crate::config::StreamsConfig;
+use crate::doctor;
 use crate::error::StreamsError;
-use crate::kafka_log::KafkaLog;
-use crate::lease::Leases;
-use crate::registry::Registry;
-use crate::rest;
-use crate::retention;
-use crate::state;
-use crate::tables::Descriptions;
-use crate::trail::Log;
+use crate::resource::registry::Registry;
+use crate::resource::store;
+use crate::session::lease::Leases;
+use crate::source::kafka_log::KafkaLog;
+use crate::source::log::Log;
+use crate::source::retention;
+use crate::source::schema_cache::Descriptions;
 
 /// Connections that may read back over a trail at a time; others wait their turn.
 const SCANS: usize = 4;
@@ -51,9 +51,9 @@ impl Service {
         let mut followed = self.changing.lock().await;
         if self.config.is_shared {
             let (log, topic) = (self.log.as_ref(), &self.config.state_topic);
-            let end = state::end(log, topic).await?;
+            let end = store::end(log, topic).await?;
             if end != *followed {
-                self.registry.follow(state::read(log, topic).await?);
+                self.registry.follow(store::read(log, topic).await?);
                 *followed = end;
             }
         }
@@ -96,7 +96,7 @@ impl Streams {
         log: Arc<dyn Log>,
         config: StreamsConfig,
     ) -> Result<Self, StreamsError> {
-        let restored = state::restore(log.as_ref(), &config.state_topic).await?;
+        let restored = store::restore(log.as_ref(), &config.state_topic).await?;
         let streams = restored.streams.len();
         tracing::info!(streams, topic = config.state_topic, "streams restored");
         let registry = Arc::new(Registry::new(config.limits.clone(), restored));
@@ -123,7 +123,7 @@ impl Streams {
 
     /// What an operator should know of the streams.
     pub async fn examine(&self) -> Vec<Finding> {
-        checkup::examine(&self.service).await
+        doctor::examine(&self.service).await
     }
 
     /// Closes every connection with code 1001 and returns when they are closed.

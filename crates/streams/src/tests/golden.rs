@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::trails::{envelope, hw, insert, orders, record, snapshot, with_states};
-use crate::batch::Batch;
-use crate::closing::Ending;
-use crate::encoding::Encoding;
-use crate::feed::{Feed, Outcome};
-use crate::gap::Gap;
-use crate::marks::Marks;
-use crate::metadata::{self, Beginning};
-use crate::qos::QualityOfService;
+use crate::fanout::batch::Batch;
+use crate::format::gap::Gap;
+use crate::format::metadata::{self, Beginning};
+use crate::format::schema;
+use crate::pipeline::dedup::Marks;
+use crate::pipeline::processor::{Feed, Outcome};
+use crate::pipeline::stream_context::View;
 use crate::resource::Resource;
-use crate::schema;
-use crate::view::View;
+use crate::resource::encoding::Encoding;
+use crate::resource::qos::QualityOfService;
+use crate::session::close_reason::Ending;
 
 fn encoding(json: Value) -> Encoding {
     let body = json!({"source": {"trail": "shop"}, "encoding": {"json": json}});
@@ -290,6 +290,6 @@ fn what_is_no_record_of_a_trail_is_told() {
     later.headers[0].1 = bytes::Bytes::from_static(br#"{"v":9,"g":"1","pos":"","i":0}"#);
     bad.push(later);
     for record in bad {
-        assert!(crate::change::Change::decode(&record).is_err(), "{record:?}");
+        assert!(crate::source::decode::Change::decode(&record).is_err(), "{record:?}");
     }
 }

@@ -12,15 +12,15 @@ use tokio::sync::Semaphore;
 
 use super::memory::MemoryLog;
 use super::trails::{TRAIL, hw, insert, record};
-use crate::batch::Batch;
-use crate::begin::{Begin, ConnectionRequest};
 use crate::config::Limits;
-use crate::encoding::Encoding;
-use crate::feed::{Feed, Outcome};
-use crate::opening::Opening;
-use crate::qos::QualityOfService;
-use crate::trail::Log;
-use crate::view::View;
+use crate::fanout::batch::Batch;
+use crate::pipeline::processor::{Feed, Outcome};
+use crate::pipeline::stream_context::View;
+use crate::position::query::{Begin, ConnectionRequest};
+use crate::position::start::Opening;
+use crate::resource::encoding::Encoding;
+use crate::resource::qos::QualityOfService;
+use crate::source::log::Log;
 
 /// Writes a trail as a source does that crashes and is made to deliver again.
 struct Source {

@@ -10,12 +10,12 @@ use uuid::Uuid;
 
 use super::client::{Server, config, log};
 use super::trails::{envelope, hw, orders, snapshot};
-use crate::batch::Batch;
-use crate::encoding::Encoding;
-use crate::feed::{Feed, Outcome};
-use crate::marks::Marks;
-use crate::qos::QualityOfService;
-use crate::view::View;
+use crate::fanout::batch::Batch;
+use crate::pipeline::dedup::Marks;
+use crate::pipeline::processor::{Feed, Outcome};
+use crate::pipeline::stream_context::View;
+use crate::resource::encoding::Encoding;
+use crate::resource::qos::QualityOfService;
 
 const PARTITIONS: i32 = 3;
 

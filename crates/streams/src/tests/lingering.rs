@@ -13,14 +13,15 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use super::client::config;
 use super::memory::MemoryLog;
 use super::trails::{TRAIL, envelope, hw, record, row};
-use crate::begin::ConnectionRequest;
-use crate::outlet::Outlet;
-use crate::pump::Pump;
-use crate::qos::QualityOfService;
-use crate::registry::Stream;
+use crate::Streams;
+use crate::position::query::ConnectionRequest;
 use crate::resource::Resource;
+use crate::resource::qos::QualityOfService;
+use crate::resource::registry::Stream;
 use crate::session::Session;
-use crate::{Streams, upgrade};
+use crate::session::frame_writer::Outlet;
+use crate::session::send_loop::Pump;
+use crate::session::upgrade;
 
 /// A trail whose every fetch brings one record and takes `fetch_time`.
 fn trail(records: impl IntoIterator<Item = ReadRecord>, fetch_time: Duration) -> Arc<MemoryLog> {

@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::trails::TRAIL;
-use crate::encoding::Encoding;
-use crate::trail::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
-use crate::view::View;
+use crate::pipeline::stream_context::View;
+use crate::resource::encoding::Encoding;
+use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 
 /// Each further partition of a topic is a topic by itself, named as [`TopicPartition`] shows it.
 #[derive(Default)]

@@ -7,8 +7,8 @@ use super::client::{Server, log};
 use super::memory::MemoryLog;
 use super::sessions::pos;
 use super::trails::{TRAIL, hw, insert, record};
-use crate::overlap::Overlap;
-use crate::trail::TopicPartition;
+use crate::pipeline::unordered_dedup::Overlap;
+use crate::source::log::TopicPartition;
 
 /// Of the row that was committed at this time.
 fn unordered(time: i64, repeats_from: i64) -> Hw {

@@ -108,7 +108,9 @@ async fn a_stored_stream_that_cannot_be_read_is_refused_alone_until_it_is_delete
     drop(Server::with_stream(&log, json!({})).await);
     let put = async |value: &[u8]| {
         let value = Some(value.to_vec());
-        crate::trail::Log::put(log.as_ref(), "highwater.streams", "new", value).await.unwrap();
+        crate::source::log::Log::put(log.as_ref(), "highwater.streams", "new", value)
+            .await
+            .unwrap();
     };
     for (stored, detail) in
         [(&br#"{"v":2,"stream":{}}"#[..], "version 2"), (b"no JSON", "expected")]

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::client::Server;
 use super::sessions::{pos, rows};
 use super::trails::{TRAIL, envelope, hw, record};
-use crate::change::Change;
 use crate::resource::Resource;
+use crate::source::decode::Change;
 
 const CHANGES: [(&str, &str); 7] = [
     ("open", r#""op":"c","after":{"id":1,"state":"open"}"#),
@@ -18,7 +18,7 @@ const CHANGES: [(&str, &str); 7] = [
     ("ddl", r#""op":"ddl","ddl":"ALTER""#),
 ];
 
-fn parse(rules: &Value) -> Result<Resource, Vec<crate::fields::Problem>> {
+fn parse(rules: &Value) -> Result<Resource, Vec<crate::resource::fields::Problem>> {
     Resource::parse(&json!({"source": {"trail": TRAIL}, "rules": rules}))
 }
 

@@ -7,13 +7,13 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::trails::hw;
-use crate::begin::{Begin, ConnectionRequest};
-use crate::contract::ContractHash;
-use crate::fingerprint::Fingerprint;
-use crate::marks::Marks;
-use crate::position::{Place, Sealer, TokenFault};
-use crate::qos::QualityOfService;
-use crate::trail::TopicPartition;
+use crate::pipeline::dedup::Marks;
+use crate::position::fingerprint::Fingerprint;
+use crate::position::query::{Begin, ConnectionRequest};
+use crate::position::token::{Place, Sealer, TokenFault};
+use crate::resource::config_hash::ContractHash;
+use crate::resource::qos::QualityOfService;
+use crate::source::log::TopicPartition;
 
 fn place() -> Place {
     Place {
@@ -143,8 +143,8 @@ fn parameters_are_known_given_once_and_never_weaken_the_stream() {
     assert_eq!(parse(&weaker, exactly), Err("quality_of_service_weaker"));
     let stricter = parse(&weaker, at_most).unwrap();
     assert_eq!(stricter.quality_of_service, QualityOfService::AtLeastOnce);
-    assert_eq!(stricter.on_gone, crate::qos::OnGone::Fail);
-    assert_eq!(parse(&[], at_most).unwrap().on_gone, crate::qos::OnGone::Next);
+    assert_eq!(stricter.on_gone, crate::resource::qos::OnGone::Fail);
+    assert_eq!(parse(&[], at_most).unwrap().on_gone, crate::resource::qos::OnGone::Next);
 }
 
 proptest! {

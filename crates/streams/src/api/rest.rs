@@ -1,0 +1,281 @@
+//! The REST interface of the resources.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{Path, Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use serde_json::{Value, json};
+
+use super::error::Refusal;
+use super::{asyncapi, status, yaml};
+use crate::resource::fields::Problem;
+use crate::resource::registry::Stream;
+use crate::resource::{Resource, is_stream_name, merge};
+use crate::resource::{store, validate_topic};
+use crate::service::Service;
+use crate::session::upgrade;
+
+pub(crate) const BASE: &str = "/services/v2/stream";
+
+pub(crate) fn router(service: Arc<Service>) -> Router {
+    Router::new()
+        .route(BASE, get(list))
+        .route(
+            &format!("{BASE}/{{name}}"),
+            get(show_or_connect).post(create).patch(change).delete(remove),
+        )
+        .route(&format!("{BASE}/{{name}}/yaml"), get(describe).patch(edit))
+        .route("/highwater/v1/streams", get(status::list))
+        .route("/highwater/v1/streams/{name}", get(status::show))
+        .route("/highwater/v1/streams/{name}/retention", get(status::retention))
+        .with_state(service)
+}
+
+async fn list(State(service): State<Arc<Service>>, headers: HeaderMap) -> Response {
+    let base = base_url(&service, &headers);
+    let item = |name: &str, status: &str, details: Value| {
+        json!({
+            "$schema": "ogg:collectionItem",
+            "name": name,
+            "status": status,
+            "links": links(&base, name),
+            "details": details,
+        })
+    };
+    let streams = service.registry.all();
+    let readable =
+        streams.iter().map(|stream| item(&stream.name, "running", stream.resource.to_json()));
+    let unreadable = service.registry.unreadable();
+    let unreadable = unreadable.iter().map(|unreadable| {
+        let details = Refusal::stream_unreadable(unreadable).to_json();
+        item(&unreadable.stream, "unreadable", details)
+    });
+    let items: Vec<Value> = readable.chain(unreadable).collect();
+    let document = json!({"$schema": "ogg:dataStreamCollection", "items": items});
+    let links = json!([{"rel": "canonical", "href": format!("{base}{BASE}"), "mediaType": JSON},
+        {"rel": "self", "href": format!("{base}{BASE}"), "mediaType": JSON}]);
+    envelope(StatusCode::OK, links, document)
+}
+
+async fn describe(
+    State(service): State<Arc<Service>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    Ok(as_yaml(&document(&service, &*service.registry.get(&name)?, &headers)))
+}
+
+/// Takes the document with its edits, or those alone.
+async fn edit(
+    State(service): State<Arc<Service>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    check_media(&headers, &[YAML])?;
+    let malformed = |what| {
+        let editable = asyncapi::EDITABLE.map(|(name, place)| format!("{place}/{name}")).join(", ");
+        Refusal::bad_request(
+            "body_malformed",
+            what,
+            format!("send YAML that changes only {editable}"),
+        )
+    };
+    let given = serde_saphyr::from_slice(&body)
+        .map_err(|error| malformed(format!("the body is not YAML: {error}")))?;
+    let before = document(&service, &*service.registry.get(&name)?, &headers);
+    let mut after = before.clone();
+    merge(&mut after, &given);
+    let edits = asyncapi::difference(before, after);
+    let edits = edits
+        .ok_or_else(|| malformed("the body changes what follows from the stream".to_owned()))?;
+    let patch = if edits == json!({}) { edits } else { json!({"asyncApi": edits}) };
+    Ok(as_yaml(&document(&service, &*apply(&service, &name, &patch).await?, &headers)))
+}
+
+fn document(service: &Service, stream: &Stream, headers: &HeaderMap) -> Value {
+    let protocol = if service.config.has_tls { "wss" } else { "ws" };
+    asyncapi::document(&stream.name, &stream.resource, host(headers), protocol)
+}
+
+fn as_yaml(document: &Value) -> Response {
+    ([(header::CONTENT_TYPE, YAML)], yaml::document(document)).into_response()
+}
+
+async fn show_or_connect(
+    State(service): State<Arc<Service>>,
+    Path(name): Path<String>,
+    request: Request,
+) -> Result<Response, Refusal> {
+    let stream = service.registry.get(&name)?;
+    if upgrade::is_asked_for(request.headers()) {
+        return upgrade::connect(&service, &stream, request).await;
+    }
+    Ok(shown(&base_url(&service, request.headers()), StatusCode::OK, &stream))
+}
+
+async fn create(
+    State(service): State<Arc<Service>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    if !is_stream_name(&name) {
+        return Err(Refusal::bad_request(
+            "stream_name_invalid",
+            format!("{name:?} cannot name a stream"),
+            "use 1 to 32 letters, digits, dashes, underscores and dots, a letter first",
+        ));
+    }
+    let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
+    let _one_at_a_time = service.turn().await.map_err(|error| not_stored(&error))?;
+    if service.registry.known(&name).is_ok() {
+        return Err(Refusal::conflict(
+            "stream_exists",
+            format!("a stream named {name} exists"),
+            "PATCH it, DELETE it first, or choose another name",
+        ));
+    }
+    if service.registry.is_full() {
+        return Err(Refusal::conflict(
+            "too_many_streams",
+            format!("there are {} streams, and no more may be made", service.config.limits.streams),
+            "delete a stream that nobody reads",
+        ));
+    }
+    validate_topic::check(service.log.as_ref(), &resource).await?;
+    let stream = put(&service, &name, resource).await?;
+    let mut response = shown(&base_url(&service, &headers), StatusCode::CREATED, &stream);
+    let location = format!("{}{BASE}/{name}", base_url(&service, &headers));
+    if let Ok(location) = HeaderValue::from_str(&location) {
+        response.headers_mut().insert(header::LOCATION, location);
+    }
+    Ok(response)
+}
+
+async fn change(
+    State(service): State<Arc<Service>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    let patch = json_body(&headers, &body, &[JSON, "application/merge-patch+json"])?;
+    Ok(shown(
+        &base_url(&service, &headers),
+        StatusCode::OK,
+        &*apply(&service, &name, &patch).await?,
+    ))
+}
+
+/// Applies a merge patch. Connections end when it changes anything.
+async fn apply(service: &Service, name: &str, patch: &Value) -> Result<Arc<Stream>, Refusal> {
+    let _one_at_a_time = service.turn().await.map_err(|error| not_stored(&error))?;
+    let stream = service.registry.get(name)?;
+    let mut document = stream.resource.to_json();
+    merge(&mut document, patch);
+    let resource = checked(&document)?;
+    if resource == stream.resource {
+        return Ok(stream);
+    }
+    validate_topic::check(service.log.as_ref(), &resource).await?;
+    put(service, name, resource).await
+}
+
+async fn remove(
+    State(service): State<Arc<Service>>,
+    Path(name): Path<String>,
+) -> Result<Response, Refusal> {
+    let _one_at_a_time = service.turn().await.map_err(|error| not_stored(&error))?;
+    service.registry.known(&name)?;
+    let removed = store::remove(service.log.as_ref(), &service.config.state_topic, &name).await;
+    removed.map_err(|error| not_stored(&error))?;
+    service.registry.remove(&name);
+    Ok(envelope(StatusCode::OK, json!([]), Value::Null))
+}
+
+/// Stores a stream, then lets it take effect.
+async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, Refusal> {
+    let topic = &service.config.state_topic;
+    let stored = store::store(service.log.as_ref(), topic, name, &resource).await;
+    stored.map_err(|error| not_stored(&error))?;
+    let stream = Stream::new(name, resource);
+    service.registry.put(stream.clone());
+    Ok(stream)
+}
+
+fn not_stored(error: &highwater_kafka::KafkaError) -> Refusal {
+    Refusal::log_unavailable(error).keeping("the stream as it was, as far as is known")
+}
+
+fn checked(document: &Value) -> Result<Resource, Refusal> {
+    Resource::parse(document).map_err(|problems| {
+        let all_later = problems.iter().all(|problem| problem.later);
+        let code = if all_later { "not_available_yet" } else { "configuration_invalid" };
+        let told: Vec<String> = problems
+            .iter()
+            .map(|Problem { attribute, message, .. }| format!("{attribute} {message}"))
+            .collect();
+        Refusal::bad_request(code, told.join("; "), "mend the attributes named and send it again")
+            .keeping("everything: no stream was made or changed")
+    })
+}
+
+/// A body must say what it is (rule A3).
+fn check_media(headers: &HeaderMap, types: &[&str]) -> Result<(), Refusal> {
+    let given = headers.get(header::CONTENT_TYPE).and_then(|given| given.to_str().ok());
+    let media = given.and_then(|given| given.split(';').next()).unwrap_or_default().trim();
+    if !types.iter().any(|known| media.eq_ignore_ascii_case(known)) {
+        return Err(Refusal::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "media_type_unsupported",
+            format!("the body is of type {media:?}"),
+            format!("send it with Content-Type: {}", types.join(" or ")),
+        ));
+    }
+    Ok(())
+}
+
+fn json_body(headers: &HeaderMap, body: &[u8], types: &[&str]) -> Result<Value, Refusal> {
+    check_media(headers, types)?;
+    serde_json::from_slice(body).map_err(|error| {
+        let what = format!("the body is not JSON: {error}");
+        Refusal::bad_request("body_malformed", what, "send a JSON object")
+    })
+}
+
+const JSON: &str = "application/json";
+const YAML: &str = "application/yaml";
+
+fn shown(base: &str, status: StatusCode, stream: &Stream) -> Response {
+    envelope(status, links(base, &stream.name), stream.resource.to_json())
+}
+
+fn links(base: &str, name: &str) -> Value {
+    let href = format!("{base}{BASE}/{name}");
+    json!([
+        {"rel": "canonical", "href": href, "mediaType": JSON},
+        {"rel": "self", "href": href, "mediaType": JSON},
+        {"rel": "describedby", "href": format!("{href}/yaml"), "mediaType": YAML},
+    ])
+}
+
+/// Absolute links start with this: the client reached the server by it.
+fn base_url(service: &Service, headers: &HeaderMap) -> String {
+    format!("{}://{}", if service.config.has_tls { "https" } else { "http" }, host(headers))
+}
+
+fn host(headers: &HeaderMap) -> &str {
+    headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
+}
+
+fn envelope(status: StatusCode, links: Value, document: Value) -> Response {
+    let mut body = json!({"$schema": "api:standardResponse", "links": links, "messages": []});
+    if !document.is_null() {
+        body["response"] = document;
+    }
+    (status, axum::Json(body)).into_response()
+}

@@ -1,0 +1,281 @@
+//! The JSON of a data record.
+
+use std::collections::BTreeSet;
+
+use highwater_connector::{Column, TableDescription};
+use jiff::Timestamp;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
+
+use super::json_writer::ObjectWriter;
+use super::time;
+use crate::pipeline::redaction::Screen;
+use crate::pipeline::transaction::Standing;
+use crate::resource::encoding::{Encoding, Model};
+use crate::resource::metafields::Meta;
+use crate::source::decode::{Change, Operation, key_columns};
+use crate::source::image::Image;
+
+/// What the names of types have whose values may be of any size, whatever the source.
+const LARGE_TYPES: [&str; 7] = ["lob", "text", "bytea", "json", "xml", "long", "(max)"];
+
+/// What a record says that it does not show as it is.
+#[derive(Default)]
+struct Omissions {
+    /// True sizes in bytes: of `ddl`, and of columns by image.
+    cut: Map<String, Value>,
+    withheld: BTreeSet<String>,
+    masked: BTreeSet<String>,
+}
+
+/// All that a record is made of.
+pub(crate) struct Record<'a> {
+    pub(crate) encoding: &'a Encoding,
+    pub(crate) screen: &'a Screen,
+    pub(crate) change: &'a Change<'a>,
+    /// Where the encoding [reads it](Encoding::reads_tables).
+    pub(crate) table: Option<&'a TableDescription>,
+    pub(crate) standing: Standing,
+    /// Bytes to which large values and DDL are cut so that the record fits.
+    pub(crate) longest: Option<u64>,
+}
+
+impl Record<'_> {
+    /// Appends it to `out`.
+    pub(crate) fn write(&self, out: &mut Vec<u8>, pos: &str) {
+        let (mut record, mut omissions) = (ObjectWriter::begin(out), Omissions::default());
+        self.write_meta(&mut record, pos);
+        self.write_further_meta(&mut record);
+        self.write_marks(&mut record, &mut omissions);
+        self.write_images(&mut record, &mut omissions);
+        let states = &self.change.states;
+        record.optional(Some("unchanged"), Some(&states.unchanged).filter(|it| !it.is_empty()));
+        record.optional(Some("unavailable"), Some(&states.unavailable).filter(|it| !it.is_empty()));
+        record.optional(Some("withheld"), Some(&omissions.withheld).filter(|it| !it.is_empty()));
+        record.optional(Some("masked"), Some(&omissions.masked).filter(|it| !it.is_empty()));
+        record.optional(Some("_truncated"), Some(&omissions.cut).filter(|it| !it.is_empty()));
+        for (name, value) in &self.encoding.static_fields {
+            record.value(name, value);
+        }
+        record.end();
+    }
+
+    fn name(&self, meta: Meta) -> Option<&str> {
+        self.encoding.meta_fields.name(meta)
+    }
+
+    fn write_meta(&self, record: &mut ObjectWriter<'_>, pos: &str) {
+        let Self { encoding, change, standing, .. } = self;
+        let hw = &change.hw;
+        let time = self.name(Meta::OpTs).and_then(|_| change.commit_time_us()).and_then(time::iso);
+        record.text(self.name(Meta::OpType), Some(label(encoding, change.operation)));
+        record.text(self.name(Meta::QualifiedTable), change.qualified_table());
+        record.text(self.name(Meta::OpTs), time.as_deref());
+        record.text(self.name(Meta::Pos), Some(pos));
+        record.text(self.name(Meta::Xid), hw.xid.as_deref());
+        record.text(self.name(Meta::Csn), Some(hw.position.as_str()));
+        record.optional(self.name(Meta::OpSeqno), Some(&hw.index));
+        record.optional(Some("opOrdinal"), standing.ordinal.as_ref());
+        record.text(self.name(Meta::TransInd), standing.indicator);
+        record.optional(Some("headless"), standing.is_headless.then_some(&true));
+        record.optional(Some("unfinished"), standing.is_unfinished.then_some(&true));
+        record.text(self.name(Meta::RecordId), Some(&change.id));
+    }
+
+    /// What is off by default.
+    fn write_further_meta(&self, record: &mut ObjectWriter<'_>) {
+        if let (Some(name), Some(table)) = (self.name(Meta::PrimaryKeys), self.table) {
+            let keys = table.columns.iter().filter(|column| column.key).map(|column| &column.name);
+            record.value(name, &keys.collect::<Vec<_>>());
+        }
+        for (meta, part) in
+            [Meta::Catalog, Meta::Schema, Meta::Table].into_iter().zip(self.change.name_parts())
+        {
+            record.optional(self.name(meta), part);
+        }
+        if let Some(name) = self.name(Meta::CurrentTs) {
+            record.value(name, &time::now());
+        }
+        if let Some(name) = self.name(Meta::CurrentTsMicroSecs) {
+            record.value(name, &Timestamp::now().as_microsecond());
+        }
+        record.optional(self.name(Meta::OpTsMicroSecs), self.change.commit_time_us().as_ref());
+    }
+
+    /// What only some operations have.
+    fn write_marks(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
+        let envelope = &self.change.envelope;
+        match self.change.operation {
+            Operation::SnapshotRow => record.value("snapshot", &true),
+            Operation::SnapshotBegin | Operation::SnapshotEnd => {
+                record.raw("point", envelope.point.map_or("null", RawValue::get));
+            }
+            Operation::Ddl => self.write_ddl(record, omissions),
+            _ => {}
+        }
+        self.change.other_key.inspect(|key| self.write_other_key(record, key, omissions));
+    }
+
+    fn write_other_key(
+        &self,
+        record: &mut ObjectWriter<'_>,
+        key: &[u8],
+        omissions: &mut Omissions,
+    ) {
+        let (columns, table) = (key_columns(key), self.change.qualified_table());
+        if !self.is_screened() {
+            return match columns {
+                Some(columns) => record.raw("key_change", columns.get()),
+                None => record.value("key_change", &String::from_utf8_lossy(key)),
+            };
+        }
+        let mut object = ObjectWriter::begin(record.name("key_change"));
+        let columns = columns.and_then(Image::parse).into_iter().flat_map(|image| image.0);
+        for (column, value) in columns.filter(|(column, _)| !self.screen.withholds(table, column)) {
+            self.write_value(&mut object, &column, (&column, value), omissions);
+        }
+        object.end();
+    }
+
+    fn write_ddl(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
+        let envelope = &self.change.envelope;
+        let ddl = envelope.ddl.map_or("null", RawValue::get);
+        match self.cut(ddl, self.encoding.max_ddl_text_size) {
+            Some((beginning, size)) => {
+                record.value("ddl", &beginning);
+                omissions.cut.insert("ddl".to_owned(), json!(size));
+            }
+            None => record.raw("ddl", ddl),
+        }
+        record.optional(Some("ddl_inferred"), envelope.ddl_inferred.then_some(&true));
+    }
+
+    fn write_images(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
+        let Self { encoding, change, .. } = self;
+        let after = change.envelope.after;
+        let before =
+            change.envelope.before.filter(|_| encoding.model == Model::Op || after.is_none());
+        for (name, image) in
+            [(&encoding.before_image_name, before), (&encoding.after_image_name, after)]
+        {
+            let Some(image) = image else { continue };
+            match self.changes_images().then(|| Image::parse(image)).flatten() {
+                None if self.is_screened() => record.raw(name, "{}"),
+                None => record.raw(name, image.get()),
+                Some(columns) if encoding.has_images() => {
+                    let mut object = ObjectWriter::begin(record.name(name));
+                    self.write_columns(&mut object, name, &columns, omissions);
+                    object.end();
+                }
+                Some(columns) => self.write_columns(record, name, &columns, omissions),
+            }
+        }
+    }
+
+    /// Most images go out as they stand in the log.
+    fn changes_images(&self) -> bool {
+        let Self { encoding, change, .. } = self;
+        !change.states.is_empty()
+            || !encoding.has_images()
+            || encoding.omit_null_column_values
+            || encoding.treat_all_columns_as_strings
+            || encoding.max_lob_size.or(self.longest).is_some()
+            || self.is_screened()
+    }
+
+    fn is_screened(&self) -> bool {
+        self.screen.covers(self.change.qualified_table())
+    }
+
+    fn write_columns(
+        &self,
+        out: &mut ObjectWriter<'_>,
+        image: &str,
+        columns: &Image<'_>,
+        omissions: &mut Omissions,
+    ) {
+        let Self { encoding, change, .. } = self;
+        let after =
+            change.envelope.after.filter(|_| !change.states.is_empty()).and_then(Image::parse);
+        for (column, value) in &columns.0 {
+            if self.screen.withholds(change.qualified_table(), column) {
+                omissions.withheld.insert(column.to_string());
+                continue;
+            }
+            // A placeholder stands in the image after the change; a real value before it stays.
+            let is_placeholder = change.lacks(column)
+                && after
+                    .as_ref()
+                    .and_then(|after| after.value(column))
+                    .is_none_or(|it| it == *value);
+            if is_placeholder || (encoding.omit_null_column_values && *value == "null") {
+                continue;
+            }
+            let member = (!encoding.has_images()).then(|| encoding.member(image, column));
+            let name = member.as_deref().unwrap_or(column);
+            if let Some(size) = self.write_value(out, name, (column, value), omissions) {
+                omissions.cut.entry(image).or_insert(Value::Null)[&**column] = json!(size);
+            }
+        }
+    }
+
+    /// Gives its true size where it was cut.
+    fn write_value(
+        &self,
+        out: &mut ObjectWriter<'_>,
+        name: &str,
+        (column, value): (&str, &str),
+        omissions: &mut Omissions,
+    ) -> Option<usize> {
+        let cut = || self.cut(value, self.encoding.max_lob_size).filter(|_| self.is_large(column));
+        if let Some(mask) = self.screen.mask(self.change.qualified_table(), column) {
+            omissions.masked.insert(column.to_owned());
+            out.value(name, &mask.apply(value));
+        } else if let Some((beginning, size)) = cut() {
+            out.value(name, &beginning);
+            return Some(size);
+        } else if self.encoding.treat_all_columns_as_strings
+            && !value.starts_with('"')
+            && value != "null"
+        {
+            out.value(name, value);
+        } else {
+            out.raw(name, value);
+        }
+        None
+    }
+
+    /// Whether a column may be cut: a key never is.
+    fn is_large(&self, name: &str) -> bool {
+        let is_large = |column: &Column| {
+            let source_type = column.source_type.to_lowercase();
+            !column.key && LARGE_TYPES.iter().any(|part| source_type.contains(part))
+        };
+        self.table
+            .and_then(|table| table.columns.iter().find(|it| it.name == name))
+            .is_some_and(is_large)
+    }
+
+    /// Of a JSON text above so many bytes, the whole characters within them, and its size.
+    fn cut(&self, json: &str, most: Option<u64>) -> Option<(String, usize)> {
+        let most = most.into_iter().chain(self.longest).min();
+        let most = usize::try_from(most?).ok().filter(|most| json.len() > *most)?;
+        let mut text: String = serde_json::from_str(json).ok()?;
+        let size = text.len();
+        text.truncate(text.floor_char_boundary(most));
+        (size > most).then_some((text, size))
+    }
+}
+
+pub(crate) fn label(encoding: &Encoding, operation: Operation) -> &str {
+    let labels = &encoding.operation_strings;
+    match operation {
+        Operation::Insert | Operation::SnapshotRow => &labels.insert,
+        Operation::Update => &labels.update,
+        Operation::Delete | Operation::Tombstone => &labels.delete,
+        Operation::Truncate => &labels.truncate,
+        Operation::Ddl => &labels.ddl,
+        Operation::SnapshotBegin => "SNAPSHOT_BEGIN",
+        Operation::SnapshotEnd => "SNAPSHOT_END",
+    }
+}

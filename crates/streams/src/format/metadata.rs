@@ -1,0 +1,77 @@
+//! STREAM_METADATA and OBJECT_METADATA records.
+
+use highwater_connector::TableDescription;
+use serde_json::{Map, Value, json};
+
+use super::schema;
+use crate::pipeline::stream_context::View;
+use crate::resource::encoding::Encoding;
+use crate::resource::metafields::Meta;
+
+/// Where a connection begins, for the client to see.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Beginning {
+    /// `earliest`, `now`, `time` or `pos`.
+    pub(crate) requested: &'static str,
+    /// Offset of the first record that may be sent.
+    pub(crate) offset: i64,
+}
+
+/// What a connection sends before any data.
+pub(crate) fn preamble(view: &View, begin: &Beginning) -> Vec<Value> {
+    let encoding = &view.encoding;
+    let schemas =
+        encoding.include_json_schema_record.then(|| schema::preamble(&view.stream, encoding));
+    let metadata = encoding.include_stream_metadata_record.then(|| stream(view, begin));
+    schemas.into_iter().flatten().chain(metadata).collect()
+}
+
+/// What it sends before the first row of a version of a table.
+pub(crate) fn table(view: &View, table: &TableDescription) -> Vec<Value> {
+    let encoding = &view.encoding;
+    let schema =
+        encoding.include_json_schema_record.then(|| schema::table(&view.stream, encoding, table));
+    let metadata = encoding.include_object_metadata_records.then(|| object(encoding, table));
+    schema.into_iter().chain(metadata).collect()
+}
+
+/// Says who produces the stream, from what, and where delivery begins.
+pub(crate) fn stream(view: &View, begin: &Beginning) -> Value {
+    let View { source, topic_id, encoding, .. } = view;
+    let mut file = json!({"file": source.topic, "topic_id": topic_id.to_string()});
+    if view.partitions > 1 {
+        file["partition"] = json!(source.partition);
+    }
+    json!({
+        encoding.meta_fields.name_or_default(Meta::OpType): "STREAM_METADATA",
+        "producer": {"name": "highwater", "version": env!("CARGO_PKG_VERSION")},
+        "contract": view.contract.to_string(),
+        "source": file,
+        "begin": {"requested": begin.requested, "offset": begin.offset.to_string()},
+    })
+}
+
+/// Says what columns a table has from one version on.
+pub(crate) fn object(encoding: &Encoding, table: &TableDescription) -> Value {
+    let columns: Map<String, Value> = table
+        .columns
+        .iter()
+        .enumerate()
+        .map(|(at, column)| {
+            let shape = json!({
+                "type": column.json_type,
+                "null": column.nullable,
+                "key": column.key,
+                "ordinal": at + 1,
+                "source_type": column.source_type,
+            });
+            (column.name.clone(), shape)
+        })
+        .collect();
+    json!({
+        encoding.meta_fields.name_or_default(Meta::OpType): "OBJECT_METADATA",
+        encoding.meta_fields.name_or_default(Meta::QualifiedTable): table.table,
+        "version": table.version,
+        "columns": columns,
+    })
+}

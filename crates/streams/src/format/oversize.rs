@@ -1,0 +1,52 @@
+//! Records under `maxRecordSize`: one above it is cut and marked, or sent in chunks.
+
+use serde_json::{Value, json};
+
+use super::data_record::Record;
+use crate::fanout::batch::{Batch, Sent};
+use crate::resource::encoding::{Encoding, Oversize};
+use crate::resource::metafields::Meta;
+use crate::session::close_reason::Ending;
+
+/// More than a chunk has beside its text.
+const FRAME: usize = 1 << 10;
+
+/// Adds a record so that none has more than `most` bytes.
+pub(crate) fn add(
+    mut record: Record<'_>,
+    most: usize,
+    sent: Sent,
+    out: &mut Batch,
+) -> Result<(), Ending> {
+    let mut text = Vec::new();
+    record.write(&mut text, &sent.pos);
+    if text.len() > most && record.encoding.truncate_or_chunk == Some(Oversize::Chunk) {
+        chunks(&String::from_utf8_lossy(&text), most, record.encoding)
+            .for_each(|chunk| out.add(&chunk));
+        return Ok(());
+    }
+    while text.len() > most {
+        record.longest = match record.longest {
+            Some(0) => return Err(Ending::too_large(sent.offset, most)),
+            longest => Some(longest.unwrap_or(most as u64) / 2),
+        };
+        text.clear();
+        record.write(&mut text, &sent.pos);
+    }
+    out.add_change(&record.change.id, sent, |out, _| out.extend_from_slice(&text));
+    Ok(())
+}
+
+/// None has a position: that is inside of what they make up.
+fn chunks(mut json: &str, most: usize, encoding: &Encoding) -> impl Iterator<Item = Value> {
+    // Inside of a text no byte of JSON takes more than two.
+    let length = (most - FRAME) / 2;
+    let op_type = encoding.meta_fields.name_or_default(Meta::OpType);
+    (0_u64..).map_while(move |index| {
+        let text;
+        (text, json) = json.split_at(json.floor_char_boundary(length));
+        (!text.is_empty()).then(
+            || json!({op_type: "CHUNK", "index": index, "last": json.is_empty(), "text": text}),
+        )
+    })
+}

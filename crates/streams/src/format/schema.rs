@@ -1,0 +1,234 @@
+//! JSON Schema records (draft 4), which tell a client the shape of what follows.
+
+use highwater_connector::TableDescription;
+use serde_json::{Map, Value, json};
+
+use crate::resource::encoding::Encoding;
+use crate::resource::metafields::Meta;
+
+const DRAFT: &str = "http://json-schema.org/draft-04/schema#";
+
+/// Members of data records that cannot be renamed, and their types.
+const MARKS: [(&str, &str); 4] = [
+    ("opOrdinal", "integer"),
+    ("headless", "boolean"),
+    ("unfinished", "boolean"),
+    ("_truncated", "object"),
+];
+
+/// Schemas of the record families that belong to no table.
+pub(crate) fn preamble(stream: &str, encoding: &Encoding) -> Vec<Value> {
+    vec![
+        stream_metadata(stream, encoding),
+        object_metadata(stream, encoding),
+        ddl(stream, encoding),
+    ]
+}
+
+fn stream_metadata(stream: &str, encoding: &Encoding) -> Value {
+    let mut properties = Map::new();
+    properties.insert(op_type(encoding), json!({"enum": ["STREAM_METADATA"]}));
+    for part in ["producer", "source", "begin"] {
+        properties.insert(part.to_owned(), json!({"type": "object"}));
+    }
+    properties.insert("contract".to_owned(), json!({"type": "string"}));
+    let required = json!([op_type(encoding), "producer", "source"]);
+    schema(&format!("{stream}/stream-metadata"), "Stream metadata", properties, required)
+}
+
+fn object_metadata(stream: &str, encoding: &Encoding) -> Value {
+    let column = json!({
+        "type": "object",
+        "properties": {
+            "type": {"type": "string"},
+            "null": {"type": "boolean"},
+            "key": {"type": "boolean"},
+            "ordinal": {"type": "integer"},
+            "source_type": {"type": "string"},
+        },
+        "required": ["type", "null", "key"],
+    });
+    let table = encoding.meta_fields.name_or_default(Meta::QualifiedTable);
+    let mut properties = Map::new();
+    properties.insert(op_type(encoding), json!({"enum": ["OBJECT_METADATA"]}));
+    properties.insert(table.to_owned(), json!({"type": "string"}));
+    properties.insert("version".to_owned(), json!({"type": "integer"}));
+    let columns = json!({"type": "object", "additionalProperties": column});
+    properties.insert("columns".to_owned(), columns);
+    let required = json!([op_type(encoding), table, "columns"]);
+    schema(&format!("{stream}/object-metadata"), "Object metadata", properties, required)
+}
+
+fn ddl(stream: &str, encoding: &Encoding) -> Value {
+    let mut properties = meta(encoding, &[&encoding.operation_strings.ddl]);
+    properties.insert("ddl".to_owned(), json!({"type": ["string", "null"]}));
+    properties.insert("ddl_inferred".to_owned(), json!({"type": "boolean"}));
+    properties.extend(constants(encoding));
+    schema(&format!("{stream}/ddl"), "DDL", properties, json!(["ddl"]))
+}
+
+/// Schema of the records of a table from one version on.
+pub(crate) fn table(stream: &str, encoding: &Encoding, table: &TableDescription) -> Value {
+    let mut properties = row_members(encoding);
+    let columns: Map<String, Value> = table
+        .columns
+        .iter()
+        .map(|column| (column.name.clone(), column_type(encoding, &column.json_type)))
+        .collect();
+    for image in [&encoding.before_image_name, &encoding.after_image_name] {
+        if encoding.has_images() {
+            properties.insert(image.clone(), json!({"$ref": "#/definitions/row"}));
+        } else {
+            let members =
+                columns.iter().map(|(name, it)| (encoding.member(image, name), it.clone()));
+            properties.extend(members);
+        }
+    }
+    let id = format!("{stream}/table/{}/{}", table.table, table.version);
+    let mut schema = schema(&id, &table.table, properties, json!(required(encoding)));
+    schema["definitions"] = json!({
+        "row": {"type": "object", "properties": columns, "additionalProperties": false},
+    });
+    schema
+}
+
+/// What the records of every table may have beside columns.
+fn row_members(encoding: &Encoding) -> Map<String, Value> {
+    let labels = &encoding.operation_strings;
+    let mut properties =
+        meta(encoding, &[&labels.insert, &labels.update, &labels.delete, &labels.truncate]);
+    properties.insert("snapshot".to_owned(), json!({"type": "boolean"}));
+    properties.insert("key_change".to_owned(), json!({"type": ["object", "string"]}));
+    for list in ["unchanged", "unavailable", "withheld", "masked"] {
+        properties.insert(list.to_owned(), json!({"type": "array", "items": {"type": "string"}}));
+    }
+    properties.extend(constants(encoding));
+    properties
+}
+
+/// Schemas of all kinds of records, whatever their table, by name.
+pub(crate) fn families(encoding: &Encoding) -> Map<String, Value> {
+    let (text, number) = (json!({"type": "string"}), json!({"type": "integer"}));
+    let name = |meta| encoding.meta_fields.name_or_default(meta);
+    let own = |labels: &[&str], mut properties: Value| {
+        properties[op_type(encoding)] = json!({"enum": labels});
+        json!({"type": "object", "properties": properties, "required": [op_type(encoding)]})
+    };
+    let commit =
+        json!({name(Meta::Csn): text, "count": number, "total": {"type": ["integer", "null"]}});
+    let told = json!({"type": ["object", "null"]});
+    let heartbeat = json!({
+        name(Meta::Pos): text, "time": text, "lag": text, "held_back": text,
+        "held_by": told, "oldest": told, "capture": told,
+    });
+    let chunk = json!({"index": number, "last": {"type": "boolean"}, "text": text});
+    let gap = json!({"code": text, "what": text, "after_offset": text, "until_offset": text});
+    let error =
+        json!({"code": text, "what": text, "do": text, "close_code": number, "retry": text});
+    let families = [
+        ("row", any_row(encoding)),
+        ("ddl", ddl("", encoding)),
+        (
+            "snapshot",
+            json!({"type": "object", "properties": meta(encoding, &["SNAPSHOT_BEGIN", "SNAPSHOT_END"]), "required": ["point"]}),
+        ),
+        ("commit", own(&["COMMIT"], commit)),
+        ("heartbeat", own(&["CAUGHT_UP", "HEARTBEAT"], heartbeat)),
+        ("chunk", own(&["CHUNK"], chunk)),
+        ("gap", own(&["GAP"], gap)),
+        ("error", own(&["ERROR"], error)),
+        ("streamMetadata", stream_metadata("", encoding)),
+        ("objectMetadata", object_metadata("", encoding)),
+        (
+            "jsonSchema",
+            json!({"type": "object", "required": ["id", "$schema", "type", "properties"]}),
+        ),
+    ];
+    let unnamed = |(name, mut schema): (&str, Value)| {
+        if let Some(members) = schema.as_object_mut() {
+            members.retain(|member, _| member != "id" && member != "$schema");
+        }
+        (name.to_owned(), schema)
+    };
+    families.into_iter().map(unnamed).collect()
+}
+
+fn any_row(encoding: &Encoding) -> Value {
+    let mut properties = row_members(encoding);
+    for image in [&encoding.before_image_name, &encoding.after_image_name] {
+        properties.insert(image.clone(), json!({"type": "object"}));
+    }
+    // A tombstone whose delete was compacted away does not name its table.
+    let required =
+        [Meta::OpType, Meta::Pos].into_iter().filter_map(|it| encoding.meta_fields.name(it));
+    json!({
+        "type": "object",
+        "properties": properties,
+        "required": required.collect::<Vec<_>>(),
+        "additionalProperties": !encoding.has_images(),
+    })
+}
+
+/// What a value of a column may be. A number may stand as text where JSON has no number for it,
+/// such as `NaN`.
+fn column_type(encoding: &Encoding, json_type: &str) -> Value {
+    match json_type {
+        _ if encoding.treat_all_columns_as_strings => json!({"type": ["string", "null"]}),
+        "number" => json!({"type": ["number", "string", "null"]}),
+        other => json!({"type": [other, "null"]}),
+    }
+}
+
+/// The metadata that every data record may have.
+fn meta(encoding: &Encoding, labels: &[&str]) -> Map<String, Value> {
+    [
+        (Meta::OpType, json!({"enum": labels})),
+        (Meta::QualifiedTable, json!({"type": "string"})),
+        (Meta::OpTs, json!({"type": "string", "format": "date-time"})),
+        (Meta::Pos, json!({"type": "string"})),
+        (Meta::Xid, json!({"type": "string"})),
+        (Meta::Csn, json!({"type": "string"})),
+        (Meta::OpSeqno, json!({"type": "integer"})),
+        (Meta::TransInd, json!({"enum": ["B", "M", "E", "W"]})),
+        (Meta::RecordId, json!({"type": "string"})),
+        (Meta::PrimaryKeys, json!({"type": "array", "items": {"type": "string"}})),
+        (Meta::Catalog, json!({"type": "string"})),
+        (Meta::Schema, json!({"type": "string"})),
+        (Meta::Table, json!({"type": "string"})),
+        (Meta::CurrentTs, json!({"type": "string", "format": "date-time"})),
+        (Meta::CurrentTsMicroSecs, json!({"type": "integer"})),
+        (Meta::OpTsMicroSecs, json!({"type": "integer"})),
+    ]
+    .into_iter()
+    .filter_map(|(kind, schema)| Some((encoding.meta_fields.name(kind)?.to_owned(), schema)))
+    .chain(MARKS.map(|(name, kind)| (name.to_owned(), json!({"type": kind}))))
+    .collect()
+}
+
+/// The members that no record of a table lacks.
+fn required(encoding: &Encoding) -> Vec<&str> {
+    [Meta::OpType, Meta::QualifiedTable, Meta::Pos, Meta::RecordId]
+        .into_iter()
+        .filter_map(|kind| encoding.meta_fields.name(kind))
+        .collect()
+}
+
+fn constants(encoding: &Encoding) -> impl Iterator<Item = (String, Value)> {
+    encoding.static_fields.iter().map(|(name, value)| (name.clone(), json!({"enum": [value]})))
+}
+
+fn op_type(encoding: &Encoding) -> String {
+    encoding.meta_fields.name_or_default(Meta::OpType).to_owned()
+}
+
+fn schema(id: &str, title: &str, properties: Map<String, Value>, required: Value) -> Value {
+    json!({
+        "id": format!("/services/v2/stream/{id}"),
+        "title": title,
+        "$schema": DRAFT,
+        "type": "object",
+        "properties": properties,
+        "required": required,
+        "additionalProperties": false,
+    })
+}

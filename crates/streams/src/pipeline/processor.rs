@@ -1,0 +1,380 @@
+//! What a connection sends for each record of the trail: the pure heart of a session.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use highwater_connector::{Hw, TableDescription, TableKey};
+use highwater_kafka::{ReadRecord, partition_of};
+
+use super::dedup::{Marks, Verdict};
+use super::key_change::{Held, Part};
+use super::stream_context::View;
+use super::transaction::{self, Extent, Standing, Transactions};
+use super::unordered_dedup::Overlap;
+use crate::fanout::batch::{Batch, Sent};
+use crate::format::data_record::Record;
+use crate::format::gap::Gap;
+use crate::format::oversize;
+use crate::position::query::Sending;
+use crate::resource::encoding::Encoding;
+use crate::resource::qos::QualityOfService;
+use crate::session::close_reason::Ending;
+use crate::source::decode::{Change, Operation};
+
+/// What became of a record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Outcome {
+    /// It was written into the batch.
+    Sent,
+    /// It is a duplicate and was left out.
+    Suppressed,
+    /// It has nothing of its own to say: a tombstone, or a part of an event that is shown with its
+    /// last part; or rules leave it out.
+    Passed,
+    /// The description of its table is needed first. Nothing changed; offer the record again
+    /// after [`Feed::describe`].
+    NeedsTable(Needed),
+    /// The same of the end of its transaction, and [`Feed::learn`].
+    NeedsEnd(Extent),
+    /// The earlier records that were committed at this time or later are needed first: see [`Feed::recall`].
+    NeedsOverlap(i64),
+}
+
+/// A table description that a record needs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Needed {
+    pub(crate) key: TableKey,
+    /// Name of the server in whose schema topic it stands.
+    pub(crate) server: String,
+}
+
+/// A way through the trail.
+#[derive(Clone, Debug)]
+pub(crate) struct Feed {
+    view: Arc<View>,
+    qos: QualityOfService,
+    marks: Marks,
+    /// None until a record asks for it.
+    overlap: Option<Overlap>,
+    /// The tables of the batch that is being written.
+    described: HashMap<String, Arc<TableDescription>>,
+    held: Option<Held>,
+    sending: Sending,
+    transactions: Transactions,
+}
+
+impl Feed {
+    pub(crate) fn new(view: impl Into<Arc<View>>, qos: QualityOfService, marks: Marks) -> Self {
+        let (sending, transactions) = (Sending::AsTheyCome, Transactions::default());
+        Self {
+            view: view.into(),
+            qos,
+            marks,
+            overlap: None,
+            described: HashMap::new(),
+            held: None,
+            sending,
+            transactions,
+        }
+    }
+
+    pub(crate) fn sending(self, sending: Sending) -> Self {
+        Self { sending, ..self }
+    }
+
+    /// The client has not had what lies before the next record, of which the server knows this much.
+    pub(crate) fn lose_track(&mut self, known: Transactions) {
+        if self.reads_ahead() {
+            self.transactions = known.unseen(&self.marks);
+        }
+    }
+
+    /// Takes what reading ahead has found.
+    pub(crate) fn learn(&mut self, extent: Extent) {
+        self.transactions.learn(extent);
+    }
+
+    /// Takes what reading back has found.
+    pub(crate) fn recall(&mut self, overlap: Overlap) {
+        self.overlap = Some(overlap);
+    }
+
+    fn reads_ahead(&self) -> bool {
+        self.view.counts || self.sending == Sending::Whole
+    }
+
+    /// The position behind the record that was offered last, unless one before it is still to be sent, or a
+    /// client may hold the part of a transaction.
+    pub(crate) fn pos_behind(&self, last: &ReadRecord) -> Option<String> {
+        self.view
+            .pos_behind(last, &self.marks)
+            .filter(|_| self.held.is_none() && self.transactions.have_ended())
+    }
+
+    pub(crate) fn view(&self) -> &View {
+        &self.view
+    }
+
+    pub(crate) fn encoding(&self) -> &Encoding {
+        &self.view.encoding
+    }
+
+    pub(crate) fn stands_with(&self, other: &Self) -> bool {
+        (&self.marks, &self.held, &self.transactions, &self.overlap)
+            == (&other.marks, &other.held, &other.transactions, &other.overlap)
+    }
+
+    /// Each batch names its tables anew: who sends it may not have sent the one before.
+    pub(crate) fn begin_batch(&mut self) -> Batch {
+        self.described = HashMap::new();
+        Batch::new(self.view.event_source.clone())
+    }
+
+    fn decode<'a>(&self, record: &'a ReadRecord) -> Result<Change<'a>, Ending> {
+        Change::decode(record).map_err(|error| Ending::undecodable(&self.view.source, &error))
+    }
+
+    /// Looks for the end of a transaction among records that lie ahead.
+    pub(crate) fn extend(&self, extent: &mut Extent, records: &[ReadRecord]) -> Result<(), Ending> {
+        let mut records = records.iter();
+        while let Some(record) = records.next().filter(|_| extent.is_open()) {
+            let change = self.decode(record)?;
+            extent.take(&change.hw, || self.view.shows(&change));
+        }
+        Ok(())
+    }
+
+    /// Offers the next record of the trail.
+    ///
+    /// # Errors
+    /// When it is none of a trail of ours.
+    pub(crate) fn take(&mut self, record: &ReadRecord, out: &mut Batch) -> Result<Outcome, Ending> {
+        let change = self.decode(record)?;
+        if let Some(from) = change.hw.repeats_from_us.filter(|_| self.qos.suppresses()) {
+            return self.show_unordered(record, &change, from, out);
+        }
+        let Some(held) = self.held.take() else { return self.show(record, &change, out) };
+        match held.part(&change) {
+            Part::Again => {
+                self.hold(record, &change);
+                Ok(Outcome::Passed)
+            }
+            Part::Tombstone => {
+                self.marks.advance(&change.hw);
+                self.held = Some(held);
+                Ok(Outcome::Passed)
+            }
+            Part::Create => self.join(held, record, change, out),
+            // Delivery began again further back, so the delete that is held will come again too.
+            Part::Other if self.marks.verdict(&change.hw) == Verdict::Duplicate => {
+                let outcome = self.show(record, &change, out);
+                self.held.get_or_insert(held);
+                outcome
+            }
+            Part::Other => match self.release(held, out)? {
+                Some(needed) => Ok(Outcome::NeedsTable(needed)),
+                None => self.show(record, &change, out),
+            },
+        }
+    }
+
+    /// Shows what is held, since its create is not to come; what is needed first, if anything.
+    ///
+    /// # Errors
+    /// None in fact: what is held was decoded before.
+    pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<Needed>, Ending> {
+        match self.held.take() {
+            Some(held) => self.release(held, out),
+            None => Ok(None),
+        }
+    }
+
+    /// Shows a record of a source that has no order, unless it is a repeat.
+    fn show_unordered(
+        &mut self,
+        record: &ReadRecord,
+        change: &Change<'_>,
+        from: i64,
+        out: &mut Batch,
+    ) -> Result<Outcome, Ending> {
+        let outcome = match &self.overlap {
+            None => Outcome::NeedsOverlap(from),
+            Some(overlap) if overlap.has(&change.hw) => Outcome::Suppressed,
+            Some(_) => self.show(record, change, out)?,
+        };
+        if let (Some(overlap), Outcome::Sent | Outcome::Passed) = (&mut self.overlap, &outcome) {
+            overlap.note(&change.hw, from);
+        }
+        Ok(outcome)
+    }
+
+    /// Shows a record that stands alone.
+    fn show(
+        &mut self,
+        record: &ReadRecord,
+        change: &Change<'_>,
+        out: &mut Batch,
+    ) -> Result<Outcome, Ending> {
+        let duplicate = self.marks.verdict(&change.hw) == Verdict::Duplicate;
+        if change.operation == Operation::Tombstone {
+            // Unless compaction took the delete before it, that one has said everything.
+            if duplicate || self.marks.continues(&change.hw) {
+                self.marks.advance(&change.hw);
+                return Ok(Outcome::Passed);
+            }
+        } else if duplicate && self.qos.suppresses() {
+            return Ok(Outcome::Suppressed);
+        }
+        let is_followed = self.reads_ahead() && !duplicate;
+        let is_shown = self.view.shows(change);
+        if is_followed {
+            if self.transactions.are_cut_by(&change.hw) && self.sending == Sending::Whole {
+                out.add(&Gap::Cut.record(self.encoding()));
+            }
+            self.transactions.late_end(&change.hw, is_shown).inspect(|last| self.commit(last, out));
+            self.transactions.enter(&change.hw, &self.marks);
+        }
+        if !self.awaits_create(change) && !is_shown {
+            self.marks.advance(&change.hw);
+            return Ok(Outcome::Passed);
+        }
+        if let Some(needed) = self.needed(change) {
+            return Ok(Outcome::NeedsTable(needed));
+        }
+        if self.awaits_create(change) {
+            self.hold(record, change);
+            return Ok(Outcome::Passed);
+        }
+        if is_followed {
+            return self.show_in_transaction(record, change, out);
+        }
+        // Where transactions are followed, a repeat stands outside of them.
+        let standing =
+            if self.reads_ahead() { Standing::default() } else { Standing::of(&change.hw) };
+        let sent = self.pass(record, change);
+        self.write(change, standing, sent, out)?;
+        Ok(Outcome::Sent)
+    }
+
+    fn show_in_transaction(
+        &mut self,
+        record: &ReadRecord,
+        change: &Change<'_>,
+        out: &mut Batch,
+    ) -> Result<Outcome, Ending> {
+        let hw = &change.hw;
+        if self.transactions.needs_extent(hw) {
+            return Ok(Outcome::NeedsEnd(Extent::from(hw)));
+        }
+        let standing = self.transactions.standing(hw, self.shown(hw));
+        let sent = self.pass(record, change);
+        self.write(change, standing, sent, out)?;
+        self.transactions.end(hw, standing).inspect(|last| self.commit(last, out));
+        Ok(Outcome::Sent)
+    }
+
+    /// How many records of a transaction rules have shown so far, where that is counted.
+    fn shown(&self, hw: &Hw) -> Option<u64> {
+        self.view.counts.then(|| self.marks.within(hw).map_or(0, |mark| mark.shown))
+    }
+
+    fn commit(&self, last: &Hw, out: &mut Batch) {
+        if self.sending == Sending::Whole {
+            out.add(&transaction::commit(last, self.shown(last), self.encoding()));
+        }
+    }
+
+    fn hold(&mut self, record: &ReadRecord, change: &Change<'_>) {
+        let sent = self.pass(record, change);
+        self.held = Some(Held { record: record.clone(), hw: change.hw.clone(), sent });
+    }
+
+    /// Whether the record is the delete of a key change whose create will stand in this partition.
+    fn awaits_create(&self, change: &Change<'_>) -> bool {
+        let View { partitions, source, .. } = &*self.view;
+        let new_key = change.other_key.filter(|_| change.operation == Operation::Delete);
+        new_key.is_some_and(|key| partition_of(key, *partitions) == source.partition)
+    }
+
+    /// Shows the delete that is held and its create as one update.
+    fn join(
+        &mut self,
+        held: Held,
+        record: &ReadRecord,
+        create: Change<'_>,
+        out: &mut Batch,
+    ) -> Result<Outcome, Ending> {
+        if let Some(needed) = self.needed(&create) {
+            self.held = Some(held);
+            return Ok(Outcome::NeedsTable(needed));
+        }
+        let delete = self.decode(&held.record)?;
+        let mut update = Change { operation: Operation::Update, other_key: None, ..create };
+        update.envelope.before = delete.envelope.before;
+        let sent = self.pass(record, &update);
+        if !self.view.shows(&update) {
+            return Ok(Outcome::Passed);
+        }
+        self.write(&update, Standing::of(&update.hw), sent, out)?;
+        Ok(Outcome::Sent)
+    }
+
+    /// Shows the delete that was held by itself, marked as one half of a key change.
+    fn release(&mut self, held: Held, out: &mut Batch) -> Result<Option<Needed>, Ending> {
+        let delete = self.decode(&held.record)?;
+        if let Some(needed) = self.needed(&delete) {
+            self.held = Some(held);
+            return Ok(Some(needed));
+        }
+        if self.view.shows(&delete) {
+            self.write(&delete, Standing::of(&delete.hw), held.sent, out)?;
+        }
+        Ok(None)
+    }
+
+    /// Takes note of a record, and gives its position: marks depend on nothing but what stands
+    /// before it in the log, whether it was shown or not (rule S1).
+    fn pass(&mut self, record: &ReadRecord, change: &Change<'_>) -> Sent {
+        self.view.advance(&mut self.marks, change);
+        Sent { offset: record.offset, pos: self.view.pos(record, change, &self.marks) }
+    }
+
+    fn write(
+        &self,
+        change: &Change<'_>,
+        standing: Standing,
+        sent: Sent,
+        out: &mut Batch,
+    ) -> Result<(), Ending> {
+        let View { encoding, screen, .. } = &*self.view;
+        let key = change.table_key().filter(|_| encoding.reads_tables());
+        let table = key.and_then(|(table, _)| self.described.get(table)).map(Arc::as_ref);
+        let record = Record { encoding, screen, change, table, standing, longest: None };
+        match encoding.max_record_size {
+            Some(most) => oversize::add(record, most, sent, out)?,
+            None => out.add_change(&change.id, sent, |out, pos| record.write(out, pos)),
+        }
+        Ok(())
+    }
+
+    /// The description that must be sent before the record.
+    fn needed(&self, change: &Change<'_>) -> Option<Needed> {
+        let (table, version) = change.table_key().filter(|key| self.must_describe(*key))?;
+        let server = change.server().unwrap_or(&self.view.source.topic).to_owned();
+        Some(Needed { key: TableKey { table: table.to_owned(), version }, server })
+    }
+
+    fn must_describe(&self, (table, version): (&str, u32)) -> bool {
+        let encoding = &self.view.encoding;
+        (encoding.include_json_schema_record
+            || encoding.include_object_metadata_records
+            || encoding.reads_tables())
+            && self.described.get(table).is_none_or(|table| table.version != version)
+    }
+
+    /// Takes the description of a table, before the first row that it shapes.
+    pub(crate) fn describe(&mut self, table: &Arc<TableDescription>, out: &mut Batch) {
+        out.add_table(self.view.screen.describe(table));
+        self.described.insert(table.table.clone(), Arc::clone(table));
+    }
+}

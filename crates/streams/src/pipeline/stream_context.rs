@@ -1,0 +1,149 @@
+//! A stream over one partition, as a connection sees it.
+
+use std::sync::Arc;
+
+use highwater_access::Sight;
+use highwater_kafka::{ReadRecord, TopicDescription};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::dedup::{Marks, Verdict};
+use super::redaction::Screen;
+use crate::api::rest::BASE;
+use crate::fanout::batch::{Batch, Run};
+use crate::position::fingerprint::Fingerprint;
+use crate::position::token::{Place, Sealer};
+use crate::resource::Resource;
+use crate::resource::config_hash::ContractHash;
+use crate::resource::encoding::Encoding;
+use crate::resource::rules::Rules;
+use crate::source::decode::Change;
+use crate::source::log::TopicPartition;
+
+/// Everything about a stream that shapes records and positions.
+#[derive(Clone, Debug)]
+pub(crate) struct View {
+    pub(crate) stream: String,
+    pub(crate) source: TopicPartition,
+    pub(crate) topic_id: Uuid,
+    /// Partitions of the topic.
+    pub(crate) partitions: i32,
+    pub(crate) encoding: Arc<Encoding>,
+    pub(crate) rules: Arc<Rules>,
+    pub(crate) screen: Screen,
+    /// Digest of the screen's sight.
+    grants: Option<u64>,
+    /// Whether some readers may not see all values.
+    is_restricted: bool,
+    /// Whether the records that are shown are counted, transaction by transaction.
+    pub(crate) counts: bool,
+    /// `source` of the CloudEvents that records are put into, if they are.
+    pub(crate) event_source: Option<String>,
+    pub(crate) contract: ContractHash,
+    pub(crate) sealer: Sealer,
+}
+
+impl View {
+    /// The view of a stream.
+    pub(crate) fn of(
+        stream: &str,
+        topic: &TopicDescription,
+        resource: &Resource,
+        sight: Option<Sight>,
+    ) -> Self {
+        Self {
+            rules: Arc::new(resource.rules.clone()),
+            counts: resource.reads_trail()
+                && (resource.require_grants || !resource.rules.is_empty()),
+            grants: sight.as_ref().map(Sight::digest),
+            screen: Screen { sight, masks: resource.masks.clone() },
+            is_restricted: resource.is_restricted(),
+            event_source: resource.cloud_events_format.then(|| format!("{BASE}/{stream}")),
+            contract: resource.contract(),
+            ..Self::new(stream, topic, resource.source().partition, resource.encoding().clone())
+        }
+    }
+
+    /// The view of all records of `partition` of a topic.
+    pub(crate) fn new(
+        stream: &str,
+        topic: &TopicDescription,
+        partition: i32,
+        encoding: Encoding,
+    ) -> Self {
+        let source = TopicPartition { topic: topic.name.clone(), partition };
+        Self {
+            stream: stream.to_owned(),
+            sealer: Sealer::new(stream, &source, topic.id),
+            source,
+            topic_id: topic.id,
+            partitions: topic.partitions,
+            contract: ContractHash::of(&encoding),
+            encoding: Arc::new(encoding),
+            rules: Arc::default(),
+            counts: false,
+            screen: Screen::default(),
+            is_restricted: false,
+            grants: None,
+            event_source: None,
+        }
+    }
+
+    /// The text of a record that is none of the trail.
+    pub(crate) fn run_of(&self, record: &Value) -> Option<Run> {
+        let mut batch = Batch::new(self.event_source.clone());
+        batch.add(record);
+        batch.take()
+    }
+
+    pub(crate) fn shows(&self, change: &Change<'_>) -> bool {
+        self.screen.shows(change) && self.rules.show(change)
+    }
+
+    /// A token can be opened by whoever has it, and a hash of hidden values would let them be guessed.
+    pub(crate) fn fingerprint(&self, record: &ReadRecord, change: &Change<'_>) -> Fingerprint {
+        Fingerprint::of((!self.is_restricted).then_some(record), &change.id)
+    }
+
+    /// Moves marks over a record.
+    pub(crate) fn advance(&self, marks: &mut Marks, change: &Change<'_>) {
+        let counts = self.counts && marks.verdict(&change.hw) == Verdict::New && self.shows(change);
+        marks.advance(&change.hw);
+        if counts {
+            marks.count(&change.hw);
+        }
+    }
+
+    /// As [`Self::pos`], of a record that may not be one of a trail.
+    pub(crate) fn pos_behind(&self, record: &ReadRecord, marks: &Marks) -> Option<String> {
+        Some(self.pos(record, &Change::decode(record).ok()?, marks))
+    }
+
+    /// The same position, knowing that no record stands between it and offset `next`.
+    pub(crate) fn pos_up_to(&self, pos: &str, next: i64) -> Option<String> {
+        let (place, marks) = self.sealer.open(pos).ok()?;
+        let vacant = u32::try_from(next - place.offset - 1).unwrap_or(0).max(place.vacant);
+        Some(self.sealer.seal(&Place { vacant, ..place }, &marks))
+    }
+
+    /// Whether all that was granted at a position still is.
+    pub(crate) fn has_grants_of(&self, place: &Place) -> bool {
+        self.screen
+            .sight
+            .as_ref()
+            .is_none_or(|sight| place.grants.is_some_and(|it| sight.has_grown_from(it)))
+    }
+
+    /// The position of a record, given the marks that hold with it.
+    pub(crate) fn pos(&self, record: &ReadRecord, change: &Change<'_>, marks: &Marks) -> String {
+        let place = Place {
+            offset: record.offset,
+            leader_epoch: record.leader_epoch,
+            contract: self.contract,
+            fingerprint: self.fingerprint(record, change),
+            grants: self.grants,
+            vacant: 0,
+        };
+        self.sealer.seal(&place, marks)
+    }
+}

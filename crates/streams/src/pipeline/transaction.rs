@@ -1,0 +1,200 @@
+//! Where a record stands among those of its transaction that a client gets.
+//!
+//! Rules may leave out the record that ends a transaction, and a client may want none of it before all is in the
+//! log. Both are answered by reading ahead to its end; it is then sent from the log, so its size does not matter.
+
+use std::collections::{HashMap, HashSet};
+
+use highwater_connector::Hw;
+use serde_json::{Value, json};
+
+use super::dedup::Marks;
+use crate::resource::encoding::Encoding;
+use crate::resource::metafields::Meta;
+
+/// What a record says of its place in its transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Standing {
+    /// `transInd`.
+    pub(crate) indicator: Option<&'static str>,
+    /// Its number among those that rules show, from 0.
+    pub(crate) ordinal: Option<u64>,
+    /// It is the first that comes of a transaction whose beginning did not.
+    pub(crate) is_headless: bool,
+    /// The end of its transaction was not found.
+    pub(crate) is_unfinished: bool,
+}
+
+impl Standing {
+    /// By the record alone (rule P6). One outside every lane belongs to no transaction.
+    pub(crate) fn of(hw: &Hw) -> Self {
+        let indicator = hw.lane.as_ref().map(|_| indicator(hw.index == 0, is_last(hw)));
+        Self { indicator, ..Self::default() }
+    }
+}
+
+/// Whether more of its transaction follows a record.
+fn is_inside(hw: &Hw) -> bool {
+    hw.lane.is_some() && !is_last(hw)
+}
+
+fn is_last(hw: &Hw) -> bool {
+    hw.count.is_some_and(|count| hw.index.saturating_add(1) >= count)
+}
+
+const fn indicator(is_first: bool, is_last: bool) -> &'static str {
+    match (is_first, is_last) {
+        (true, true) => "W",
+        (true, false) => "B",
+        (false, true) => "E",
+        (false, false) => "M",
+    }
+}
+
+/// What reading ahead has found of one transaction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Extent {
+    /// Of its furthest record that was read.
+    reached: Hw,
+    /// Index of its last record that is shown.
+    last_shown: u64,
+    end: End,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum End {
+    Ahead,
+    Found,
+    /// Another generation began inside of it.
+    Cut,
+}
+
+impl Extent {
+    /// From a record that is shown.
+    pub(crate) fn from(hw: &Hw) -> Self {
+        let end = if is_last(hw) { End::Found } else { End::Ahead };
+        Self { reached: hw.clone(), last_shown: hw.index, end }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.end == End::Ahead
+    }
+
+    /// Index of its furthest record that was read.
+    pub(crate) const fn reached(&self) -> u64 {
+        self.reached.index
+    }
+
+    /// Takes the next record of the trail. Repeats, and records of other lanes, may stand inside of a transaction.
+    pub(crate) fn take(&mut self, hw: &Hw, is_shown: impl FnOnce() -> bool) {
+        if hw.generation != self.reached.generation {
+            self.end = End::Cut;
+        } else if self.has(hw) && hw.index > self.reached.index {
+            let last_shown = if is_shown() { hw.index } else { self.last_shown };
+            *self = Self { last_shown, ..Self::from(hw) };
+        } else if hw.lane == self.reached.lane && hw.position > self.reached.position {
+            // Its last change became a dead letter.
+            self.end = End::Found;
+        }
+    }
+
+    fn has(&self, hw: &Hw) -> bool {
+        let own = &self.reached;
+        (own.generation, &own.lane, &own.position) == (hw.generation, &hw.lane, &hw.position)
+    }
+}
+
+/// The transactions that one connection is inside of, by lane.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Transactions {
+    extents: HashMap<String, Extent>,
+    headless: HashSet<String>,
+    open: HashSet<String>,
+}
+
+impl Transactions {
+    /// The client has not had what lies before here: no transaction that was open may be told as whole.
+    pub(crate) fn unseen(self, marks: &Marks) -> Self {
+        Self { headless: marks.lanes.keys().cloned().collect(), ..self }
+    }
+
+    /// Forgets the generations before that of a new record; whether a transaction of them was sent without its end.
+    pub(crate) fn are_cut_by(&mut self, hw: &Hw) -> bool {
+        let earlier =
+            self.extents.extract_if(|_, extent| extent.reached.generation != hw.generation);
+        earlier.filter(|(_, extent)| extent.end != End::Found).count() > 0
+    }
+
+    /// A new record is read, shown or not; `marks` are those before it.
+    pub(crate) fn enter(&mut self, hw: &Hw, marks: &Marks) {
+        if marks.generation != Some(hw.generation) {
+            self.open.clear();
+        }
+        let Some(lane) = &hw.lane else { return };
+        let note = |lanes: &mut HashSet<String>, holds| match holds {
+            true => lanes.insert(lane.clone()),
+            false => lanes.remove(lane),
+        };
+        note(&mut self.open, is_inside(hw));
+        if marks.within(hw).is_none() {
+            note(&mut self.headless, hw.index > 0);
+        }
+    }
+
+    /// Whether every transaction that was entered has ended.
+    pub(crate) fn have_ended(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// The last record of a transaction that was sent unfinished, if a new record ends it and cannot say so itself.
+    pub(crate) fn late_end(&mut self, hw: &Hw, is_shown: bool) -> Option<Hw> {
+        let extent = self.extents.get_mut(hw.lane.as_ref()?)?;
+        if !extent.is_open() || (is_shown && extent.has(hw)) {
+            return None;
+        }
+        extent.take(hw, || false);
+        (extent.end == End::Found).then(|| extent.reached.clone())
+    }
+
+    fn extent(&self, hw: &Hw) -> Option<&Extent> {
+        let extent = self.extents.get(hw.lane.as_ref()?)?;
+        (extent.has(hw) && hw.index <= extent.reached()).then_some(extent)
+    }
+
+    /// Whether it has to be read ahead before a record is shown.
+    pub(crate) fn needs_extent(&self, hw: &Hw) -> bool {
+        hw.lane.is_some() && self.extent(hw).is_none()
+    }
+
+    pub(crate) fn learn(&mut self, extent: Extent) {
+        self.extents.extend(extent.reached.lane.clone().map(|lane| (lane, extent)));
+    }
+
+    /// Of a record that is shown now, behind so many others of its transaction.
+    pub(crate) fn standing(&mut self, hw: &Hw, ordinal: Option<u64>) -> Standing {
+        let is_headless = hw.lane.as_ref().is_some_and(|lane| self.headless.remove(lane));
+        let Some(extent) = self.extent(hw) else { return Standing::default() };
+        let is_unfinished = extent.end != End::Found;
+        let is_first = ordinal.unwrap_or(hw.index) == 0 && !is_headless;
+        let indicator = Some(indicator(is_first, hw.index == extent.last_shown && !is_unfinished));
+        Standing { indicator, ordinal, is_headless, is_unfinished }
+    }
+
+    /// The last record of the transaction, if that is shown to its end with this one.
+    pub(crate) fn end(&self, hw: &Hw, standing: Standing) -> Option<&Hw> {
+        let extent = self.extent(hw).filter(|_| matches!(standing.indicator, Some("E" | "W")))?;
+        Some(&extent.reached)
+    }
+}
+
+/// The record that follows a transaction, of which rules have shown so many records.
+pub(crate) fn commit(last: &Hw, shown: Option<u64>, encoding: &Encoding) -> Value {
+    let name = |meta| encoding.meta_fields.name_or_default(meta);
+    json!({
+        name(Meta::OpType): "COMMIT",
+        name(Meta::Xid): last.xid,
+        name(Meta::Csn): last.position,
+        "count": shown.unwrap_or(last.index.saturating_add(1)),
+        "total": last.count,
+    })
+}

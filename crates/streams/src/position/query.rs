@@ -1,0 +1,194 @@
+//! The query of a connection: where to begin, and how.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::token::LONGEST;
+use crate::api::error::Refusal;
+use crate::resource::qos::{OnGone, QualityOfService};
+
+/// Where a connection begins.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Begin {
+    /// The oldest record that is kept.
+    Earliest,
+    /// Behind the newest record.
+    Now,
+    /// The first record that was committed at this time or later.
+    Time(Timestamp),
+    /// Behind the record with this token.
+    Position(String),
+}
+
+impl Begin {
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Earliest => "earliest",
+            Self::Now => "now",
+            Self::Time(_) => "time",
+            Self::Position(_) => "pos",
+        }
+    }
+}
+
+/// When the records of a transaction are sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Sending {
+    AsTheyCome,
+    /// Once all of them are in the log, with a COMMIT record behind them.
+    Whole,
+}
+
+/// What a client asks of a connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ConnectionRequest {
+    pub(crate) begin: Begin,
+    pub(crate) quality_of_service: QualityOfService,
+    pub(crate) on_gone: OnGone,
+    pub(crate) transactions: Sending,
+    /// How often it is told where it stands, if at all.
+    pub(crate) heartbeat: Option<Duration>,
+    /// A name that no other connection of its user may bear meanwhile.
+    pub(crate) consumer: Option<String>,
+}
+
+impl ConnectionRequest {
+    /// Reads the decoded pairs of a query. `default` is the stream's quality of service.
+    ///
+    /// # Errors
+    /// A parameter that is unknown, repeated or malformed.
+    pub(crate) fn parse(
+        pairs: &[(String, String)],
+        default: QualityOfService,
+    ) -> Result<Self, Refusal> {
+        if let Some((name, _)) = pairs.iter().find(|(name, _)| !KNOWN.contains(&name.as_str())) {
+            return Err(Refusal::bad_request(
+                "parameter_unknown",
+                format!("the query parameter {name} is not known"),
+                format!("use only {}", KNOWN.join(", ")),
+            ));
+        }
+        let quality_of_service = quality_of_service(one(pairs, "qualityOfService")?, default)?;
+        Ok(Self {
+            begin: begin(one(pairs, "begin")?)?,
+            quality_of_service,
+            on_gone: on_gone(one(pairs, "onGone")?, quality_of_service)?,
+            transactions: transactions(one(pairs, "transactions")?)?,
+            heartbeat: one(pairs, "heartbeat")?.map(heartbeat).transpose()?,
+            consumer: one(pairs, "consumer")?.map(consumer).transpose()?,
+        })
+    }
+}
+
+const KNOWN: [&str; 6] =
+    ["begin", "onGone", "qualityOfService", "transactions", "heartbeat", "consumer"];
+
+/// The value of a parameter that may stand at most once.
+fn one<'a>(pairs: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, Refusal> {
+    let mut values = pairs.iter().filter(|(given, _)| given == name).map(|(_, value)| value);
+    let first = values.next().map(String::as_str);
+    match values.next() {
+        None => Ok(first),
+        Some(_) => Err(Refusal::bad_request(
+            "parameter_repeated",
+            format!("the query parameter {name} stands more than once"),
+            format!("give {name} once"),
+        )),
+    }
+}
+
+fn begin(value: Option<&str>) -> Result<Begin, Refusal> {
+    match value {
+        None | Some("earliest") => Ok(Begin::Earliest),
+        Some("now") => Ok(Begin::Now),
+        Some(value) if looks_like_time(value) => time(value).map(Begin::Time),
+        Some(value) if looks_like_token(value) => Ok(Begin::Position(value.to_owned())),
+        Some(_) => Err(Refusal::bad_request(
+            "begin_malformed",
+            "begin is neither earliest, nor now, nor a time, nor a pos as it was given out",
+            "give the pos back unchanged, percent-encoded at most once, or use begin=earliest",
+        )),
+    }
+}
+
+/// The plus of an offset that was not percent-encoded arrives as a blank.
+fn time(value: &str) -> Result<Timestamp, Refusal> {
+    let with_plus =
+        || value.rsplit_once(' ').and_then(|(time, zone)| format!("{time}+{zone}").parse().ok());
+    value.parse().ok().or_else(with_plus).ok_or_else(|| {
+        Refusal::bad_request(
+            "begin_malformed",
+            "begin looks like a time, and is none of ISO 8601 with its zone",
+            "write it such as 2026-07-13T04:00:01Z or 2026-07-13T06:00:01.5%2B02:00",
+        )
+    })
+}
+
+fn transactions(value: Option<&str>) -> Result<Sending, Refusal> {
+    match value {
+        None => Ok(Sending::AsTheyCome),
+        Some("whole") => Ok(Sending::Whole),
+        Some(other) => Err(one_of("transactions", other, &["whole"])),
+    }
+}
+
+fn heartbeat(value: &str) -> Result<Duration, Refusal> {
+    let seconds = value.parse().ok().filter(|seconds| (1..=3_600).contains(seconds));
+    seconds
+        .map(Duration::from_secs)
+        .ok_or_else(|| one_of("heartbeat", value, &["1 to 3600 seconds"]))
+}
+
+fn consumer(name: &str) -> Result<String, Refusal> {
+    let fits = (1..=64).contains(&name.len())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    fits.then(|| name.to_owned())
+        .ok_or_else(|| one_of("consumer", name, &["1 to 64 letters, digits and - _ ."]))
+}
+
+/// A date at the front: four digits, a dash, two digits, a dash.
+fn looks_like_time(value: &str) -> bool {
+    let shape: String =
+        value.chars().take(8).map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
+    shape == "0000-00-"
+}
+
+/// Characters of a token, and more of them than any word has.
+fn looks_like_token(value: &str) -> bool {
+    (16..=LONGEST).contains(&value.len())
+        && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+}
+
+fn quality_of_service(
+    value: Option<&str>,
+    default: QualityOfService,
+) -> Result<QualityOfService, Refusal> {
+    let Some(value) = value else { return Ok(default) };
+    let wanted = QualityOfService::parse(value)
+        .ok_or_else(|| one_of("qualityOfService", value, &QualityOfService::NAMES))?;
+    if wanted < default {
+        return Err(Refusal::bad_request(
+            "quality_of_service_weaker",
+            format!(
+                "qualityOfService={value} promises less than the stream, which is {}",
+                default.name()
+            ),
+            "leave qualityOfService out, or PATCH the stream",
+        ));
+    }
+    Ok(wanted)
+}
+
+fn on_gone(value: Option<&str>, qos: QualityOfService) -> Result<OnGone, Refusal> {
+    let Some(value) = value else { return Ok(qos.on_gone()) };
+    OnGone::parse(value).ok_or_else(|| one_of("onGone", value, &OnGone::NAMES))
+}
+
+fn one_of(name: &str, value: &str, names: &[&str]) -> Refusal {
+    Refusal::bad_request(
+        "parameter_malformed",
+        format!("{name} is {value:?}"),
+        format!("use one of {}", names.join(", ")),
+    )
+}

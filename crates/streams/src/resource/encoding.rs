@@ -1,0 +1,342 @@
+//! How records are written: the attribute `encoding`.
+
+use std::collections::HashSet;
+
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::fields::{Fields, Problem};
+use super::metafields::{Meta, MetaFields};
+
+/// Member names that data records may have besides the configurable ones.
+const FIXED_NAMES: [&str; 13] = [
+    "snapshot",
+    "unchanged",
+    "unavailable",
+    "ddl",
+    "ddl_inferred",
+    "point",
+    "key_change",
+    "opOrdinal",
+    "headless",
+    "unfinished",
+    "_truncated",
+    "withheld",
+    "masked",
+];
+/// Labels of records that cannot be renamed.
+const FIXED_LABELS: [&str; 10] = [
+    "SNAPSHOT_BEGIN",
+    "SNAPSHOT_END",
+    "STREAM_METADATA",
+    "OBJECT_METADATA",
+    "GAP",
+    "ERROR",
+    "COMMIT",
+    "CHUNK",
+    "CAUGHT_UP",
+    "HEARTBEAT",
+];
+/// Constant fields that a stream may add to its records.
+const MOST_STATIC_FIELDS: usize = 64;
+
+/// The JSON encoding, every default spelled out.
+///
+/// Its serialised form is hashed into the contract: a field that a later release adds must be left
+/// out while it has its default, or every stored position would be refused after the upgrade.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Encoding {
+    #[serde(rename = "$schema")]
+    schema: &'static str,
+    pub(crate) model: Model,
+    pub(crate) before_image_name: String,
+    pub(crate) after_image_name: String,
+    pub(crate) flatten: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flatten_delimiter: Option<String>,
+    pub(crate) omit_null_column_values: bool,
+    pub(crate) treat_all_columns_as_strings: bool,
+    pub(crate) operation_strings: OperationStrings,
+    pub(crate) static_fields: Map<String, Value>,
+    #[serde(rename = "includeJSONSchemaRecord")]
+    pub(crate) include_json_schema_record: bool,
+    pub(crate) include_object_metadata_records: bool,
+    pub(crate) include_stream_metadata_record: bool,
+    pub(crate) meta_fields: MetaFields,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_lob_size: Option<u64>,
+    #[serde(rename = "maxDDLTextSize", skip_serializing_if = "Option::is_none")]
+    pub(crate) max_ddl_text_size: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_record_size: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) truncate_or_chunk: Option<Oversize>,
+    /// Kept for who brings a configuration along; records are the items of an array.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delimiter: Option<String>,
+}
+
+/// What becomes of a record above `maxRecordSize`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Oversize {
+    Truncate,
+    Chunk,
+}
+
+impl Oversize {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "truncate" => Some(Self::Truncate),
+            "chunk" => Some(Self::Chunk),
+            _ => None,
+        }
+    }
+}
+
+/// Where the columns of a row stand in its record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Model {
+    /// In the images before and after.
+    Op,
+    /// Beside the metadata, of one image: that after, of a delete that before.
+    Row,
+}
+
+impl Model {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "op" => Some(Self::Op),
+            "row" => Some(Self::Row),
+            _ => None,
+        }
+    }
+}
+
+/// Labels of the operations.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(crate) struct OperationStrings {
+    pub(crate) insert: String,
+    pub(crate) update: String,
+    pub(crate) delete: String,
+    pub(crate) truncate: String,
+    pub(crate) upsert: String,
+    pub(crate) ddl: String,
+}
+
+impl Default for OperationStrings {
+    fn default() -> Self {
+        let [insert, update, delete, truncate, upsert, ddl] =
+            ["INSERT", "UPDATE", "DELETE", "TRUNCATE", "UPSERT", "DDL"].map(str::to_owned);
+        Self { insert, update, delete, truncate, upsert, ddl }
+    }
+}
+
+impl Default for Encoding {
+    fn default() -> Self {
+        Self {
+            schema: "ogg:outputFormatJson",
+            model: Model::Op,
+            before_image_name: "before".to_owned(),
+            after_image_name: "after".to_owned(),
+            flatten: false,
+            flatten_delimiter: None,
+            omit_null_column_values: false,
+            treat_all_columns_as_strings: false,
+            operation_strings: OperationStrings::default(),
+            static_fields: Map::new(),
+            include_json_schema_record: true,
+            include_object_metadata_records: true,
+            include_stream_metadata_record: true,
+            meta_fields: MetaFields::default(),
+            max_lob_size: None,
+            max_ddl_text_size: None,
+            max_record_size: None,
+            truncate_or_chunk: None,
+            delimiter: None,
+        }
+    }
+}
+
+impl Encoding {
+    /// Reads the attribute: `"json"`, or `{"json": {…}}`.
+    pub(crate) fn parse(value: &Value) -> (Self, Vec<Problem>) {
+        if value == "json" {
+            return (Self::default(), Vec::new());
+        }
+        let mut fields = Fields::of("encoding", value);
+        let mut encoding = Self::default();
+        match fields.get("json") {
+            Some(json) => {
+                let (parsed, problems) = Self::parse_json(json);
+                encoding = parsed;
+                fields.absorb(problems);
+            }
+            None => fields.wrong("json", "must be given: JSON is the only encoding"),
+        }
+        (encoding, fields.finish())
+    }
+
+    fn parse_json(value: &Value) -> (Self, Vec<Problem>) {
+        let mut fields = Fields::of("encoding.json", value);
+        let mut encoding = Self::default();
+        fields.constant("$schema", encoding.schema);
+        for (name, attribute) in [
+            (&mut encoding.before_image_name, "beforeImageName"),
+            (&mut encoding.after_image_name, "afterImageName"),
+        ] {
+            *name = fields.text(attribute, 1..=32).unwrap_or_else(|| name.clone());
+        }
+        for (flag, attribute) in [
+            (&mut encoding.omit_null_column_values, "omitNullColumnValues"),
+            (&mut encoding.treat_all_columns_as_strings, "treatAllColumnsAsStrings"),
+            (&mut encoding.include_json_schema_record, "includeJSONSchemaRecord"),
+            (&mut encoding.include_object_metadata_records, "includeObjectMetadataRecords"),
+            (&mut encoding.include_stream_metadata_record, "includeStreamMetadataRecord"),
+        ] {
+            *flag = fields.flag(attribute, *flag);
+        }
+        encoding.parse_layout(&mut fields);
+        encoding.parse_limits(&mut fields);
+        encoding.parse_parts(&mut fields);
+        encoding.check_names(&mut fields);
+        (encoding, fields.finish())
+    }
+
+    fn parse_layout(&mut self, fields: &mut Fields<'_>) {
+        self.model = fields.choice("model", &["op", "row"], Model::parse, Model::Op);
+        self.flatten = fields.flag("flatten", false);
+        if self.flatten && self.model == Model::Row {
+            fields.wrong("flatten", "goes with model op: a row has no images");
+        }
+        self.flatten_delimiter = fields.text("flattenDelimiter", 0..=32);
+        let [before, after] =
+            [&self.before_image_name, &self.after_image_name].map(|it| self.joined(it, ""));
+        if self.flatten && (before.starts_with(&after) || after.starts_with(&before)) {
+            fields.wrong("flattenDelimiter", "would not tell the columns of the two images apart");
+        }
+        self.delimiter = fields.text("delimiter", 0..=32);
+    }
+
+    fn parse_limits(&mut self, fields: &mut Fields<'_>) {
+        self.max_record_size =
+            fields.optional_integer("maxRecordSize", 131_072..=10_485_760).map(|it| it as usize);
+        let oversize = |text: &str| Oversize::parse(text).map(Some);
+        self.truncate_or_chunk =
+            fields.choice("truncateOrChunk", &["truncate", "chunk"], oversize, None);
+        self.max_lob_size = fields.optional_integer("maxLobSize", 1..=u64::MAX);
+        self.max_ddl_text_size = fields.optional_integer("maxDDLTextSize", 1..=u32::MAX.into());
+    }
+
+    fn parse_parts(&mut self, fields: &mut Fields<'_>) {
+        if let Some(value) = fields.get("operationStrings") {
+            let path = fields.path_of("operationStrings");
+            fields.absorb(self.operation_strings.parse(&path, value));
+        }
+        if let Some(value) = fields.get("staticFields") {
+            match static_fields(value) {
+                Ok(constants) => self.static_fields = constants,
+                Err(message) => fields.wrong("staticFields", &message),
+            }
+        }
+        if let Some(value) = fields.get("metaFields") {
+            let (parsed, problems) = MetaFields::parse(&fields.path_of("metaFields"), value);
+            self.meta_fields = parsed;
+            fields.absorb(problems);
+        }
+    }
+
+    /// What of it is in the contract. Who is stopped at a record that is too large must be able to go on from there.
+    pub(crate) fn contracted(&self) -> Self {
+        Self { max_record_size: None, truncate_or_chunk: None, delimiter: None, ..self.clone() }
+    }
+
+    /// Whether records are written by the description of their table.
+    pub(crate) fn reads_tables(&self) -> bool {
+        self.max_lob_size.is_some()
+            || self.max_record_size.is_some()
+            || self.meta_fields.name(Meta::PrimaryKeys).is_some()
+    }
+
+    /// Whether columns stand in objects of their own.
+    pub(crate) fn has_images(&self) -> bool {
+        self.model == Model::Op && !self.flatten
+    }
+
+    /// The name of a column that stands beside the metadata. A column named `pos` must not be taken for the
+    /// position, so one whose name is taken has that of its image in front, and so has one named `after.pos`.
+    pub(crate) fn member(&self, image: &str, column: &str) -> String {
+        let is_taken = |name: &str| self.names().any(|taken| taken == name);
+        let is_joined =
+            self.flatten || is_taken(column.trim_start_matches(&self.joined(image, "")));
+        let mut name = if is_joined { self.joined(image, column) } else { column.to_owned() };
+        while is_taken(&name) {
+            name = self.joined(image, &name);
+        }
+        name
+    }
+
+    fn joined(&self, image: &str, column: &str) -> String {
+        [image, self.flatten_delimiter.as_deref().unwrap_or("."), column].concat()
+    }
+
+    /// All members that a record may have beside columns.
+    fn names(&self) -> impl Iterator<Item = &str> {
+        let images = [self.before_image_name.as_str(), self.after_image_name.as_str()];
+        let constants = self.static_fields.keys().map(String::as_str);
+        FIXED_NAMES.into_iter().chain(images).chain(self.meta_fields.names()).chain(constants)
+    }
+
+    /// No two members of a record may share a name.
+    fn check_names(&self, fields: &mut Fields<'_>) {
+        let mut seen = HashSet::new();
+        for name in self.names() {
+            if !seen.insert(name) {
+                let message = format!("would give a record two members named {name}");
+                fields.wrong("metaFields", &message);
+            }
+        }
+    }
+}
+
+fn static_fields(value: &Value) -> Result<Map<String, Value>, String> {
+    let constants = value.as_object().ok_or("must be an object")?;
+    if constants.len() > MOST_STATIC_FIELDS {
+        return Err(format!("may have at most {MOST_STATIC_FIELDS} fields"));
+    }
+    match constants.iter().find(|(_, value)| value.is_array() || value.is_object()) {
+        Some((name, _)) => Err(format!("must hold plain values; {name} is none")),
+        None => Ok(constants.clone()),
+    }
+}
+
+impl OperationStrings {
+    fn parse(&mut self, path: &str, value: &Value) -> Vec<Problem> {
+        let mut fields = Fields::of(path, value);
+        for (label, lower, upper) in [
+            (&mut self.insert, "insert", "INSERT"),
+            (&mut self.update, "update", "UPDATE"),
+            (&mut self.delete, "delete", "DELETE"),
+            (&mut self.truncate, "truncate", "TRUNCATE"),
+            (&mut self.upsert, "upsert", "UPSERT"),
+            (&mut self.ddl, "ddl", "DDL"),
+        ] {
+            for attribute in [lower, upper] {
+                *label = fields.text(attribute, 1..=32).unwrap_or_else(|| label.clone());
+            }
+        }
+        let labels = self.labels();
+        if labels.iter().collect::<HashSet<_>>().len() < labels.len() {
+            fields.wrong("insert", "and the other labels must all differ");
+        }
+        fields.finish()
+    }
+
+    fn labels(&self) -> Vec<&str> {
+        let Self { insert, update, delete, truncate, upsert, ddl } = self;
+        let own = [insert, update, delete, truncate, upsert, ddl].map(String::as_str);
+        own.into_iter().chain(FIXED_LABELS).collect()
+    }
+}

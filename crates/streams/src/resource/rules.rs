@@ -1,0 +1,250 @@
+//! Which records a stream shows: the attribute `rules`.
+//!
+//! A record is shown if no rule excludes it and, where there are rules that include, one of them does. A record may
+//! not tell what a filter asks, as an update without its unchanged columns: in doubt it is shown.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::fields::{Fields, MOST, list};
+use crate::source::decode::{Change, Operation};
+use crate::source::image::Image;
+
+const OPERATION_TYPES: [&str; 7] =
+    ["DML", "INSERT", "UPDATE", "DELETE", "UPSERT", "TRUNCATE", "DDL"];
+
+/// See the module. Their serialised form is hashed into the contract.
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+pub(crate) struct Rules(Vec<Rule>);
+
+#[derive(Clone, PartialEq, Debug, Serialize)]
+struct Rule {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    action: Action,
+    filter: Filter,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Action {
+    Include,
+    Exclude,
+}
+
+/// All that it names must hold, of each list one item.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Filter {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    object_names: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    operation_types: Vec<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    column_values: BTreeMap<String, Vec<Value>>,
+}
+
+/// Whether a record is what a filter names; of several conditions the least counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Match {
+    No,
+    Perhaps,
+    Yes,
+}
+
+impl From<bool> for Match {
+    fn from(holds: bool) -> Self {
+        if holds { Self::Yes } else { Self::No }
+    }
+}
+
+impl Rules {
+    pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
+        Self(fields.objects("rules", Rule::parse))
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn show(&self, change: &Change<'_>) -> bool {
+        if self.is_empty() {
+            return true;
+        }
+        let table = change.qualified_table();
+        let best = |action| {
+            let rules = self.0.iter().filter(|rule| rule.action == action);
+            rules.map(|rule| rule.filter.matches(table, change)).max()
+        };
+        best(Action::Include) != Some(Match::No) && best(Action::Exclude) != Some(Match::Yes)
+    }
+}
+
+impl Rule {
+    fn parse(fields: &mut Fields<'_>) -> Self {
+        let action = match fields.get("action").and_then(Value::as_str) {
+            Some("exclude") => Action::Exclude,
+            Some("include") => Action::Include,
+            _ => {
+                fields.wrong("action", "must be include or exclude");
+                Action::Include
+            }
+        };
+        let filter = fields.get("filter").unwrap_or(&Value::Null);
+        let filter = fields.object("filter", filter, Filter::parse);
+        Self { name: fields.text("name", 1..=64), action, filter }
+    }
+}
+
+impl Filter {
+    fn parse(fields: &mut Fields<'_>) -> Self {
+        let object_names = texts(fields, "objectNames");
+        let operation_types = texts(fields, "operationTypes");
+        let column_values = column_values(fields);
+        if !operation_types.iter().all(|name| OPERATION_TYPES.contains(&name.as_str())) {
+            fields.wrong("operationTypes", &format!("may have {}", OPERATION_TYPES.join(", ")));
+        }
+        if object_names.is_empty() && operation_types.is_empty() && column_values.is_empty() {
+            fields.wrong("objectNames", "or operationTypes or columnValues must be given");
+        }
+        Self { object_names, operation_types, column_values }
+    }
+
+    fn matches(&self, table: Option<&str>, change: &Change<'_>) -> Match {
+        let kind = self.names(table).min(self.has_type(change.operation));
+        if kind == Match::No || self.column_values.is_empty() {
+            return kind;
+        }
+        let images = [change.envelope.before, change.envelope.after].into_iter().flatten();
+        let mut images =
+            images.filter_map(Image::parse).map(|image| self.has_values(&image, change));
+        // A row that an update moves into or out of what is named is both, as may be one whose past is not told.
+        let row = match (images.next(), images.next()) {
+            (Some(one), None) if change.operation != Operation::Update => one,
+            (Some(before), Some(after)) if before == after => after,
+            _ => Match::Perhaps,
+        };
+        kind.min(row)
+    }
+
+    fn names(&self, table: Option<&str>) -> Match {
+        match table {
+            _ if self.object_names.is_empty() => Match::Yes,
+            Some(table) => self.object_names.iter().any(|pattern| fits(pattern, table)).into(),
+            None => Match::Perhaps,
+        }
+    }
+
+    fn has_type(&self, operation: Operation) -> Match {
+        let names: &[&str] = match operation {
+            // The ends of a snapshot go with its rows.
+            Operation::Insert
+            | Operation::SnapshotRow
+            | Operation::SnapshotBegin
+            | Operation::SnapshotEnd => &["DML", "INSERT"],
+            Operation::Update => &["DML", "UPDATE"],
+            Operation::Delete | Operation::Tombstone => &["DML", "DELETE"],
+            Operation::Truncate => &["DML", "TRUNCATE"],
+            Operation::Ddl => &["DDL"],
+        };
+        let types = &self.operation_types;
+        (types.is_empty() || types.iter().any(|name| names.contains(&name.as_str()))).into()
+    }
+
+    fn has_values(&self, image: &Image<'_>, change: &Change<'_>) -> Match {
+        let has = |(column, wanted): (&String, &Vec<Value>)| {
+            let value = image.value(column).filter(|_| !change.lacks(column));
+            let value = value.and_then(|value| serde_json::from_str(value).ok());
+            value
+                .and_then(|value| wanted.iter().map(|it| compare(it, &value)).max())
+                .unwrap_or(Match::Perhaps)
+        };
+        self.column_values.iter().map(has).min().unwrap_or(Match::Yes)
+    }
+}
+
+/// Decimals stand as text in a row, and with `treatAllColumnsAsStrings` a client sees everything so.
+fn compare(one: &Value, other: &Value) -> Match {
+    if one.is_null() || other.is_null() || (one.is_string() && other.is_string()) {
+        return (one == other).into();
+    }
+    let (one, other) = (plain(one), plain(other));
+    if one == other {
+        return Match::Yes;
+    }
+    // One number in two notations, or two that floating point does not tell apart.
+    let is_near = one.parse::<f64>().is_ok_and(|one| other.parse() == Ok(one));
+    Match::from(is_near).min(Match::Perhaps)
+}
+
+/// The text of a value, without the zeros that end a fraction.
+fn plain(value: &Value) -> String {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let ends_with_fraction = text.contains('.') && !text.contains(['e', 'E']);
+    if ends_with_fraction {
+        text.trim_end_matches('0').trim_end_matches('.').to_owned()
+    } else {
+        text
+    }
+}
+
+/// Whether the whole of a name fits a pattern in which `*` stands for any text, whatever the case.
+pub(crate) fn fits(pattern: &str, name: &str) -> bool {
+    // The lower case of a sigma depends on what stands behind it.
+    let (pattern, name) = (pattern.to_uppercase(), name.to_uppercase());
+    let mut parts = pattern.split('*');
+    let (Some(head), Some(tail)) = (parts.next(), parts.next_back()) else {
+        return pattern == name;
+    };
+    let middle = name.strip_prefix(head).and_then(|rest| rest.strip_suffix(tail));
+    middle
+        .and_then(|middle| parts.try_fold(middle, |rest, part| Some(rest.split_once(part)?.1)))
+        .is_some()
+}
+
+fn texts(fields: &mut Fields<'_>, name: &'static str) -> Vec<String> {
+    let Some(value) = fields.get(name) else { return Vec::new() };
+    let texts = list(value)
+        .and_then(|items| items.iter().map(|it| it.as_str().map(str::to_owned)).collect());
+    texts.unwrap_or_else(|| {
+        fields.wrong(name, &format!("must be a list of 1 to {MOST} texts"));
+        Vec::new()
+    })
+}
+
+fn column_values(fields: &mut Fields<'_>) -> BTreeMap<String, Vec<Value>> {
+    let Some(value) = fields.get("columnValues") else { return BTreeMap::new() };
+    let column = |(name, values): (&String, &Value)| Some((name.clone(), list(values)?.clone()));
+    value.as_object().and_then(|columns| columns.iter().map(column).collect()).unwrap_or_else(
+        || {
+            fields.wrong("columnValues", r#"must be such as {"status": ["OPEN", null]}"#);
+            BTreeMap::new()
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_or_a_flag_is_the_same_as_its_text() {
+        assert_eq!(compare(&"10.50".into(), &10.5.into()), Match::Yes);
+        assert_eq!(compare(&true.into(), &"true".into()), Match::Yes);
+        assert_eq!(compare(&"10".into(), &1.into()), Match::No);
+        assert_eq!(compare(&"null".into(), &Value::Null), Match::No);
+    }
+
+    #[test]
+    fn a_star_stands_for_any_text_and_nothing_else_does() {
+        for pattern in ["*", "BILL.*", "bill.invoice", "*.inv*e", "bill.invoice*", "b**e"] {
+            assert!(fits(pattern, "Bill.Invoice"), "{pattern}");
+        }
+        assert!(fits("*ΚΩΔΙΚΟΣ*", "κωδικοσχρηστη"));
+        for pattern in ["", "bill", "*.inv", "bill.invoice*e", "*voice*inv*", "bill.invoic."] {
+            assert!(!fits(pattern, "Bill.Invoice"), "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Frames on their way to a client.
+//!
+//! The WebSocket library copies what it sends into a buffer of each connection, which never shrinks. Here the bytes
+//! that connections share go to the socket as they are.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
+use tokio::io::AsyncWrite;
+use tokio::time::Instant;
+use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
+
+use super::close_reason::Ending;
+
+/// Parts that one call of the system takes.
+const AT_ONCE: usize = 64;
+
+/// Pings and pongs that may wait for a client that takes nothing.
+const MOST_CONTROLS: usize = 256;
+
+/// The sending half of a connection, for the futures of one task. A frame whose sender gives up is ended by the next.
+pub(crate) struct Outlet(Mutex<Queue>);
+
+struct Queue {
+    socket: Pin<Box<dyn AsyncWrite + Send>>,
+    unsent: VecDeque<Bytes>,
+    has_message: bool,
+    /// Whether the network took nothing the last time.
+    was_full: bool,
+    controls: usize,
+    alive: Instant,
+}
+
+impl Outlet {
+    pub(crate) fn new(socket: impl AsyncWrite + Send + 'static) -> Self {
+        let (socket, unsent) = (Box::pin(socket), VecDeque::new());
+        Self(Mutex::new(Queue {
+            socket,
+            unsent,
+            has_message: false,
+            was_full: false,
+            controls: 0,
+            alive: Instant::now(),
+        }))
+    }
+
+    /// Sends the parts of a text as one message, and waits until the network took it.
+    pub(crate) async fn send(&self, parts: Vec<Bytes>) -> Result<(), Ending> {
+        self.0.lock().push(OpCode::Data(Data::Text), parts);
+        self.flush().await
+    }
+
+    /// Has a control frame sent behind what waits.
+    pub(crate) fn control(&self, kind: Control, payload: Bytes) {
+        let mut queue = self.0.lock();
+        if queue.controls < MOST_CONTROLS || kind == Control::Close {
+            queue.push(OpCode::Control(kind), vec![payload]);
+        }
+    }
+
+    pub(crate) async fn flush(&self) -> Result<(), Ending> {
+        poll_fn(|cx| self.0.lock().poll_flush(cx)).await.map_err(|_| Ending::Left)
+    }
+
+    /// Says that nothing more comes.
+    pub(crate) async fn shut_down(&self) -> Result<(), Ending> {
+        poll_fn(|cx| self.0.lock().socket.as_mut().poll_shutdown(cx))
+            .await
+            .map_err(|_| Ending::Left)
+    }
+
+    pub(crate) fn has_controls(&self) -> bool {
+        self.0.lock().controls > 0
+    }
+
+    pub(crate) fn has_message(&self) -> bool {
+        self.0.lock().has_message
+    }
+
+    /// The client has shown that it lives.
+    pub(crate) fn lives(&self) {
+        self.0.lock().alive = Instant::now();
+    }
+
+    pub(crate) fn silent_for(&self) -> Duration {
+        self.0.lock().alive.elapsed()
+    }
+}
+
+impl Queue {
+    fn push(&mut self, opcode: OpCode, parts: Vec<Bytes>) {
+        match opcode {
+            OpCode::Data(_) => self.has_message = true,
+            OpCode::Control(_) => self.controls += 1,
+        }
+        let (mut head, length) = (Vec::new(), parts.iter().map(|part| part.len() as u64).sum());
+        // Writing into a vector cannot fail.
+        let _ = FrameHeader { opcode, ..FrameHeader::default() }.format(length, &mut head);
+        self.unsent.push_back(head.into());
+        self.unsent.extend(parts);
+    }
+
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.unsent.is_empty() {
+            let parts: Vec<_> =
+                self.unsent.iter().take(AT_ONCE).map(|it| IoSlice::new(it)).collect();
+            let written = self.socket.as_mut().poll_write_vectored(cx, &parts);
+            self.was_full |= written.is_pending();
+            match ready!(written)? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.taken(written),
+            }
+        }
+        ready!(self.socket.as_mut().poll_flush(cx))?;
+        self.unsent.shrink_to(AT_ONCE);
+        (self.has_message, self.controls) = (false, 0);
+        Poll::Ready(Ok(()))
+    }
+
+    /// That a client makes room is a sign of life: it may be too busy to come to a ping that stands behind the data.
+    fn taken(&mut self, mut bytes: usize) {
+        if std::mem::take(&mut self.was_full) {
+            self.alive = Instant::now();
+        }
+        while let Some(part) = self.unsent.pop_front_if(|part| part.len() <= bytes) {
+            bytes -= part.len();
+        }
+        if let Some(part) = self.unsent.front_mut() {
+            part.advance(bytes);
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Runs joined into one JSON array, without a copy of them.
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::fanout::batch::Run;
+
+/// A message that is being filled.
+#[derive(Debug, Default)]
+pub(crate) struct Message {
+    pub(crate) parts: Vec<Bytes>,
+    pub(crate) bytes: u64,
+    pub(crate) records: u64,
+    /// Offset of its last data record.
+    pub(crate) last: Option<i64>,
+    /// When its first record was added.
+    pub(crate) since: Option<Instant>,
+}
+
+impl Message {
+    pub(crate) fn add(&mut self, run: &Run) {
+        let mut text = run.text.clone();
+        if let Some(before) = self.parts.last_mut() {
+            // A comma takes the place of two brackets.
+            before.truncate(before.len() - 1);
+            self.parts.push(Bytes::from_static(b","));
+            text = text.split_off(1);
+        }
+        self.bytes += text.len() as u64;
+        self.parts.push(text);
+        self.records += run.records;
+        self.last = run.last.as_ref().map(|last| last.offset).or(self.last);
+        self.since.get_or_insert_with(Instant::now);
+    }
+}

@@ -1,0 +1,179 @@
+//! From passages to one client: joins their runs into messages, with what this client alone is told.
+//!
+//! A message goes out when nothing more is at hand, when it is full, or when its first record has
+//! waited for the linger (rule S4). So a single record is sent at once, messages grow with the load,
+//! and no record waits long for others.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use highwater_connector::TableDescription;
+use metrics::{Counter, counter};
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use super::close_reason::Ending;
+use super::frame_writer::Outlet;
+use super::message::Message;
+use crate::fanout::batch::{Piece, Run};
+use crate::fanout::chunk::{Passage, Reading};
+use crate::fanout::group::Coming;
+use crate::format::gap::Gap;
+use crate::format::heartbeat::{self, Heartbeats};
+use crate::format::metadata;
+use crate::session::Session;
+
+/// Moves records to the client. It holds two passages, of which the second is made while the first is sent, and one
+/// message.
+pub(crate) struct Pump<'a> {
+    session: &'a Session,
+    outlet: &'a Outlet,
+    message: Message,
+    heartbeats: Option<Heartbeats>,
+    /// The version of each table that the client was told last.
+    described: HashMap<String, u32>,
+    records: Counter,
+    bytes: Counter,
+}
+
+impl<'a> Pump<'a> {
+    pub(crate) fn new(session: &'a Session, outlet: &'a Outlet) -> Self {
+        let stream = &session.view.stream;
+        Self {
+            session,
+            outlet,
+            message: Message::default(),
+            heartbeats: session
+                .request
+                .heartbeat
+                .map(|every| Heartbeats::new(every, session.start.end)),
+            described: HashMap::new(),
+            records: counter!("highwater_stream_records_total", "stream" => stream.clone()),
+            bytes: counter!("highwater_stream_bytes_total", "stream" => stream.clone()),
+        }
+    }
+
+    pub(crate) async fn run(mut self) -> Ending {
+        let Err(ending) = self.pump().await;
+        self.flush().await.err().unwrap_or(ending)
+    }
+
+    async fn pump(&mut self) -> Result<Infallible, Ending> {
+        let Session { audience, view, start, admission, .. } = self.session;
+        let mut coming = audience.next(&self.session.reading().await?);
+        admission.status.progress.lock().next = start.begin.offset;
+        *admission.status.edges.lock() = Some(coming.from.cursor.edges());
+        self.tell(metadata::preamble(view, &start.begin)).await?;
+        for gap in [start.gap, start.lacks_grant.then_some(Gap::Withdrawn)] {
+            self.tell(gap.map(|gap| gap.record(&view.encoding))).await?;
+        }
+        loop {
+            let passage = self.wait_for(coming).await?;
+            let next = passage.next.as_ref().map(|next| audience.next(next));
+            self.send(&passage).await?;
+            coming = next.map_err(Ending::clone)?;
+        }
+    }
+
+    /// When the message that is being filled has to go out; `None` while it is empty.
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.message.since? + self.session.service.config.limits.linger)
+    }
+
+    /// Meanwhile a message and a heartbeat go out when their time has come.
+    async fn wait_for(&mut self, coming: Arc<Coming>) -> Result<Arc<Passage>, Ending> {
+        let cursor = &coming.from.cursor;
+        self.session.admission.status.progress.lock().reach(cursor.next(), cursor.is_drained());
+        let passage = loop {
+            self.beat(&coming.from).await?;
+            if cursor.is_drained() || self.deadline().is_some_and(|over| over <= Instant::now()) {
+                self.flush().await?;
+            }
+            let Some(due) = self.deadline().or(self.heartbeats.as_ref().map(Heartbeats::due))
+            else {
+                break coming.passage.clone().await;
+            };
+            if let Ok(passage) = timeout_at(due, coming.passage.clone()).await {
+                break passage;
+            }
+        };
+        passage.ok_or_else(Ending::shutdown)
+    }
+
+    /// Adds a heartbeat, if one is due.
+    async fn beat(&mut self, reading: &Reading) -> Result<(), Ending> {
+        let Some(heartbeats) = &mut self.heartbeats else { return Ok(()) };
+        let edges = heartbeats.edges(*reading.cursor.edges().borrow());
+        let Some(op_type) = heartbeats.take(edges.last_stable <= reading.cursor.next()) else {
+            return Ok(());
+        };
+        // No record waits for what the log is asked.
+        self.flush().await?;
+        let Session { audience, service, view, .. } = self.session;
+        let survey = audience.surveys.get(service, view, edges).await;
+        self.tell([heartbeat::record(op_type, reading, edges, &survey)]).await
+    }
+
+    async fn send(&mut self, passage: &Passage) -> Result<(), Ending> {
+        if passage.suppressed > 0 {
+            self.session.admission.status.progress.lock().suppressed += passage.suppressed;
+            counter!("highwater_stream_suppressed_total", "stream" => self.session.view.stream.clone())
+                .increment(passage.suppressed);
+        }
+        for piece in &passage.pieces {
+            match piece {
+                Piece::Run(run) => self.add(run).await?,
+                Piece::Table(table) => self.describe(table).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn describe(&mut self, table: &TableDescription) -> Result<(), Ending> {
+        if self.described.get(&table.table) == Some(&table.version) {
+            return Ok(());
+        }
+        self.described.insert(table.table.clone(), table.version);
+        self.tell(metadata::table(&self.session.view, table)).await
+    }
+
+    /// Adds records that are none of the trail.
+    async fn tell(&mut self, records: impl IntoIterator<Item = Value>) -> Result<(), Ending> {
+        for record in records {
+            if let Some(run) = self.session.view.run_of(&record) {
+                self.add(&run).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Only a single record makes a message larger than `bufferSize`: the default of that is the limit of some clients.
+    async fn add(&mut self, run: &Run) -> Result<(), Ending> {
+        let most = self.session.admission.stream.resource.buffer_size;
+        if self.message.bytes + run.text.len() as u64 > most {
+            self.flush().await?;
+        }
+        self.message.add(run);
+        if self.message.bytes >= most { self.flush().await } else { Ok(()) }
+    }
+
+    async fn flush(&mut self) -> Result<(), Ending> {
+        let Message { parts, bytes, records, last, .. } = std::mem::take(&mut self.message);
+        if records == 0 {
+            return Ok(());
+        }
+        self.outlet.send(parts).await?;
+        // The buffers of the network take heartbeats for hours, whether anybody reads them or not.
+        if last.is_some() {
+            self.outlet.lives();
+        }
+        self.records.increment(records);
+        self.bytes.increment(bytes);
+        let mut progress = self.session.admission.status.progress.lock();
+        progress.records += records;
+        progress.bytes += bytes;
+        progress.last_sent = last.or(progress.last_sent);
+        Ok(())
+    }
+}

@@ -1,0 +1,7 @@
+pub(crate) mod cursor;
+pub(crate) mod decode;
+pub(crate) mod image;
+pub(crate) mod kafka_log;
+pub(crate) mod log;
+pub(crate) mod retention;
+pub(crate) mod schema_cache;
