@@ -20,7 +20,7 @@ class Codes(unittest.TestCase):
 
     def test_each_way_to_write_one(self):
         for path, text in {
-            "worker/src/tail.rs": 'stop("LOG_BEHIND", what)',
+            "worker/src/task/source/tail_check.rs": 'stop("LOG_BEHIND", what)',
             "highwater/src/api.rs": 'Failure::new(\n    Exit::Failed,\n    "IO", error)',
             "log/src/error.rs": 'pub(crate) const CONFIG: &str = "CONFIG";',
             "oracle/src/error.rs": 'Self::LogGap => "CDC-2001",',
@@ -30,7 +30,7 @@ class Codes(unittest.TestCase):
 
     def test_other_texts_are_none(self):
         for path, text in {
-            "worker/src/rest.rs": 'env!("CARGO_PKG_VERSION"), "highwater.offsets", "error_code"',
+            "worker/src/rest/mod.rs": 'env!("CARGO_PKG_VERSION"), "highwater.offsets", "error_code"',
             "oracle/src/schema.rs": '"BINARY_FLOAT", "see CDC-2001"',
             "streams/src/format/data_record.rs": '"op_type", "highwater_stream_records_total"',
         }.items():

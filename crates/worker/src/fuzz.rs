@@ -5,8 +5,9 @@ use bytes::Bytes;
 use highwater_connector::{GENERATION_HEADER, TAIL_HEADER};
 use highwater_kafka::ReadRecord;
 
-use crate::configs::ConfigState;
-use crate::{offsets, rest_offsets, statuses};
+use crate::rest::offsets as rest_offsets;
+use crate::storage::config_store::ConfigState;
+use crate::storage::{offset_store, status_store};
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
@@ -44,12 +45,12 @@ fn offset(input: &[u8]) {
     let value = parts.next();
     let (offset, timestamp, leader_epoch) = (3, 0, 0);
     let record = ReadRecord { offset, timestamp, leader_epoch, key, value, headers };
-    offsets::apply(&mut Default::default(), &record);
+    offset_store::apply(&mut Default::default(), &record);
 }
 
 fn status(input: &[u8]) {
     let (key, value) = split(input);
-    statuses::apply(&mut Default::default(), key, value);
+    status_store::apply(&mut Default::default(), key, value);
 }
 
 fn request(input: &[u8]) {

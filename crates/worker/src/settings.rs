@@ -10,9 +10,9 @@ use highwater_connector::{AllowedPaths, Problem};
 use highwater_data::{Converter, Role, SIMPLE_HEADER_CONVERTER, unknown_options};
 use highwater_kafka::{Bootstrap, KafkaError, Tls, Writer, WriterSettings};
 
-use crate::checks::Checks;
-use crate::loggers::{Loggers, NoLoggers};
-use crate::secret_providers::SecretProviders;
+use crate::config::validation_pool::Checks;
+use crate::secrets::providers::SecretProviders;
+use crate::telemetry::loggers::{Loggers, NoLoggers};
 
 /// Makes the writer of a task, under the delivery contract that its settings name.
 pub type WriterFactory =

@@ -9,11 +9,11 @@ use highwater_kafka::{ErrorCode, KafkaError};
 use tokio::sync::Mutex;
 
 use crate::WorkerConfig;
-use crate::applier::Applier;
-use crate::checkup;
+use crate::connectors_dir::reconciler::Applier;
+use crate::doctor::connectors;
+use crate::doctor::kafka;
 use crate::herder::Herder;
-use crate::log_checkup;
-use crate::ownership;
+use crate::herder::ownership;
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
 
@@ -94,13 +94,13 @@ impl Worker {
     /// What an operator should know of the connectors and of their sources.
     pub async fn examine(&self) -> Vec<Finding> {
         // Boxed: the whole of it, with a source's connection inside, is too deep for a caller's type.
-        Box::pin(checkup::examine(&self.herder)).await
+        Box::pin(connectors::examine(&self.herder)).await
     }
 
     /// What an operator should know of the cluster that keeps the log: how it keeps the topics that the
     /// worker relies on, the brokers' clocks and disks.
     pub async fn examine_cluster(&self) -> Vec<Finding> {
-        Box::pin(log_checkup::examine(&self.herder)).await
+        Box::pin(kafka::examine(&self.herder)).await
     }
 
     /// Drains all tasks to the end of a transaction, each within its bound, and ends them. What

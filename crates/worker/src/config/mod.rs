@@ -1,0 +1,11 @@
+pub(crate) mod client_overrides;
+pub(crate) mod client_settings;
+pub(crate) mod converter_keys;
+pub(crate) mod keys;
+pub(crate) mod plan_cache;
+pub(crate) mod resolved_source;
+pub(crate) mod sink_keys;
+pub(crate) mod task_plan;
+pub(crate) mod task_settings;
+pub(crate) mod validation;
+pub(crate) mod validation_pool;

@@ -1,0 +1,3 @@
+pub(crate) mod connectors;
+pub(crate) mod impact;
+pub(crate) mod kafka;

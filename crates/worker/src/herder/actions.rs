@@ -1,0 +1,197 @@
+//! Reports and orders, which a source defines and the worker knows nothing of but how they are run.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    ConnectorError, ErrorKind, Order, OrderedWrite, Outcome, OwnRecord, Retry, SideTopics,
+    SourceOffset,
+};
+use highwater_kafka::{OutgoingRecord, ReadRecord};
+use serde_json::Value;
+
+use super::retention_probe::silent;
+use crate::config::resolved_source::Pipeline;
+use crate::herder::Herder;
+use crate::rest::error::{Refusal, Thing};
+use crate::storage::clients::{Cluster, log_error};
+use crate::storage::offset_store;
+use crate::storage::target_state::TargetState;
+use crate::topics;
+
+impl Herder {
+    /// A report of a connector's source.
+    ///
+    /// # Errors
+    /// There is no such connector or report, or the source or the log cannot be asked.
+    pub(crate) async fn report(&self, name: &str, report: &str) -> Result<Value, Refusal> {
+        let unknown = || unknown(name, "report", report);
+        let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
+        let offset = self.offset_of(&pipeline).await?;
+        let Pipeline { connector, config, scrub, .. } = pipeline.as_ref();
+        let asked = connector.report(config, report, offset.as_ref(), &self.shared.cluster);
+        Ok(scrub.json(self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?))
+    }
+
+    /// Carries out an order. One that moves the offset is judged before the connector is stopped, so that a
+    /// refusal leaves it running, and again by the offset at which it has stopped. It stays stopped.
+    ///
+    /// # Errors
+    /// There is no such connector or order, the source refuses or cannot be asked, or the log fails.
+    pub(crate) async fn order(
+        &self,
+        name: &str,
+        order: &str,
+        arguments: &Value,
+    ) -> Result<Value, Refusal> {
+        let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
+        if !outcome.moves_offset() {
+            return self.carry_out(&pipeline, outcome, false).await;
+        }
+        self.set_target(name, TargetState::Stopped).await?;
+        let done = async {
+            let _turn = self.turn().await?;
+            self.fence(&*self.stopped(name)?).await?;
+            let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
+            self.carry_out(&pipeline, outcome, true).await
+        };
+        done.await.map_err(|refusal| after_stop(name, refusal))
+    }
+
+    async fn outcome(
+        &self,
+        name: &str,
+        order: &str,
+        arguments: &Value,
+    ) -> Result<(Arc<Pipeline>, Outcome), Refusal> {
+        let unknown = || unknown(name, "order", order);
+        let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
+        let offset = self.offset_of(&pipeline).await?;
+        let given = Order { name: order.to_owned(), arguments: arguments.clone(), offset };
+        let asked = pipeline.connector.order(&pipeline.config, &given);
+        let outcome = self.answer(&pipeline, order, asked).await?.ok_or_else(unknown)?;
+        Ok((pipeline, outcome))
+    }
+
+    /// Of a source with one partition; a sink and a source with several have neither reports nor orders.
+    async fn only_reader(&self, name: &str) -> Result<Option<Arc<Pipeline>>, Refusal> {
+        self.properties(name)?;
+        let plan = self.plan(name).map_err(Refusal::Invalid)?;
+        let [reader] = plan.readers()[..] else { return Ok(None) };
+        reader.fresh(&self.config).await.map(Some).map_err(Refusal::Connector)
+    }
+
+    async fn offset_of(&self, pipeline: &Pipeline) -> Result<Option<SourceOffset>, Refusal> {
+        let mut stored = self.offsets(&pipeline.name).await?.into_iter();
+        Ok(stored.find(|it| it.partition == pipeline.partition).and_then(|it| it.offset))
+    }
+
+    async fn answer<T>(
+        &self,
+        pipeline: &Pipeline,
+        about: &str,
+        asked: impl Future<Output = Result<T, ConnectorError>> + Send,
+    ) -> Result<T, Refusal> {
+        let limit = self.config.source_timeout;
+        let answer = tokio::time::timeout(limit, pipeline.scrubbed(asked)).await;
+        answer.unwrap_or_else(|_| Err(silent(about, limit))).map_err(|error| {
+            let error = error.of(&pipeline.name).keeping("everything: nothing was changed");
+            match error.retry {
+                Retry::Never => Refusal::Connector(error),
+                Retry::Backoff => Refusal::Source(error),
+            }
+        })
+    }
+
+    async fn carry_out(
+        &self,
+        pipeline: &Pipeline,
+        Outcome { writes, mut answer }: Outcome,
+        is_stopped: bool,
+    ) -> Result<Value, Refusal> {
+        // A connector that has never run has none.
+        let made = topics::ensure_connector(&self.shared.cluster.admin, pipeline).await;
+        made.map_err(Refusal::Source)?;
+        for write in writes {
+            self.shared.journal.write(self.records(pipeline, write)).await.map_err(Refusal::Log)?;
+        }
+        if let Some(answer) = answer.as_object_mut() {
+            answer.insert("stopped".to_owned(), is_stopped.into());
+        }
+        Ok(pipeline.scrub.json(answer))
+    }
+
+    fn records(&self, pipeline: &Pipeline, write: OrderedWrite) -> Vec<OutgoingRecord> {
+        match write {
+            OrderedWrite::Record { topic, key, value } => vec![OutgoingRecord {
+                topic: topic.into(),
+                partition: Some(0),
+                key: Some(key),
+                value: Some(value),
+                headers: Vec::new(),
+            }],
+            OrderedWrite::Offset { offset, reason } => {
+                let key = offset_store::key(&pipeline.name, &pipeline.partition);
+                let named = pipeline.settings.offsets_topic.as_deref();
+                let record =
+                    |topic| offset_store::edited_record(topic, &key, Some(&offset), &reason);
+                self.shared.offsets.edited(named, Some(&offset)).into_iter().map(record).collect()
+            }
+        }
+    }
+}
+
+fn unknown(connector: &str, kind: &str, name: &str) -> Refusal {
+    Refusal::Unknown(Thing::Order, format!("Connector {connector} has no {kind} {name}"))
+}
+
+/// A refusal must not say that nothing was changed once the connector was stopped.
+fn after_stop(name: &str, refusal: Refusal) -> Refusal {
+    let kept = format!(
+        "the stored offset; the connector was told to stop, and highwater connector resume {name} \
+         lets it go on"
+    );
+    match refusal {
+        Refusal::Connector(error) => Refusal::Connector(error.keeping(kept)),
+        Refusal::Source(error) => Refusal::Source(error.keeping(kept)),
+        Refusal::NotStopped(_) => {
+            let what = format!("connector {name} has not stopped in time, or was resumed");
+            let remedy = format!("ask again once highwater connector show {name} says STOPPED");
+            let error =
+                ConnectorError::stop("CONNECTOR_NOT_STOPPED", ErrorKind::Position, what, remedy);
+            Refusal::Connector(error.keeping(kept))
+        }
+        other => other,
+    }
+}
+
+#[async_trait]
+impl SideTopics for Cluster {
+    async fn read(
+        &self,
+        topic: &str,
+        take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> Result<(), ConnectorError> {
+        if self.admin.describe_topic(topic).await.map_err(|error| log_error(&error))?.is_none() {
+            return Ok(());
+        }
+        let mut each = |record: ReadRecord| {
+            take(OwnRecord { offset: record.offset, key: record.key, value: record.value });
+        };
+        self.reader.read_all(topic, 0, &mut each).await.map(drop).map_err(|error| log_error(&error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_behind_the_stop_says_how_to_go_on() {
+        let refused = ConnectorError::stop("X", ErrorKind::Position, "gone", "restore");
+        for refusal in [Refusal::Connector(refused), Refusal::NotStopped("shop".to_owned())] {
+            let said = after_stop("shop", refusal).message();
+            assert!(said.contains("highwater connector resume shop"), "{said}");
+        }
+    }
+}

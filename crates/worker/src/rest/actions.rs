@@ -1,0 +1,34 @@
+//! `/connectors/{name}/reports/{report}` and `/connectors/{name}/orders/{order}`; ours, not Kafka Connect's.
+
+use axum::Json;
+use axum::extract::State;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::error::Refusal;
+use super::request::{Body, Form, Segments};
+use crate::rest::App;
+
+/// Body of an order.
+#[derive(Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Arguments(Map<String, Value>);
+
+impl Form for Arguments {
+    const FORM: &'static str = r#"the arguments of the order, {"NAME": VALUE, …}"#;
+}
+
+pub(crate) async fn report(
+    State(herder): App,
+    Segments((name, report)): Segments<(String, String)>,
+) -> Result<Json<Value>, Refusal> {
+    herder.report(&name, &report).await.map(Json)
+}
+
+pub(crate) async fn order(
+    State(herder): App,
+    Segments((name, order)): Segments<(String, String)>,
+    Body(Arguments(arguments)): Body<Arguments>,
+) -> Result<Json<Value>, Refusal> {
+    herder.order(&name, &order, &arguments.into()).await.map(Json)
+}

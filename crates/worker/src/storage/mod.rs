@@ -1,0 +1,13 @@
+pub(crate) mod active_topics;
+pub(crate) mod clients;
+pub(crate) mod config_records;
+pub(crate) mod config_store;
+pub(crate) mod offset_store;
+pub(crate) mod offset_topics;
+pub(crate) mod record;
+pub(crate) mod replay;
+pub(crate) mod restore;
+pub(crate) mod status_store;
+pub(crate) mod target_state;
+pub(crate) mod task_configs;
+pub(crate) mod trace;

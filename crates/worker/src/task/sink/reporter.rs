@@ -1,0 +1,37 @@
+//! Writes what a sink tells others of its records.
+
+use highwater_connector::{ConnectorError, Receipt};
+use highwater_kafka::{Journal, OutgoingRecord};
+use tokio::sync::Mutex;
+
+use crate::config::task_settings::TaskSettings;
+use crate::storage::clients::{Cluster, log_error};
+use crate::task::source::topics::TaskTopics;
+
+/// See the module's text. It connects to the log with the first receipt.
+pub(crate) struct Receipts {
+    journal: Journal,
+    topics: Mutex<TaskTopics>,
+}
+
+impl Receipts {
+    pub(crate) fn new(cluster: &Cluster, settings: &TaskSettings) -> Self {
+        let (admin, own) = (cluster.admin.clone(), cluster.own_topics.clone());
+        let topics = TaskTopics::fixed([]).with_tables(admin, settings.creation.clone(), own);
+        let (cluster, sending) = (cluster.clone(), settings.sending);
+        Self { journal: Journal::new(move || cluster.writer(sending, None)), topics: topics.into() }
+    }
+
+    /// Returns once the log holds all of them.
+    pub(crate) async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {
+        let mut records = Vec::new();
+        for receipt in receipts {
+            let Receipt { topic, key, value, headers } = receipt.clone();
+            self.topics.lock().await.ready(&topic).await?;
+            let headers = headers.into_iter().map(|(name, value)| (name.into(), value)).collect();
+            let value = Some(value);
+            records.push(OutgoingRecord { topic, partition: None, key, value, headers });
+        }
+        self.journal.write(records).await.map_err(|error| log_error(&error))
+    }
+}

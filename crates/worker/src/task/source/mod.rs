@@ -1,0 +1,13 @@
+mod convert;
+pub(crate) mod exactly_once;
+mod offset_tracker;
+mod outgoing;
+pub(crate) mod poll_loop;
+pub(crate) mod readers;
+mod record_writer;
+pub(crate) mod stall;
+mod start_position;
+pub(crate) mod startup;
+mod tail_check;
+pub(crate) mod topics;
+pub(crate) mod transaction_boundary;

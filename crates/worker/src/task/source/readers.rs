@@ -1,0 +1,105 @@
+//! A task that reads several partitions of its source. Each has a loop, an outbox and a ledger of its own; they
+//! stop together, and their statuses are shown as one (ADR 15).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use highwater_connector::{ConnectorError, Fact, Retry};
+use jiff::Timestamp;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::poll_loop::{Running, StopSignal};
+use super::startup;
+use crate::config::resolved_source::Pipeline;
+use crate::task::runner::Shared;
+use crate::task::status::Status;
+use crate::telemetry::task_metrics::TaskMeter;
+
+/// How often the statuses are put together.
+const REPORT_PAUSE: Duration = Duration::from_millis(200);
+
+/// See the module's text.
+pub(crate) struct Readers {
+    running: Vec<Running>,
+    stop: watch::Sender<Option<Instant>>,
+}
+
+impl Readers {
+    /// Opens all, or none.
+    pub(crate) async fn open(
+        task: &Pipeline,
+        shared: &Shared,
+        meter: &Arc<TaskMeter>,
+    ) -> Result<Self, ConnectorError> {
+        let Shared { cluster, offsets, active_topics, .. } = shared;
+        let stop = watch::Sender::new(None);
+        let mut openings = Vec::new();
+        for reader in &task.several {
+            let used = active_topics.of_task(&task.name, task.task);
+            let shown = (watch::Sender::new(Status::unassigned()), Arc::clone(meter));
+            openings.push(startup::open(reader, cluster, offsets, used, stop.subscribe(), shown));
+        }
+        let mut opened = join_all(openings).await;
+        if opened.iter().any(Result::is_err) {
+            for running in &mut opened {
+                let Ok(running) = running else { continue };
+                running.task.stop().await;
+            }
+        }
+        Ok(Self { running: opened.into_iter().collect::<Result<_, _>>()?, stop })
+    }
+
+    /// Runs until they shall stop or one fails: the others then store what they have sent.
+    ///
+    /// # Errors
+    /// Of several, one that a person has to act on.
+    pub(crate) async fn run(
+        self,
+        mut stopped: StopSignal,
+        status: &watch::Sender<Status>,
+    ) -> Result<(), ConnectorError> {
+        let Self { running, stop } = self;
+        let statuses: Vec<_> = running.iter().map(|reader| reader.status.subscribe()).collect();
+        let report = || status.send_modify(|status| gather(&statuses, status));
+        let stop = &stop;
+        let run = |reader: Running| async move {
+            let ended = reader.run().await;
+            stop.send_modify(|deadline| *deadline = deadline.or(Some(Instant::now())));
+            ended.err()
+        };
+        let mut all = std::pin::pin!(join_all(running.into_iter().map(run)));
+        let errors = loop {
+            tokio::select! {
+                errors = &mut all => break errors,
+                Ok(()) = stopped.changed() => stop.send_modify(|it| *it = *stopped.borrow()),
+                () = tokio::time::sleep(REPORT_PAUSE) => report(),
+            }
+        };
+        report();
+        let errors: Vec<_> = errors.into_iter().flatten().collect();
+        let lasting = errors.iter().find(|error| error.retry == Retry::Never);
+        lasting.or(errors.first()).cloned().map_or(Ok(()), Err)
+    }
+}
+
+/// Sentences follow each other, and so do the values of each fact. No one position stands for all.
+fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
+    let (mut sentences, mut facts) = (Vec::new(), Vec::<Fact>::new());
+    for reader in readers {
+        let reader = reader.borrow();
+        sentences.push(reader.activity.clone());
+        for (name, value) in &reader.facts {
+            match facts.iter_mut().find(|(known, _)| known == name) {
+                Some((_, values)) => values.extend([", ", value]),
+                None => facts.push((name, value.clone())),
+            }
+        }
+        task.last_record = task.last_record.max(reader.last_record);
+        if reader.pulse.silence(Timestamp::now()).is_some() {
+            task.pulse = reader.pulse.clone();
+        }
+    }
+    (task.activity, task.facts) = (sentences.join(". "), facts);
+}
