@@ -8,13 +8,13 @@ use highwater_connector::{
 };
 
 use crate::catalog::Catalog;
-use crate::checkup;
-use crate::debezium_offset::is_debeziums;
+use crate::monitor::doctor;
+use crate::monitor::drop_slot;
 use crate::offset::StoredOffset;
-use crate::offset_change;
-use crate::opening::{self, Connections, forms_unstated};
-use crate::release;
+use crate::offset::debezium::is_debeziums;
+use crate::offset::edit;
 use crate::settings::{Settings, definition, fingerprint, routing};
+use crate::startup::{self, Connections, forms_unstated};
 use crate::task::PostgresTask;
 
 /// Names that `connector.class` may give.
@@ -104,7 +104,7 @@ impl SourceConnector for PostgresConnector {
         }
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
         let slot = catalog.slot(&settings.slot).await?;
-        Ok(offset_change::judge(&change, &settings.slot, slot.as_ref(), &server))
+        Ok(edit::judge(&change, &settings.slot, slot.as_ref(), &server))
     }
 
     async fn examine(
@@ -112,7 +112,7 @@ impl SourceConnector for PostgresConnector {
         config: &Config,
         offset: Option<&SourceOffset>,
     ) -> Result<Vec<Finding>, ConnectorError> {
-        checkup::examine(&Settings::new(config)?, offset).await
+        doctor::examine(&Settings::new(config)?, offset).await
     }
 
     fn claims(&self, config: &Config) -> Vec<Claim> {
@@ -135,13 +135,13 @@ impl SourceConnector for PostgresConnector {
         offset: Option<&SourceOffset>,
     ) -> Result<Option<String>, ConnectorError> {
         let settings = Settings::new(config)?;
-        let stored = offset.map(|offset| opening::read(offset, &settings)).transpose()?;
+        let stored = offset.map(|offset| startup::read(offset, &settings)).transpose()?;
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
-        let Some(slot) = opening::released(&catalog, &settings.slot).await? else {
+        let Some(slot) = startup::released(&catalog, &settings.slot).await? else {
             return Ok(None);
         };
-        release::check(&settings.slot, &slot, stored.as_ref(), &server)?;
-        opening::drop_slot(&catalog, &settings.slot).await?;
+        drop_slot::check(&settings.slot, &slot, stored.as_ref(), &server)?;
+        startup::drop_slot(&catalog, &settings.slot).await?;
         let (place, publication) = (settings.place(), &settings.publication);
         Ok(Some(format!("{place} is dropped; publication {publication} stays")))
     }

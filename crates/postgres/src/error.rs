@@ -2,8 +2,8 @@
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
-use crate::cursor::DecodeError;
-use crate::name::literal;
+use crate::client::byte_reader::DecodeError;
+use crate::table_name::literal;
 
 /// The commands that let a connector begin again; a slot that stands is dropped meanwhile.
 pub(crate) fn begin_again(slot: Option<&str>) -> String {

@@ -3,7 +3,7 @@
 use highwater_connector::patterns;
 use regex::{Regex, RegexBuilder};
 
-use crate::name::TableName;
+use crate::table_name::TableName;
 
 /// Schemas that are never captured.
 const SYSTEM_SCHEMAS: [&str; 3] = ["pg_catalog", "information_schema", "pg_toast"];

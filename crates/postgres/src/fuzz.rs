@@ -6,18 +6,19 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use highwater_connector::{Json, SourceOffset};
 
-use crate::auth::Authentication;
-use crate::column_form::plain;
+use crate::client::auth::Authentication;
+use crate::client::frame::{Frame, FrameBuffer};
+use crate::client::replication_connection::{server_error, text_row};
+use crate::encode::column_encoder::plain;
 use crate::filter::Filter;
-use crate::frame::{Frame, FrameBuffer};
-use crate::name::TableName;
 use crate::offset::StoredOffset;
-use crate::pgoutput::{Decoder, cut_row};
-use crate::reader::{Wal, copy_data, cut};
-use crate::session::{server_error, text_row};
+use crate::replication::pgoutput::{Decoder, cut_row};
+use crate::replication::wal_receiver::{Wal, copy_data, cut};
+use crate::schema::row_layout::JsonKind;
 use crate::settings::{Settings, definition};
-use crate::shape::JsonKind;
-use crate::{copy_text, timeline};
+use crate::snapshot::copy_text;
+use crate::startup::timeline;
+use crate::table_name::TableName;
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));

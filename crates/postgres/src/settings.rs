@@ -7,10 +7,10 @@ use highwater_connector::{
 };
 use sha2::{Digest as _, Sha256};
 
+use crate::client::tls::{SslMode, Tls};
+use crate::encode::value_modes::{Forms, JSON_CONVERTER};
 use crate::error::code;
 use crate::filter::Filter;
-use crate::forms::{Forms, JSON_CONVERTER};
-use crate::tls::{SslMode, Tls};
 
 /// How the publication comes about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

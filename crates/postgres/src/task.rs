@@ -10,10 +10,10 @@ use highwater_connector::{
 use tokio::time::Instant;
 
 use crate::offset::StoredOffset;
-use crate::opening::{self, Opened};
+use crate::replication::stream::{Behind, Stream};
 use crate::settings::Settings;
 use crate::snapshot::Snapshot;
-use crate::stream::{Behind, Stream};
+use crate::startup::{self, Opened};
 
 /// Bound of one poll; the contract is 200 ms.
 const POLL: Duration = Duration::from_millis(150);
@@ -67,7 +67,7 @@ impl SourceTask for PostgresTask {
         start: Start,
         store: Arc<dyn TaskStore>,
     ) -> Result<(), ConnectorError> {
-        self.phase = match opening::open(&self.settings, start, store.as_ref()).await? {
+        self.phase = match startup::open(&self.settings, start, store.as_ref()).await? {
             Opened::Snapshot(snapshot) => Phase::Snapshot(snapshot),
             Opened::Stream(stream) => Phase::Streaming(stream),
         };

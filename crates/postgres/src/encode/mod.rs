@@ -1,0 +1,10 @@
+mod column_default;
+pub(crate) mod column_encoder;
+mod decimal;
+pub(crate) mod envelope;
+mod interval;
+mod java_number;
+pub(crate) mod table_schema;
+mod temporal;
+pub(crate) mod topic_names;
+pub(crate) mod value_modes;
