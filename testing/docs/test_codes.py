@@ -31,7 +31,7 @@ class Codes(unittest.TestCase):
     def test_other_texts_are_none(self):
         for path, text in {
             "worker/src/rest/mod.rs": 'env!("CARGO_PKG_VERSION"), "highwater.offsets", "error_code"',
-            "oracle/src/schema.rs": '"BINARY_FLOAT", "see CDC-2001"',
+            "oracle/src/schema/mod.rs": '"BINARY_FLOAT", "see CDC-2001"',
             "streams/src/format/data_record.rs": '"op_type", "highwater_stream_records_total"',
         }.items():
             self.assertEqual(codes.codes_in(path, text), set(), path)

@@ -9,57 +9,43 @@
 #[macro_use]
 mod mutants;
 
-mod address;
-mod change;
-mod committed;
 mod connector;
-mod cursor;
 pub mod delivery;
-mod dictionary_builder;
 pub mod engine;
-mod engine_thread;
 mod error;
 pub mod fuzz;
-mod layout;
 pub mod mining;
+mod model;
 mod orders;
-pub mod outlet;
 pub mod position;
-mod redo_point;
 mod reports;
-mod row;
 pub mod schema;
-mod scn;
 mod session;
-mod sessions;
 pub mod settings;
-mod side_topics;
-mod signal;
 pub mod snapshot;
 pub mod statement;
-mod table_read;
 mod task;
 pub mod transaction;
-mod transaction_key;
 pub mod translation;
 
-pub use address::{AddressError, RedoAddress};
-pub use change::{Change, Image, LobColumn, LobValue, Verb};
-pub use committed::{Changes, Committed};
 pub use connector::OracleConnector;
-pub use cursor::{Cursor, Marks};
-pub use dictionary_builder::BuildSettings;
+pub use engine::dictionary_builder::BuildSettings;
+pub use engine::output as outlet;
 pub use error::{Code, OracleError};
-pub use layout::{ColumnLayout, SupplementalLogging, TableLayout, TableName, UniqueIndex};
-pub use redo_point::{RedoPoint, RedoThread};
+pub use model::address::{AddressError, RedoAddress};
+pub use model::change::{Change, Image, LobColumn, LobValue, Verb};
+pub use model::committed::{Changes, Committed};
+pub use model::cursor::{Cursor, Marks};
+pub use model::layout::{ColumnLayout, SupplementalLogging, TableLayout, TableName, UniqueIndex};
+pub use model::redo_point::{RedoPoint, RedoThread};
+pub use model::row::{ClientSession, ObjectId, Operation, RedoRow};
+pub use model::scn::Scn;
+pub use model::transaction_key::{TransactionKey, TransactionKeyError, Xid};
 pub use reports::{RedoHour, RedoProfile};
-pub use row::{ClientSession, ObjectId, Operation, RedoRow};
-pub use scn::Scn;
+pub use session::factory::{Sessions, try_first_start};
+pub use session::table_read::{ColumnValue, TableRead, TableRow, TableRows};
 pub use session::{
     ArchiveDestination, Database, Dictionary, ErrorClass, Identity, LogPlace, LogQuery,
     MiningStart, OpenMode, OpenTransaction, RedoLog, Role, RowMark, RowQuery, Session,
     SessionError, TableObject, ThreadState,
 };
-pub use sessions::{Sessions, try_first_start};
-pub use table_read::{ColumnValue, TableRead, TableRow, TableRows};
-pub use transaction_key::{TransactionKey, TransactionKeyError, Xid};

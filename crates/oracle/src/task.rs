@@ -10,9 +10,9 @@ use highwater_connector::{
 use tokio::time::timeout;
 
 use crate::OracleError;
+use crate::engine::thread::EngineThread;
 use crate::engine::{EngineProgress, Stopped};
-use crate::engine_thread::EngineThread;
-use crate::sessions::Sessions;
+use crate::session::factory::Sessions;
 use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 

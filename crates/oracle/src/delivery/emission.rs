@@ -8,12 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_connector::{ColumnStates, Hw, Position, RecordKind, SourceRecord, TableDescription};
 
-use super::dead_letter::{DeadLetter, has_excluded};
 use super::envelope::TransactionText;
 use super::error;
 use super::event::{Encoded, Event, Made};
 use super::headers::{Header, TransactionHeaders};
-use super::ops::OpsEvent;
+use super::internal::dead_letter::{DeadLetter, has_excluded};
+use super::internal::ops::OpsEvent;
 use super::output::{Delivery, OnDecodeError};
 use super::position_text;
 use super::shape::Shape;

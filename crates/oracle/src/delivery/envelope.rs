@@ -6,10 +6,10 @@ use bytes::Bytes;
 use highwater_connector::{ColumnStates, Json};
 
 use super::error;
-use super::form::Form;
 use super::image::{Cell, Images, LargeObjects, Row, Written};
 use super::output::OversizedLob;
 use super::shape::{Shape, ShapeColumn, json_text};
+use super::value::form::Form;
 use crate::{Committed, LobValue, OracleError, RedoAddress, RedoThread, Scn, TransactionKey};
 
 /// What a record tells of.
@@ -406,7 +406,7 @@ fn large(
             return Ok(());
         }
         Some(Written::Large(LobValue::Bytes(bytes))) => {
-            super::form::base64(members.name(column), bytes);
+            super::value::form::base64(members.name(column), bytes);
             return Ok(());
         }
         Some(Written::Large(LobValue::TooLarge)) if oversized == OversizedLob::Fail => {
@@ -417,7 +417,7 @@ fn large(
     };
     list.push(column.name.clone());
     match column.form {
-        Form::Blob => super::form::base64(members.name(column), placeholder.as_bytes()),
+        Form::Blob => super::value::form::base64(members.name(column), placeholder.as_bytes()),
         _ => members.name(column).string(placeholder),
     }
     Ok(())

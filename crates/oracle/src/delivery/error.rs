@@ -1,7 +1,7 @@
 //! Errors of rows that cannot be delivered: they name table and column, never a value.
 
-use super::form::Misfit;
 use super::shape::{Shape, ShapeColumn};
+use super::value::form::Misfit;
 use crate::statement::StatementError;
 use crate::{Code, OracleError, RedoPoint, TransactionKey, Verb};
 

@@ -1,8 +1,8 @@
 //! The row before and after a change: which column has its value where, and which has none.
 
 use super::error;
-use super::form::Form;
 use super::shape::Shape;
+use super::value::form::Form;
 use crate::statement::{Columns, Literal};
 use crate::{LobColumn, LobValue, OracleError, Verb};
 

@@ -7,14 +7,14 @@ use highwater_connector::{Generation, Position, SourceRecord, TableDescription};
 
 use super::envelope::Envelope;
 use super::image::{Images, LargeObjects};
-use super::own_record::own_record;
+use super::internal::record::own_record;
 use super::shape::Shape;
 use super::shapes::{Compiling, Shapes};
 use super::split::SplitLimits;
 use super::topic_names::{OwnTopics, TopicNames};
 use crate::schema::Layouts;
 use crate::statement::Quoting;
-use crate::transaction::journal_record::JournalRecord;
+use crate::transaction::journal::record::JournalRecord;
 use crate::{OracleError, TableName};
 
 /// What becomes of a row that cannot be decoded (`cdc.on.decode.error`).

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_connector::Json;
 
-use super::form::Form;
+use super::value::form::Form;
 use crate::schema::{KeySource, LayoutVersion};
 use crate::{Code, OracleError, TableName};
 

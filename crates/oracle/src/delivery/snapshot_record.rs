@@ -6,13 +6,13 @@ use highwater_connector::{Hw, Position, SourceRecord};
 
 use super::envelope::{Op, Origin, SnapshotMark, TransactionText};
 use super::event::Encoded;
-use super::form::Form;
 use super::headers;
 use super::image::Row;
 use super::key::key;
-use super::moment::DATE_MASK;
 use super::output::Delivery;
 use super::shape::Shape;
+use super::value::form::Form;
+use super::value::temporal::DATE_MASK;
 use crate::schema::Layouts;
 use crate::statement::{Columns, Literal};
 use crate::{

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::heartbeat::now_ms;
+use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::delivery::{DeadLetter, OnDecodeError, OpsEvent, OpsKind};
 use crate::mining::StagedRow;
-use crate::outlet::Outlet;
 use crate::transaction::entry::Start;
 use crate::transaction::undo::Undo;
 use crate::{

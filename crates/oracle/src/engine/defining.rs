@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::heartbeat::now_ms;
+use super::output::Outlet;
 use super::{Engine, RecordPosition, Stopped};
 use crate::delivery::{DdlEffect, DdlEvent, OpsEvent, OpsKind};
-use crate::outlet::Outlet;
 use crate::position::{CommitPoint, Skip};
 use crate::schema::ddl_words::words;
 use crate::schema::{Ddl, DdlClass, Effect, LastDdl, classify};

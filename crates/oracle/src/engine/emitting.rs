@@ -1,11 +1,11 @@
 //! A commit: its transaction is taken out of the buffer and delivered.
 
 use super::heartbeat::now_ms;
+use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::delivery::Delivered;
-use crate::outlet::Outlet;
 use crate::position::{CommitPoint, Skip, TransactionPositions};
-use crate::transaction::lob_assembler::LobMode;
+use crate::transaction::lob::assembler::LobMode;
 use crate::{Committed, RedoPoint, RedoRow};
 
 impl<O: Outlet> Engine<O> {

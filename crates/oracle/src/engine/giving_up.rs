@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::heartbeat::now_ms;
+use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::TransactionKey;
 use crate::delivery::{DeadLetter, OpsEvent, OpsKind};
-use crate::outlet::Outlet;
 use crate::transaction::entry::EntrySummary;
 use crate::transaction::orphans::{OpenInDatabase, Suspect};
 

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::delivery::{Heartbeat, HeartbeatReason};
-use crate::outlet::Outlet;
 
 /// How often a position is offered to be stored while nothing is delivered (rule P1).
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use highwater_connector::SourceOffset;
 
 use super::heartbeat::now_ms;
+use super::output::Outlet;
 use super::{Engine, RecordPosition, Stopped};
 use crate::TableName;
 use crate::delivery::{OpsEvent, OpsKind, SnapshotEdge, SnapshotMark, SnapshotRow, SnapshotTable};
-use crate::outlet::Outlet;
 use crate::position::Position;
 use crate::snapshot::{Chunk, Snapshot, SnapshotMode};
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::output::Outlet;
 use super::{Engine, Stopped, put};
-use crate::outlet::Outlet;
 use crate::position::{CommitPoint, Position, Skip};
 use crate::transaction::journal::End;
-use crate::transaction::journal_load::StoredPosition as _;
-use crate::transaction::journal_record::JournalRecord;
+use crate::transaction::journal::load::StoredPosition as _;
+use crate::transaction::journal::record::JournalRecord;
 use crate::{Code, OracleError, RedoPoint, Scn, TransactionKey};
 
 /// Each offset lists the transactions of the journal. Further ones hold the position, as short ones do.

@@ -1,12 +1,12 @@
 //! Rows of tables with large objects, as the assembler takes them.
 
+use super::output::Outlet;
 use super::{Engine, Stopped};
-use crate::outlet::Outlet;
-use crate::row::{Operation, RedoRow};
+use crate::model::row::{Operation, RedoRow};
 use crate::schema::{ColumnType, LayoutVersion};
 use crate::statement::{self, Columns, Literal, LobStatement, read_lob, read_row};
-use crate::transaction::lob_image::{ImageValue, RowImage};
-use crate::transaction::lob_piece::{
+use crate::transaction::lob::image::{ImageValue, RowImage};
+use crate::transaction::lob::piece::{
     LobAssignment, LobData, LobEdit, LobHead, LobKind, LobLiteral, LobPiece, LobTarget, RowPiece,
 };
 use crate::{Change, ColumnLayout, Image, TransactionKey, Verb};

@@ -6,22 +6,22 @@ use std::time::Instant;
 
 use highwater_connector::{SourceOffset, TableDescription};
 
+use super::output::Outlet;
 use super::restoring::{JournalTopic, Restored, restore};
 use super::snapshotting::Snapshots;
 use super::withholding::Withholding;
 use super::{BATCH, Engine, EngineSettings, RecordPosition, Stopped};
 use crate::delivery::{Delivery, HeartbeatReason};
 use crate::mining::first_start::FirstStart;
+use crate::mining::logs::topology::Topology;
 use crate::mining::reconnect::Backoff;
-use crate::mining::topology::Topology;
 use crate::mining::{Miner, MiningFrom};
-use crate::outlet::Outlet;
 use crate::position::{Position, Progress, ResumePoint};
 use crate::schema::{LayoutVersion, Layouts};
 use crate::session::Session;
 use crate::snapshot::{Snapshot, SnapshotMode};
 use crate::transaction::buffer::Buffer;
-use crate::transaction::lob_assembler::LobAssembler;
+use crate::transaction::lob::assembler::LobAssembler;
 use crate::transaction::orphans::OrphanWatch;
 use crate::{OracleError, RedoThread};
 

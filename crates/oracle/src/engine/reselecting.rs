@@ -2,9 +2,9 @@
 
 use std::ops::ControlFlow;
 
+use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, is_real_row_id};
-use crate::outlet::Outlet;
 use crate::schema::LayoutVersion;
 use crate::statement::{Columns, Literal, Quoting, read_lob, read_row};
 use crate::{

@@ -7,9 +7,9 @@ use crate::OracleError;
 use crate::position::{Journaled, Position};
 use crate::transaction::buffer::Buffer;
 use crate::transaction::journal::Journal;
-use crate::transaction::journal_load::{JournalIndex, JournalPlan};
-use crate::transaction::journal_record::JournalRecord;
-use crate::transaction::spill_frame::Frame;
+use crate::transaction::journal::load::{JournalIndex, JournalPlan};
+use crate::transaction::journal::record::JournalRecord;
+use crate::transaction::spill::frame::Frame;
 
 /// The topic of the journal, as it is at a start.
 pub trait JournalTopic {

@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
+use super::output::Outlet;
+use super::signal::{Refusal, Request, Signal};
 use super::{Engine, Stopped};
 use crate::delivery::{OpsEvent, OpsKind};
-use crate::outlet::Outlet;
-use crate::signal::{Refusal, Request, Signal};
 use crate::snapshot::SnapshotMode;
 use crate::{ErrorClass, TableName, TableRead, TableRows};
 

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, OnDecodeError};
-use crate::outlet::Outlet;
 use crate::schema::LayoutVersion;
 use crate::snapshot::{Chunk, Pending, Snapshot, SnapshotMode, SnapshotSettings, order_of};
-use crate::transaction::lob_assembler::LobMode;
+use crate::transaction::lob::assembler::LobMode;
 use crate::{
     Code, ColumnLayout, ErrorClass, OracleError, Scn, SessionError, TableLayout, TableName,
     TableRead, TableRows,

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::heartbeat::now_ms;
+use super::output::{Closed, Outlet};
 use super::{Engine, Stopped};
 use crate::TableName;
 use crate::delivery::{OpsEvent, OpsKind};
 use crate::mining::objects::TableChanges;
-use crate::outlet::{Closed, Outlet};
 use crate::session::SessionError;
 
 impl<O: Outlet> Engine<O> {

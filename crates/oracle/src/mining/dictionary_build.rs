@@ -1,11 +1,11 @@
 //! Which dictionary in the redo decodes a step that the present one does not.
 
-use crate::row::RedoRow;
+use crate::model::row::RedoRow;
 use crate::session::{LogPlace, RedoLog, ThreadState};
 use crate::{Code, Cursor, Marks, OracleError, Scn};
 
-use super::inventory::{self, Need};
-use super::plan::Plan;
+use super::logs::inventory::{self, Need};
+use super::logs::plan::Plan;
 use super::settings::CaptureMode;
 
 /// The logs from the newest dictionary that was complete when the step begins up to the step's end.

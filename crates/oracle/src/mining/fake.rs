@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 
-use crate::row::{ClientSession, ObjectId, Operation, RedoRow};
+use crate::model::row::{ClientSession, ObjectId, Operation, RedoRow};
 use crate::session::{
     ArchiveDestination, Database, ErrorClass, Identity, LogPlace, LogQuery, MiningStart, OpenMode,
     OpenTransaction, RedoLog, Role, RowMark, RowQuery, Session, SessionError, TableObject,

@@ -6,10 +6,10 @@ use crate::session::{OpenTransaction, Session};
 use crate::{Code, Cursor, Marks, OracleError, Scn};
 
 use super::failure::MiningError;
+use super::logs::survey::survey;
+use super::logs::topology::Topology;
 use super::settings::MiningSettings;
 use super::start_floor::StartFloor;
-use super::survey::survey;
-use super::topology::Topology;
 
 /// Where capture begins when no position is stored.
 #[derive(Clone, PartialEq, Eq, Debug)]

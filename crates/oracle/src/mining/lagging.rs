@@ -1,7 +1,7 @@
 //! Rows that the present dictionary does not decode, because a DDL has changed their table since.
 
 use super::objects::is_of_table;
-use crate::row::{Operation, RedoRow};
+use crate::model::row::{Operation, RedoRow};
 
 /// `STATUS` of a row whose statement cannot be run.
 const NOT_EXECUTABLE: u32 = 2;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use crate::row::{ObjectId, RedoRow};
+use crate::model::row::{ObjectId, RedoRow};
 use crate::session::{
     Dictionary, ErrorClass, Identity, MiningStart, RedoLog, RowQuery, Session, SessionError,
     TableObject,
@@ -13,17 +13,17 @@ use crate::{Code, Cursor, OracleError, RedoThread, Scn, TableName, TransactionKe
 use super::advance::Advance;
 use super::dictionary_build::{logs_with_dictionary, unavailable_in_range_mode};
 use super::failure::{MiningError, unreadable};
+use super::logs::plan::Plan;
+use super::logs::safe_end::safe_end;
+use super::logs::survey::{list, survey};
+use super::logs::topology::Topology;
+use super::logs::window::Window;
 use super::objects::{CapturedObjects, TableChanges, named_table};
-use super::plan::Plan;
-use super::safe_end::safe_end;
 use super::settings::MiningSettings;
 use super::start_floor::StartFloor;
 use super::step::{StagedStep, Step, StepEnd};
 use super::step_reader::{ReadWith, StepReader};
-use super::survey::{list, survey};
 use super::table_filter::TableFilter;
-use super::topology::Topology;
-use super::window::Window;
 
 /// After so many failures of one step in a row the task stops.
 const RETRIES: u32 = 20;

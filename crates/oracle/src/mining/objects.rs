@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::row::{ObjectId, Operation, RedoRow};
+use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::schema::{DdlClass, classify};
 use crate::session::TableObject;
 use crate::{Scn, TableName};
@@ -156,7 +156,7 @@ pub(super) fn named_table(row: &RedoRow) -> Option<TableName> {
 mod tests {
     use super::*;
     use crate::mining::fake::{row, table, transaction};
-    use crate::row::Operation;
+    use crate::model::row::Operation;
 
     fn id(number: u64) -> ObjectId {
         ObjectId { container: 0, number }

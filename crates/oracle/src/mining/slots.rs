@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::row::{Operation, RedoRow};
+use crate::model::row::{Operation, RedoRow};
 use crate::{TransactionKey, Xid};
 
-use super::staged_row::StagedRow;
+use super::stage::row::StagedRow;
 
 /// An undo slot: container, segment, slot. At most one transaction is active in one.
 type Slot = (u32, u32, u32);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::row::{Operation, RedoRow};
+use crate::model::row::{Operation, RedoRow};
 use crate::{Scn, TransactionKey};
 
 /// A first start begins to read before the SCN that it captures from, so that a transaction open then

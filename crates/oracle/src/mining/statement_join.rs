@@ -100,7 +100,7 @@ impl StatementJoin {
 mod tests {
     use super::*;
     use crate::mining::fake::{row, transaction};
-    use crate::row::Operation;
+    use crate::model::row::Operation;
     use proptest::prelude::*;
 
     fn piece(block: u64, text: &str, is_continued: bool) -> RedoRow {

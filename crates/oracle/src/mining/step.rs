@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::row::ObjectId;
+use crate::model::row::ObjectId;
 use crate::{RedoRow, TableName};
 
 use super::advance::Advance;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use crate::row::{ObjectId, Operation, RedoRow};
+use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::session::{Dictionary, OpenTransaction, RedoLog};
 use crate::{Code, OracleError, RedoPoint, RedoThread, Scn, TableName, TransactionKey};
 

@@ -6,7 +6,7 @@ mod start;
 mod steps;
 mod unnamed;
 
-use crate::row::RedoRow;
+use crate::model::row::RedoRow;
 use crate::{Cursor, Marks, Scn};
 
 use super::fake::Fake;

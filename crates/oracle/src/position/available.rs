@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::mining::topology::Topology;
-use crate::mining::{MiningError, MiningSettings, inventory};
+use crate::mining::logs::inventory;
+use crate::mining::logs::topology::Topology;
+use crate::mining::{MiningError, MiningSettings};
 use crate::session::{LogQuery, Session};
 use crate::{Identity, RedoThread, Scn};
 

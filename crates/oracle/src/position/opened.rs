@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use highwater_connector::{OffsetChange, OffsetVerdict};
 
 use super::{Available, Position, judge};
-use crate::mining::topology::Topology;
+use crate::mining::logs::topology::Topology;
 use crate::mining::{MiningError, MiningSettings};
 use crate::{Dictionary, ErrorClass, LogPlace, LogQuery, MiningStart, RedoLog, Scn};
 use crate::{Session, SessionError};

@@ -1,7 +1,7 @@
 //! What the journal asks of a stored position.
 
 use super::{CommitPoint, Position, ResumePoint, Skip, skip};
-use crate::transaction::journal_load::StoredPosition;
+use crate::transaction::journal::load::StoredPosition;
 use crate::{RedoPoint, RedoThread, TransactionKey};
 
 impl Position {

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::position::{Journaled, Position, ResumePoint};
 use crate::settings::Settings;
-use crate::transaction::journal_load::{JournalIndex, Returning, StaleChunks};
-use crate::transaction::journal_record::JournalRecord;
+use crate::transaction::journal::load::{JournalIndex, Returning, StaleChunks};
+use crate::transaction::journal::record::JournalRecord;
 use crate::{Identity, OracleError, Scn};
 
 /// What is in the journal, as the stored position sees it.

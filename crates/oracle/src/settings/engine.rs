@@ -5,7 +5,7 @@ use highwater_connector::{Generation, Routing};
 use super::Settings;
 use crate::delivery::{LargeObjects, Output, TableTopics, Template, TopicNames};
 use crate::engine::EngineSettings;
-use crate::transaction::lob_assembler::LobMode;
+use crate::transaction::lob::assembler::LobMode;
 use crate::{Code, Database, OracleError};
 
 impl Settings {

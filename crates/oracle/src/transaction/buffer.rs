@@ -7,8 +7,8 @@ use std::time::Instant;
 use super::bounds::OpenBounds;
 use super::entry::{Entry, EntrySummary, Start};
 use super::meter::Meter;
-use super::spill_file::{SpillDirectory, SpillError};
-use super::spill_frame::Frame;
+use super::spill::file::{SpillDirectory, SpillError};
+use super::spill::frame::Frame;
 use super::undo::{Undo, UndoCounts};
 use crate::{Change, Code, Committed, OracleError, RedoPoint, TransactionKey, Xid};
 

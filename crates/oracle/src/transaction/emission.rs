@@ -2,8 +2,8 @@
 
 use super::fates::{Fate, Fates};
 use super::meter::Held;
-use super::spill_log::LoggedChanges;
-use super::spill_reader::damaged;
+use super::spill::log::LoggedChanges;
+use super::spill::reader::damaged;
 use crate::{Change, LobValue, OracleError};
 
 /// Changes that survived. Their memory and their file are given back when it is dropped.

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::emission::SurvivingChanges;
 use super::meter::Held;
-use super::spill_file::{SpillDirectory, SpillError};
-use super::spill_log::{FrameLog, Frames};
+use super::spill::file::{SpillDirectory, SpillError};
+use super::spill::log::{FrameLog, Frames};
 use super::survivors::Survivors;
 use super::undo::{ChangeKey, Undo, UndoCounts};
 use crate::{Change, ClientSession, Committed, OracleError, RedoPoint, RedoThread, TransactionKey};

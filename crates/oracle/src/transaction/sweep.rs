@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use super::fates::{Fate, Fates};
-use super::survivors::{Blocks, Mark};
-use super::undo::ChangeKey;
+use crate::transaction::fates::{Fate, Fates};
+use crate::transaction::survivors::{Blocks, Mark};
+use crate::transaction::undo::ChangeKey;
 use crate::{OracleError, Verb};
 
 /// The log is read once for about so many changes.

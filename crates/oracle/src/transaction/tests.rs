@@ -1,9 +1,9 @@
 //! Tests over several parts, and the models that they are held against.
 
-pub(super) mod buffer_model;
-pub(super) mod buffer_truth;
-pub(super) mod journal;
-pub(super) mod journal_restart;
-pub(super) mod journal_world;
-pub(super) mod lob_history;
-pub(super) mod lob_statements;
+pub(crate) mod buffer_model;
+mod buffer_truth;
+mod journal;
+mod journal_restart;
+mod journal_world;
+mod lob_history;
+mod lob_statements;

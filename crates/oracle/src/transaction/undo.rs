@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::lob_row_id::PLACEHOLDER;
+use super::lob::row_id::PLACEHOLDER;
 use crate::{Image, RedoPoint, TableName, Verb};
 
 /// A row with `ROLLBACK` = 1: it takes one earlier change of its transaction back.

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::{from, from_scn, miner_with};
 use crate::mining::fake::{Fake, Fault, error, row, transaction};
 use crate::mining::{Miner, MiningSettings, Step};
-use crate::row::{Operation, RedoRow};
+use crate::model::row::{Operation, RedoRow};
 use crate::session::{ErrorClass, OpenTransaction};
 use crate::{Scn, TransactionKey};
 

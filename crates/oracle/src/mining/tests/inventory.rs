@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::mining::inventory::{Inventory, Need, choose};
-use crate::mining::safe_end::safe_end;
+use crate::mining::logs::inventory::{Inventory, Need, choose};
+use crate::mining::logs::safe_end::safe_end;
 use crate::mining::{CaptureMode, MiningError};
 use crate::session::{LogPlace, RedoLog, ThreadState};
 use crate::{Code, Cursor, Marks, OracleError, RedoAddress, RedoThread, Scn};

@@ -3,9 +3,9 @@
 use super::filter;
 use crate::mining::fake::{Fake, Fault, error, transaction};
 use crate::mining::first_start::FirstStart;
-use crate::mining::topology::Topology;
+use crate::mining::logs::topology::Topology;
 use crate::mining::{CaptureMode, Miner, MiningError, MiningFrom, MiningSettings, Step};
-use crate::row::Operation;
+use crate::model::row::Operation;
 use crate::session::{
     ArchiveDestination, ErrorClass, Identity, LogPlace, OpenMode, OpenTransaction, Role,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{apply, from, from_scn, miner, miner_with, step, texts};
 use crate::mining::fake::{Fake, Fault, error, row, table, transaction};
 use crate::mining::{MiningError, MiningMode, MiningSettings, Step, StepEnd};
-use crate::row::{ObjectId, Operation, RedoRow};
+use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::session::{
     Dictionary, ErrorClass, Identity, LogPlace, OpenTransaction, RedoLog, TableObject,
 };

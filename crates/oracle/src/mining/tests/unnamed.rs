@@ -4,7 +4,7 @@ use super::{apply, from_scn, miner, step, texts};
 use crate::Code;
 use crate::mining::fake::{Fake, row, transaction};
 use crate::mining::{MiningError, Step};
-use crate::row::{ObjectId, Operation, RedoRow};
+use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::session::Dictionary;
 
 const GONE: ObjectId = ObjectId { container: 0, number: 50 };

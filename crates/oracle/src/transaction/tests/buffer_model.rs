@@ -8,8 +8,8 @@ use std::time::Instant;
 use proptest::prelude::*;
 
 use crate::transaction::buffer::{Buffer, BufferSettings};
-use crate::transaction::lob_row_id::PLACEHOLDER;
-use crate::transaction::spill_frame::Frame;
+use crate::transaction::lob::row_id::PLACEHOLDER;
+use crate::transaction::spill::frame::Frame;
 use crate::transaction::undo::{Undo, UndoCounts};
 use crate::{
     Change, Committed, Image, LobColumn, LobValue, RedoAddress, RedoPoint, RedoThread, Scn,

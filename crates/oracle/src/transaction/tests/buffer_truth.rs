@@ -6,7 +6,7 @@ use std::time::Instant;
 use proptest::prelude::*;
 
 use super::buffer_model::{Held, buffer, change, key, point, read, undo};
-use crate::transaction::lob_row_id::PLACEHOLDER;
+use crate::transaction::lob::row_id::PLACEHOLDER;
 use crate::transaction::undo::UndoCounts;
 use crate::{Change, Image, LobColumn, LobValue, Verb};
 

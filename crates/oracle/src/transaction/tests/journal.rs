@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use crate::transaction::buffer::{Buffer, BufferSettings};
 use crate::transaction::entry::Start;
+use crate::transaction::journal::load::{JournalIndex, JournalPlan, StaleChunks, StoredPosition};
+use crate::transaction::journal::record::{ChunkHead, ChunkKey, JournalRecord};
 use crate::transaction::journal::{End, Journal, JournalSettings};
-use crate::transaction::journal_load::{JournalIndex, JournalPlan, StaleChunks, StoredPosition};
-use crate::transaction::journal_record::{ChunkHead, ChunkKey, JournalRecord};
-use crate::transaction::spill_frame::Frame;
+use crate::transaction::spill::frame::Frame;
 use crate::transaction::undo::Undo;
 use crate::{
     Change, ClientSession, Code, Image, LobColumn, LobValue, OracleError, RedoAddress, RedoPoint,

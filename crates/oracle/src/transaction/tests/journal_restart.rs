@@ -7,7 +7,7 @@ use proptest::sample::Index;
 
 use super::journal_world::{Action, Broken, Position, Record, Row, Task, redo};
 use crate::RedoThread;
-use crate::transaction::journal_record::JournalRecord;
+use crate::transaction::journal::record::JournalRecord;
 
 /// What happens while a task runs.
 #[derive(Clone, Debug)]

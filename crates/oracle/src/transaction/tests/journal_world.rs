@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::transaction::buffer::{Buffer, BufferSettings};
+use crate::transaction::journal::load::{JournalIndex, StoredPosition};
+use crate::transaction::journal::record::JournalRecord;
 use crate::transaction::journal::{End, Journal, JournalSettings};
-use crate::transaction::journal_load::{JournalIndex, StoredPosition};
-use crate::transaction::journal_record::JournalRecord;
-use crate::transaction::lob_assembler::{LobAssembler, LobMode, LobSettings};
-use crate::transaction::lob_image::{ImageValue, RowImage};
-use crate::transaction::lob_piece::{LobData, LobEdit, LobHead, LobKind, LobPiece, LobTarget};
+use crate::transaction::lob::assembler::{LobAssembler, LobMode, LobSettings};
+use crate::transaction::lob::image::{ImageValue, RowImage};
+use crate::transaction::lob::piece::{LobData, LobEdit, LobHead, LobKind, LobPiece, LobTarget};
 use crate::transaction::undo::Undo;
 use crate::{
     Change, Image, RedoAddress, RedoPoint, RedoThread, Scn, TableName, TransactionKey, Verb,

@@ -8,9 +8,9 @@ use proptest::prelude::*;
 use super::lob_statements::{
     OTHER, REAL, Row, assembler, edit_of, give, insert, internal, key, line, update, write_edit,
 };
-use crate::transaction::lob_assembler::LobMode;
-use crate::transaction::lob_piece::LobEdit;
-use crate::transaction::lob_row_id::PLACEHOLDER;
+use crate::transaction::lob::assembler::LobMode;
+use crate::transaction::lob::piece::LobEdit;
+use crate::transaction::lob::row_id::PLACEHOLDER;
 use crate::{Change, LobValue};
 
 /// A statement on one of two rows, and one of two columns.

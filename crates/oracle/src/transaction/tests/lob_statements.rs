@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::transaction::lob_assembler::{LobAssembler, LobMode, LobSettings};
-use crate::transaction::lob_image::{ImageValue, RowImage};
-use crate::transaction::lob_piece::{
+use crate::transaction::lob::assembler::{LobAssembler, LobMode, LobSettings};
+use crate::transaction::lob::image::{ImageValue, RowImage};
+use crate::transaction::lob::piece::{
     LobAssignment, LobData, LobEdit, LobHead, LobKind, LobLiteral, LobPiece, LobTarget, RowPiece,
 };
-use crate::transaction::lob_row_id::PLACEHOLDER;
+use crate::transaction::lob::row_id::PLACEHOLDER;
 use crate::{
     Change, Image, LobValue, RedoAddress, RedoPoint, RedoThread, Scn, TableName, TransactionKey,
     Verb,

@@ -1,0 +1,3 @@
+pub(crate) mod form;
+mod number;
+pub(crate) mod temporal;

@@ -1,0 +1,209 @@
+//! An engine on a thread of its own, and the queue behind it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use highwater_connector::{Position, SourceItem, SourceOffset, SourceRecord, Start, TaskStore};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::dictionary_builder::DictionaryBuilder;
+use super::output::{Closed, Outlet};
+use super::side_topics::SideTopics;
+use crate::engine::{BATCH, Engine, EngineProgress, EngineStart, Stopped, Turn};
+use crate::session::factory::{self, Sessions};
+use crate::settings::Settings;
+
+/// The shortest pause after a step that reached the end of the redo.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+
+/// What comes out of an engine that runs.
+pub(crate) struct EngineThread {
+    /// What it delivers, in order; ends with it.
+    items: mpsc::Receiver<Vec<SourceItem>>,
+    /// What was received and not taken so far.
+    received: VecDeque<SourceItem>,
+    /// How far it is; `None` until its first turn.
+    pub(crate) progress: watch::Receiver<Option<EngineProgress>>,
+    /// What was stored, for the engine.
+    pub(crate) stored: watch::Sender<Option<SourceOffset>>,
+    opened: oneshot::Receiver<SourceOffset>,
+    go: Option<oneshot::Sender<()>>,
+    is_stopped: Arc<AtomicBool>,
+    work: JoinHandle<Result<(), Stopped>>,
+}
+
+impl EngineThread {
+    /// Begins to open an engine. It reads no redo before [`go`](Self::go).
+    pub(crate) fn spawn(
+        settings: Arc<Settings>,
+        sessions: Arc<dyn Sessions>,
+        start: Start,
+        store: Arc<dyn TaskStore>,
+    ) -> std::io::Result<Self> {
+        let waiting = settings.poll_max_records.saturating_mul(4).max(1_000);
+        let (sender, items) = mpsc::channel(waiting.div_ceil(BATCH));
+        let (said, progress) = watch::channel(None);
+        let (opening, opened) = oneshot::channel();
+        let (go, gone) = oneshot::channel();
+        let (stored, storing) = watch::channel(None);
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        let queue = Queue { items: sender, stored: storing, is_stopped: Arc::clone(&is_stopped) };
+        let topics = SideTopics::new(store, Arc::clone(&settings));
+        let starting = Starting { settings, sessions, start, topics, opening, gone, said };
+        let name = format!("oracle-{}", starting.settings.records.prefix);
+        let work = thread::Builder::new().name(name).spawn(move || starting.run(queue))?;
+        let received = VecDeque::new();
+        Ok(Self { items, received, progress, stored, opened, go: Some(go), is_stopped, work })
+    }
+
+    /// The next items, one at least and so many at most; none where it has ended. Nothing is lost when the
+    /// wait is given up.
+    pub(crate) async fn next(&mut self, most: usize) -> Vec<SourceItem> {
+        if self.received.is_empty() {
+            let Some(items) = self.items.recv().await else { return Vec::new() };
+            self.received = items.into();
+        }
+        let mut next = Vec::new();
+        // No more than the queue holds, however fast it is filled again.
+        for _ in 0..self.items.max_capacity() {
+            let room = most - next.len();
+            next.extend(self.received.drain(..room.min(self.received.len())));
+            if self.received.is_empty() {
+                let Ok(items) = self.items.try_recv() else { break };
+                self.received = items.into();
+            }
+        }
+        next
+    }
+
+    /// The position that it starts from; `None` if it could not be opened.
+    pub(crate) async fn opened(&mut self) -> Option<SourceOffset> {
+        (&mut self.opened).await.ok()
+    }
+
+    /// Lets it read redo.
+    pub(crate) fn go(&mut self) {
+        if let Some(go) = self.go.take() {
+            // One that has ended says why when it is asked for items.
+            let _ = go.send(());
+        }
+    }
+
+    /// Ends it, and says why it ended: `None` where it was only told to, or takes too long to say. It is
+    /// left alone then: a call of the database that hangs ends with its own time-out.
+    pub(crate) async fn end(mut self, patience: Duration) -> Option<Stopped> {
+        self.is_stopped.store(true, Ordering::Release);
+        self.items.close();
+        drop((self.items, self.go));
+        self.work.thread().unpark();
+        let joined = tokio::task::spawn_blocking(move || self.work.join());
+        let Ok(joined) = tokio::time::timeout(patience, joined).await else { return None };
+        match joined {
+            Ok(Ok(ended)) => ended.err().filter(|why| !matches!(why, Stopped::Closed(_))),
+            // The worker knows what to do about a task that panics.
+            Ok(Err(panic)) => std::panic::resume_unwind(panic),
+            Err(_) => None,
+        }
+    }
+}
+
+/// Puts an engine's records where the task takes them; waits where there is no room.
+#[derive(Clone)]
+struct Queue {
+    /// Records go in batches: to wake the task costs as much as to make some records.
+    items: mpsc::Sender<Vec<SourceItem>>,
+    stored: watch::Receiver<Option<SourceOffset>>,
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl Queue {
+    fn send(&self, items: Vec<SourceItem>) -> Result<(), Closed> {
+        self.items.blocking_send(items).map_err(|_| Closed)
+    }
+}
+
+impl Outlet for Queue {
+    fn put(&mut self, records: &mut Vec<SourceRecord>) -> Result<(), Closed> {
+        self.send(records.drain(..).map(SourceItem::Record).collect())
+    }
+
+    fn idle(&mut self, position: Arc<dyn Position>) -> Result<(), Closed> {
+        self.send(vec![SourceItem::Idle(position)])
+    }
+
+    fn stored(&mut self) -> Option<SourceOffset> {
+        if !self.stored.has_changed().unwrap_or(false) {
+            return None;
+        }
+        self.stored.borrow_and_update().clone()
+    }
+
+    fn wait(&mut self, time: Duration) -> Result<(), Closed> {
+        let end = Instant::now() + time;
+        loop {
+            if self.is_stopped.load(Ordering::Acquire) {
+                return Err(Closed);
+            }
+            let left = end.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Ok(());
+            }
+            thread::park_timeout(left);
+        }
+    }
+}
+
+/// What the thread begins with.
+struct Starting {
+    settings: Arc<Settings>,
+    sessions: Arc<dyn Sessions>,
+    start: Start,
+    topics: SideTopics,
+    opening: oneshot::Sender<SourceOffset>,
+    gone: oneshot::Receiver<()>,
+    said: watch::Sender<Option<EngineProgress>>,
+}
+
+impl Starting {
+    fn run(mut self, queue: Queue) -> Result<(), Stopped> {
+        let pause = self.settings.poll_linger.saturating_mul(2).max(SHORTEST_PAUSE);
+        let mut pausing = queue.clone();
+        let mut engine = self.settings.open(&*self.sessions, self.start, &self.topics, queue)?;
+        if self.opening.send(engine.position()).is_err() || self.gone.blocking_recv().is_err() {
+            return Err(Closed.into());
+        }
+        let builder = DictionaryBuilder::spawn(&self.settings, &self.sessions)?;
+        loop {
+            builder.outcomes.try_iter().for_each(|outcome| engine.say_build(&outcome));
+            let signals = self.topics.signals(engine.next_signal());
+            let handled =
+                signals.iter().try_for_each(|(at, value)| engine.signal(*at, value.as_deref()));
+            let turn = handled.and_then(|()| engine.turn()).or_else(|why| {
+                engine.say_stop(&why)?;
+                Err(why)
+            })?;
+            self.said.send_replace(Some(engine.progress()));
+            let is_busy = turn == Turn::Moved && engine.has_backlog();
+            pausing.wait(if is_busy { Duration::ZERO } else { pause })?;
+        }
+    }
+}
+
+impl Settings {
+    fn open<O: Outlet>(
+        &self,
+        sessions: &dyn Sessions,
+        start: Start,
+        topics: &SideTopics,
+        outlet: O,
+    ) -> Result<Engine<O>, Stopped> {
+        let (session, database) = factory::ask(sessions, self, |session| session.database())?;
+        let settings = self.engine(&database, start.generation)?;
+        let Start { offset, tables, .. } = start;
+        let start = EngineStart { offset, tables, last_signal: topics.last_signal()? };
+        Engine::open(settings, session, start, topics, outlet)
+    }
+}

@@ -1,0 +1,60 @@
+//! What an operator orders: a move of the offset, a new snapshot, a signal. Each is a decision on what is stored
+//! and what the database says; the worker writes its outcome.
+
+mod offset_move;
+mod resnapshot;
+mod signal;
+
+use highwater_connector::{ConnectorError, ErrorKind, Order, Outcome};
+use serde::de::DeserializeOwned;
+
+use crate::session::factory::Sessions;
+use crate::settings::Settings;
+
+/// The outcome of an order; none where there is no order of its name. Asks the database, and waits for it.
+///
+/// # Errors
+/// A refusal, or a database that cannot be asked.
+pub(crate) fn outcome(
+    sessions: &dyn Sessions,
+    settings: &Settings,
+    order: &Order,
+) -> Result<Option<Outcome>, ConnectorError> {
+    let offset = order.offset.as_ref();
+    if matches!(order.name.as_str(), "resnapshot" | "signal") {
+        signal::would_be_read(settings, offset)?;
+    }
+    Ok(Some(match order.name.as_str() {
+        "set-scn" => read::<offset_move::OffsetMove>(order)?.outcome(sessions, settings, offset)?,
+        "resnapshot" => {
+            read::<resnapshot::Resnapshot>(order)?.outcome(sessions, settings, offset)?
+        }
+        "signal" => read::<signal::Signal>(order)?.outcome(settings)?,
+        _ => return Ok(None),
+    }))
+}
+
+fn read<T: DeserializeOwned>(order: &Order) -> Result<T, ConnectorError> {
+    T::deserialize(&order.arguments).map_err(|error| {
+        let what = format!("the arguments of {} cannot be read: {error}", order.name);
+        invalid(what, "docs/reference/oracle-orders.md says what each order takes")
+    })
+}
+
+/// The order makes no sense as it was given.
+fn invalid(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+    ConnectorError::stop("REQUEST_INVALID", ErrorKind::Configuration, what, remedy)
+}
+
+/// The offset cannot go where the order would take it.
+fn refused(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+    ConnectorError::stop("OFFSET_CHANGE_REFUSED", ErrorKind::Position, what, remedy)
+}
+
+/// Whoever finds the trace will want to know.
+fn has_reason(reason: &str) -> Result<(), ConnectorError> {
+    match reason.trim() {
+        "" => Err(invalid("no reason is given", "say why with --reason; it is kept")),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,60 @@
+//! What an operator asks to see: the journal, the transactions that are open, and what the redo is made of.
+
+mod journal;
+mod redo_profile;
+mod transactions;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_connector::{ConnectorError, SideTopics, SourceOffset};
+use serde_json::Value;
+
+use crate::OracleError;
+use crate::mining::MiningError;
+use crate::mining::logs::topology::Topology;
+use crate::position::Position;
+use crate::session::factory::{self, Sessions};
+use crate::settings::Settings;
+use journal::Inspection;
+pub use redo_profile::{RedoHour, RedoProfile};
+
+/// How long a profile mines: less than the worker waits for a report.
+const SAMPLING: Duration = Duration::from_secs(20);
+
+/// The report of this name, if there is one.
+///
+/// # Errors
+/// When the offset or the log cannot be read.
+pub(crate) async fn report(
+    sessions: Arc<dyn Sessions>,
+    settings: Settings,
+    name: &str,
+    offset: Option<&SourceOffset>,
+    topics: &dyn SideTopics,
+) -> Result<Option<Value>, ConnectorError> {
+    if name == "redo-profile" {
+        return Ok(Some(factory::aside(move || profile(&*sessions, &settings)).await?));
+    }
+    if !["journal", "transactions"].contains(&name) {
+        return Ok(None);
+    }
+    let stored = offset.map(Position::read).transpose()?;
+    let journal = Inspection::of(&settings, stored.as_ref(), topics).await?;
+    if name == "journal" {
+        return Ok(Some(journal.report(&settings.topics.journal)));
+    }
+    let open = factory::aside(move || {
+        Ok(factory::ask(&*sessions, &settings, |session| session.open_transactions())?.1)
+    });
+    Ok(Some(transactions::report(stored.as_ref(), &journal, open.await)))
+}
+
+fn profile(sessions: &dyn Sessions, settings: &Settings) -> Result<Value, OracleError> {
+    let (_, topology) = factory::ask(sessions, settings, |session| {
+        Topology::probe(session, &settings.mining, None)
+    })?;
+    let profile =
+        sessions.redo_profile(settings, &topology, SAMPLING).map_err(MiningError::from)?;
+    Ok(profile.report(&settings.tables.tables.clone().within(settings.database.pdbs.clone())))
+}

@@ -1,0 +1,109 @@
+//! What of a transaction is not in the journal so far, cut into chunks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::payload::Payload;
+use super::record::{ChunkHead, ChunkKey, JournalRecord};
+use super::{JournalSettings, Journaled};
+use crate::transaction::entry::Entry;
+use crate::transaction::spill::frame::Frame;
+use crate::transaction::spill::log::Frames;
+use crate::{OracleError, TableName};
+
+/// Chunk records, oldest first. One at a time is held.
+#[derive(Debug)]
+pub struct ChunkRecords<'a> {
+    settings: &'a JournalSettings,
+    generation: u64,
+    journaled: &'a mut Journaled,
+    entry: &'a Entry,
+    frames: Frames<'a>,
+    /// A frame that is of the next chunk.
+    next: Option<Frame>,
+    /// Versions of tables that changes were written of.
+    versions: BTreeSet<(Arc<TableName>, u32)>,
+}
+
+impl<'a> ChunkRecords<'a> {
+    pub(super) const fn new(
+        settings: &'a JournalSettings,
+        generation: u64,
+        journaled: &'a mut Journaled,
+        entry: &'a Entry,
+        frames: Frames<'a>,
+    ) -> Self {
+        Self {
+            settings,
+            generation,
+            journaled,
+            entry,
+            frames,
+            next: None,
+            versions: BTreeSet::new(),
+        }
+    }
+
+    /// Versions of tables that changes were given out of since this was asked. A start that finds the chunk
+    /// must know them.
+    pub fn take_versions(&mut self) -> BTreeSet<(Arc<TableName>, u32)> {
+        std::mem::take(&mut self.versions)
+    }
+
+    fn gather(&mut self) -> Result<Payload, OracleError> {
+        let mut payload = Payload::default();
+        while let Some(frame) = self.next_frame()? {
+            if !payload.push(&frame, self.settings.chunk_bytes) {
+                self.next = Some(frame);
+                break;
+            }
+            if let Frame::Change(change) = frame {
+                self.versions.insert((change.table, change.table_version));
+            }
+        }
+        Ok(payload)
+    }
+
+    fn next_frame(&mut self) -> Result<Option<Frame>, OracleError> {
+        match self.next.take() {
+            Some(frame) => Ok(Some(frame)),
+            None => self.frames.next().transpose(),
+        }
+    }
+
+    fn record(&mut self, payload: Payload) -> Option<JournalRecord> {
+        let (first, last) = payload.span()?;
+        let (events, undos) = payload.counts();
+        let number = self.journaled.chunks.len() as u32;
+        let head = ChunkHead {
+            first,
+            last,
+            after: (number > 0).then_some(self.journaled.last),
+            events,
+            undos,
+            first_captured: self.entry.first(),
+            start: self.entry.start().cloned(),
+        };
+        let key = ChunkKey {
+            server: self.settings.server.clone(),
+            transaction: self.entry.key(),
+            number,
+            generation: self.generation,
+        };
+        self.journaled.chunks.push(self.generation);
+        self.journaled.last = last;
+        let value = head.encode(&payload.into_bytes());
+        Some(JournalRecord { key: key.encode(), value: Some(value) })
+    }
+}
+
+impl Iterator for ChunkRecords<'_> {
+    type Item = Result<JournalRecord, OracleError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        match self.gather() {
+            Ok(payload) => self.record(payload).map(Ok),
+            Err(error) => Some(Err(error)),
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! Open transactions: their changes wait here, in memory or on disk, until their end is seen.
+
+pub mod age;
+mod bounds;
+pub mod buffer;
+mod emission;
+pub mod entry;
+mod fates;
+pub mod journal;
+pub(crate) mod lob;
+mod meter;
+pub mod orphans;
+pub(crate) mod spill;
+mod survivors;
+mod sweep;
+#[cfg(test)]
+mod tests;
+pub mod undo;
+
+pub use journal::{load as journal_load, record as journal_record};
+pub use lob::{
+    assembler as lob_assembler, image as lob_image, piece as lob_piece, row_id as lob_row_id,
+};
+pub use spill::frame as spill_frame;

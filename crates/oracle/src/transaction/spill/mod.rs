@@ -1,0 +1,5 @@
+mod bytes;
+pub(crate) mod file;
+pub mod frame;
+pub(crate) mod log;
+pub(crate) mod reader;
