@@ -1,0 +1,16 @@
+pub(crate) mod args;
+pub(crate) mod backup;
+pub(crate) mod client;
+pub(crate) mod completions;
+pub(crate) mod connector;
+pub(crate) mod doctor;
+pub(crate) mod explain;
+pub(crate) mod offsets;
+pub(crate) mod oracle;
+pub(crate) mod output;
+pub(crate) mod servicenow;
+pub(crate) mod stream;
+pub(crate) mod topic;
+mod translation;
+pub(crate) mod usage;
+pub(crate) mod users;

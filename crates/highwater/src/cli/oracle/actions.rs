@@ -1,0 +1,111 @@
+//! Orders to an Oracle source: `highwater offsets set --scn`, `highwater oracle resnapshot` and `signal`. The
+//! server judges them and carries them out.
+
+use axum::http::Method;
+use serde_json::{Value, json};
+
+use super::args::{Resnapshot, ToScn};
+use crate::cli::args::Output;
+use crate::cli::client::api::{Api, segment};
+use crate::cli::output::{self, items, plain};
+use crate::error::Failure;
+
+/// An order to a connector.
+struct Order<'a> {
+    connector: &'a str,
+    name: &'static str,
+    arguments: Value,
+    /// Whether the connector is resumed behind it.
+    resume: bool,
+}
+
+pub(crate) async fn set_scn(
+    api: &Api,
+    output: Output,
+    connector: &str,
+    to: &ToScn,
+    allow_skip: bool,
+    reason: &str,
+) -> Result<(), Failure> {
+    let arguments = json!({
+        "scn": to.scn, "reason": reason, "allow_skip": allow_skip,
+        "deliver_again": to.deliver_again, "forget_released": to.forget_released,
+    });
+    Order { connector, name: "set-scn", arguments, resume: to.resume }
+        .give(api, output, moved)
+        .await
+}
+
+pub(crate) async fn resnapshot(
+    api: &Api,
+    output: Output,
+    asked: &Resnapshot,
+) -> Result<(), Failure> {
+    let Resnapshot { name, tables, all, reason, allow_skip, resume } = asked;
+    let arguments =
+        json!({ "tables": tables, "all": all, "reason": reason, "allow_skip": allow_skip });
+    let order = Order { connector: name, name: "resnapshot", arguments, resume: *resume };
+    order.give(api, output, signalled).await
+}
+
+pub(crate) async fn signal(
+    api: &Api,
+    output: Output,
+    connector: &str,
+    kind: &str,
+    tables: &[String],
+    predicate: Option<&str>,
+) -> Result<(), Failure> {
+    let arguments = json!({ "type": kind, "tables": tables, "predicate": predicate });
+    Order { connector, name: "signal", arguments, resume: false }.give(api, output, signalled).await
+}
+
+type Facts = Vec<(&'static str, String)>;
+
+impl Order<'_> {
+    async fn give(
+        &self,
+        api: &Api,
+        output: Output,
+        told: fn(&Value) -> Facts,
+    ) -> Result<(), Failure> {
+        let Self { connector, name, arguments, resume } = self;
+        let path = format!("/connectors/{}", segment(connector));
+        let mut answer =
+            api.call(Method::POST, &format!("{path}/orders/{name}"), Some(arguments)).await?;
+        let by_hand = format!("highwater connector resume {connector}");
+        let mut facts = told(&answer);
+        if *resume {
+            let resumed = api.call(Method::PUT, &format!("{path}/resume"), None).await;
+            resumed
+                .map_err(|failure| failure.kept("all but the resume is done").remedy(by_hand))?;
+            answer["stopped"] = false.into();
+            facts.push(("connector", "resuming".to_owned()));
+        } else if answer["stopped"] == true {
+            facts.push(("connector", format!("stopped; {by_hand} lets it go on")));
+        }
+        Ok(output::result(output, &answer, &output::facts(&facts))?)
+    }
+}
+
+fn moved(answer: &Value) -> Facts {
+    let (from, to) = (plain(&answer["from_scn"]), plain(&answer["to_scn"]));
+    let mut facts = vec![("moved", format!("from SCN {from} to SCN {to}"))];
+    facts.extend(items(&answer["forgotten"]).iter().map(|xid| ("forgotten", plain(xid))));
+    let means = items(&answer["means"]).iter().enumerate();
+    facts.extend(means.map(|(nth, it)| (if nth == 0 { "means" } else { "" }, plain(it))));
+    facts
+}
+
+fn signalled(answer: &Value) -> Facts {
+    let (signal, ops) = (&answer["signal"], plain(&answer["answered_in"]));
+    let (kind, id, topic) = (plain(&signal["type"]), plain(&signal["id"]), plain(&answer["topic"]));
+    let mut facts = vec![("signal", format!("{kind}, written to {topic} with id {id}"))];
+    facts.extend(items(&signal["data"]["tables"]).iter().map(|table| ("table", plain(table))));
+    facts.push((
+        "answer",
+        format!("an event signal-ack, once the task runs: highwater topic read {ops}"),
+    ));
+    facts.extend(answer.get("moved").into_iter().flat_map(moved));
+    facts
+}

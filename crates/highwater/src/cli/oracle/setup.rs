@@ -1,0 +1,76 @@
+//! `highwater oracle setup-sql` and `check`: what a DBA needs before there is a connector, or a server.
+
+use std::path::Path;
+use std::time::Duration;
+
+use highwater_connector::{ConnectorError, Finding, Problem};
+use highwater_oracle::mining::MiningError;
+use highwater_oracle::settings::{Settings, definition};
+use highwater_oracle::{OracleError, Sessions as _, try_first_start};
+use highwater_oracle_driver::{Driver, Platform, Setup};
+
+use super::args::{PlatformArgument, SetupSql};
+use crate::cli::args::Output;
+use crate::cli::connector::configs::{declared, own_name};
+use crate::cli::translation::listed;
+use crate::cli::{doctor, output, servicenow};
+use crate::error::Failure;
+use crate::server::doctor as checkup;
+
+/// How long a check may take.
+const PATIENCE: Duration = Duration::from_mins(10);
+
+pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), Failure> {
+    let script = setup(asked)?.script();
+    Ok(output::result(output, &serde_json::json!({ "script": script }), &script)?)
+}
+
+fn setup(asked: &SetupSql) -> Result<Setup, Failure> {
+    let platform = match asked.platform {
+        PlatformArgument::Onprem => Platform::OnPremises,
+        PlatformArgument::Rds => Platform::Rds,
+    };
+    // RDS lets nobody into the root.
+    let is_common = !asked.non_cdb && platform != Platform::Rds;
+    let user = asked.user.as_deref().unwrap_or(if is_common { "c##cdc" } else { "cdc" }).to_owned();
+    if !is_common && !asked.pdbs.is_empty() {
+        return Err(Failure::usage(
+            "--pdbs needs the root of a database with containers".to_owned(),
+        ));
+    }
+    if is_common != user.to_ascii_lowercase().starts_with("c##") {
+        output::note(
+            "the name of a user begins with C## in the root of a database with containers, and nowhere else, \
+             unless COMMON_USER_PREFIX says otherwise",
+        );
+    }
+    Ok(Setup { user, platform, is_common, pdbs: asked.pdbs.clone() })
+}
+
+/// It waits for the database on this thread, which has nothing else to do.
+pub(crate) fn check(output: Output, file: &Path) -> Result<(), Failure> {
+    let mut connector = declared(file, own_name(file))?;
+    connector.properties.retain(|key, _| key.starts_with("cdc.") || key == "topic.routing");
+    let usage = |problems: Vec<Problem>| Failure::usage(listed(&problems));
+    let given = servicenow::local_secrets().reveal(&connector.properties).map_err(usage)?;
+    let settings =
+        definition().parse(&given, &[]).and_then(|it| Settings::new(&it)).map_err(usage)?;
+    let findings = findings(&settings);
+    doctor::print(
+        output,
+        &checkup::report(findings.into_iter().map(|it| it.of(&connector.name)).collect()),
+    )
+}
+
+fn findings(settings: &Settings) -> Vec<Finding> {
+    let (driver, of) =
+        (Driver::default(), |error| Finding::from_error(&ConnectorError::from(error)));
+    let mut findings = match driver.examine(settings, None, PATIENCE) {
+        Ok(findings) => findings,
+        Err(error) => return vec![of(OracleError::from(MiningError::from(error)))],
+    };
+    if settings.mining.start_scn.is_some() {
+        findings.extend(try_first_start(&driver, settings).err().map(of));
+    }
+    findings
+}

@@ -1,0 +1,38 @@
+//! `highwater oracle translate`; needs no server.
+
+use std::path::Path;
+
+use highwater_connector::{Problem, Translation};
+use highwater_oracle::settings::{definition, problems};
+use highwater_oracle::translation::{Terms, translate};
+use serde_json::Value;
+
+use super::args::Translate;
+use crate::cli::args::Output;
+use crate::cli::connector::configs::{declared, own_name, read};
+use crate::cli::translation;
+use crate::error::Failure;
+
+pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), Failure> {
+    let file = &asked.file;
+    let mut old = declared(file, own_name(file))?;
+    old.properties.insert("name".to_owned(), old.name.clone());
+    let offsets = asked.offsets.as_deref().map(offsets).transpose()?;
+    let new = translate(&old.properties, &Terms { offsets, accepts_forms: asked.accept_forms })
+        .map_err(|why| Failure::usage(format!("{} cannot be translated: {why}", file.display())))?;
+    translation::print(new.config.get("name").unwrap_or(&old.name), &new)?;
+    translation::report(output, &old.properties, &new);
+    translation::complete("ORACLE_TRANSLATION_INCOMPLETE", &new, refused(&new))
+}
+
+fn offsets(file: &Path) -> Result<Value, Failure> {
+    serde_json::from_str(&read(file)?)
+        .map_err(|error| Failure::usage(format!("{} is no JSON: {error}", file.display())))
+}
+
+/// What the new connector would refuse of its own keys; those of the worker are the server's to judge.
+fn refused(new: &Translation) -> Vec<Problem> {
+    let mut own = new.config.clone();
+    own.retain(|key, _| key.starts_with("cdc.") || key == "topic.routing");
+    definition().parse(&own, &[]).map_or_else(|problems| problems, |config| problems(&config))
+}

@@ -1,0 +1,180 @@
+//! `highwater servicenow`: translates a configuration of Confluent's, and compares topics with a table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use highwater_connector::{
+    AllowedPaths, Config, ConfigDef, ConnectorError, ErrorKind, Fate, Problem, SinkConnector as _,
+    SourceConnector as _,
+};
+use highwater_servicenow::cutover::{Check, Report};
+use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, confluent};
+use highwater_worker::SecretProviders;
+use serde_json::json;
+
+use super::args::Output;
+use super::connector::configs::{declared, own_name};
+use super::output::{self, Progress};
+use super::translation::{self, listed};
+use crate::error::{Exit, Failure};
+
+/// Ids that the text names of each kind; JSON has all.
+const NAMED: usize = 3;
+
+/// `highwater servicenow`
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServiceNowCommand {
+    /// Print the configuration that takes the place of one of Confluent's ServiceNow source or sink.
+    ///
+    /// Secrets stand in it as they do in the old one. Exit code 2 when keys are left to a person: they are named
+    /// on standard error, and the rest is printed all the same.
+    Translate {
+        /// The old connector, as JSON or properties; - for standard input.
+        #[arg(long)]
+        file: PathBuf,
+        /// Up to when the old source has read, as "2026-12-24 18:00:00" in UTC. Its offsets cannot be taken over.
+        #[arg(long, value_name = "TIME")]
+        last_poll: Option<String>,
+        /// So many seconds before that the new one begins.
+        #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+        margin: u32,
+    },
+    /// Compare records with the table that they came from: missing, stale, extra and repeated rows.
+    ///
+    /// Reads ids and timestamps from the instance, and changes nothing. Exit code 1 when rows are missing or stale.
+    Verify(VerifyArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArguments {
+    /// The source's configuration. Its references to files and variables are followed.
+    #[arg(long)]
+    file: PathBuf,
+    /// Which of its tables, where it has several.
+    #[arg(long)]
+    alias: Option<String>,
+    /// Compare rows that were changed at this time or later, in UTC.
+    #[arg(long, value_name = "TIME", default_value = "1970-01-01 00:00:00")]
+    since: String,
+    /// Leave out rows that were changed in the last so many seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    grace: u32,
+    /// Files with a record's value as JSON in each line, as kcat -C -e prints a topic: the old and the new.
+    #[arg(required = true)]
+    records: Vec<PathBuf>,
+}
+
+pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), Failure> {
+    match command {
+        ServiceNowCommand::Translate { file, last_poll, margin } => {
+            translate(file, last_poll.as_deref(), *margin)
+        }
+        ServiceNowCommand::Verify(arguments) => verify(output, arguments).await,
+    }
+}
+
+/// Whoever runs a command may read what the system lets them.
+fn anywhere() -> AllowedPaths {
+    AllowedPaths::new("the file system", [PathBuf::from("/")])
+}
+
+/// The files and variables of whoever runs a command.
+pub(crate) fn local_secrets() -> SecretProviders {
+    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    SecretProviders::new(anywhere(), "the environment", variables)
+}
+
+/// The connector's own part of a configuration.
+fn own(
+    definition: &ConfigDef,
+    mut given: BTreeMap<String, String>,
+) -> Result<Config, Vec<Problem>> {
+    given.retain(|key, _| key.starts_with("snow.") || key.starts_with("reporter."));
+    definition.parse(&given, &[])
+}
+
+fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), Failure> {
+    let old = declared(file, own_name(file))?;
+    let new = confluent::translate(&old.properties, last_poll, margin)
+        .map_err(|why| Failure::usage(format!("{} cannot be translated: {why}", file.display())))?;
+    translation::print(&old.name, &new)?;
+    new.with(Fate::Dropped).for_each(|line| output::note(&format!("not needed: {}", line.key)));
+    translation::complete("SNOW_TRANSLATION_INCOMPLETE", &new, problems(new.config.clone()))
+}
+
+/// What the new connector would refuse.
+fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
+    let instances = Instances::new(anywhere());
+    let (source, sink) = (ServiceNowSource::new(instances.clone()), ServiceNowSink::new(instances));
+    let (Ok(problems) | Err(problems)) = match given.contains_key("snow.tables") {
+        true => own(source.config(), given).map(|config| source.problems(&config)),
+        false => own(sink.config(), given).map(|config| sink.problems(&config)),
+    };
+    problems
+}
+
+async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), Failure> {
+    let VerifyArguments { file, alias, since, grace, records } = arguments;
+    let (secrets, instances) = (local_secrets(), Instances::new(anywhere()));
+    let config = secrets
+        .reveal(&declared(file, "source")?.properties)
+        .and_then(|given| own(ServiceNowSource::new(instances.clone()).config(), given))
+        .map_err(|problems| Failure::usage(listed(&problems)))?;
+    let mut check = Check::new(config, alias.as_deref(), since).map_err(failure)?;
+    records.iter().try_for_each(|file| take(&mut check, file))?;
+    let mut progress = Progress::new();
+    let report =
+        check.compare(&instances, *grace, |rows| progress.say(&format!("{rows} rows read"))).await;
+    progress.end();
+    let report = report.map_err(failure)?;
+    output::result(output, &json!(report), &text(&report))?;
+    if report.missing.is_empty() && report.stale.is_empty() {
+        return Ok(());
+    }
+    let what =
+        format!("{} rows are missing and {} stale", report.missing.len(), report.stale.len());
+    Err(Failure::new(Exit::Failed, "SNOW_ROWS_MISSING", what)
+        .kept("nothing was changed")
+        .remedy("stop the source and move it back before them with highwater offsets set"))
+}
+
+fn take(check: &mut Check, file: &Path) -> Result<(), Failure> {
+    let unusable = |why: String| Failure::usage(format!("{}: {why}", file.display()));
+    let lines =
+        BufReader::new(File::open(file).map_err(|error| unusable(error.to_string()))?).lines();
+    for (number, line) in (1_u64..).zip(lines) {
+        let line = line.map_err(|error| unusable(error.to_string()))?;
+        if !line.trim().is_empty() {
+            check.take(&line).map_err(|why| unusable(format!("line {number} {why}")))?;
+        }
+    }
+    Ok(())
+}
+
+fn failure(error: ConnectorError) -> Failure {
+    let (exit, remedy) = match (error.code, error.kind) {
+        ("SNOW_UNAVAILABLE", _) => (Exit::Unreachable, "check snow.url, and try again"),
+        ("SNOW_LOGIN_REFUSED", _) => (Exit::Denied, &*error.remedy),
+        (_, ErrorKind::Configuration) => (Exit::Usage, &*error.remedy),
+        _ => (Exit::Refused, &*error.remedy),
+    };
+    Failure::new(exit, error.code, &error.what).kept("nothing was changed").remedy(remedy)
+}
+
+fn text(report: &Report) -> String {
+    let some = |ids: &BTreeSet<String>| {
+        let named: String = ids.iter().take(NAMED).map(|id| format!("  {id}")).collect();
+        format!("{}{named}{}", ids.len(), if ids.len() > NAMED { "  …" } else { "" })
+    };
+    output::facts(&[
+        ("rows", format!("{}, up to {} UTC", report.rows, report.until)),
+        ("missing", some(&report.missing)),
+        ("stale", some(&report.stale)),
+        ("extra", some(&report.extra)),
+        ("duplicates", report.duplicates.to_string()),
+        ("sha256", report.sha256.clone()),
+    ])
+}

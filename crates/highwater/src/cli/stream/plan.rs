@@ -1,0 +1,204 @@
+//! `highwater stream plan`: how long a consumer may be away.
+//!
+//! A trail must keep more than the time offline and the time to respond together, with a margin for the backlog and
+//! for maintenance. Who was away for H and reads 1/r times as fast as is written needs H·r/(1−r) to catch up.
+
+use clap::Args;
+use highwater_streams::Retention;
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::cli::args::Output;
+use crate::cli::client::api::{Api, segment};
+use crate::cli::output;
+use crate::error::{Exit, Failure};
+
+/// What a consumer asks of a trail. Times are in seconds.
+#[derive(Args, Debug)]
+pub(crate) struct Objective {
+    /// The longest that the consumer is to be offline, such as 90m, 24h or 3d.
+    #[arg(long, default_value = "24h", value_parser = seconds)]
+    offline: f64,
+    /// How long it then takes to notice and to mend.
+    #[arg(long, default_value = "12h", value_parser = seconds)]
+    response: f64,
+    /// Percent on top, for peaks and maintenance.
+    #[arg(long, default_value = "25")]
+    margin: u16,
+    /// Records a second that the consumer can take; else as measured of a connection that had to catch up.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    drain_rate: Option<u32>,
+}
+
+fn seconds(text: &str) -> Result<f64, &'static str> {
+    let span = text.parse::<Span>().ok().filter(|span| !span.is_negative());
+    let time = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+    time.map(|time| time.as_secs_f64()).ok_or("write a time such as 0s, 90m, 24h or 3d")
+}
+
+/// What has no end is infinite, and null in JSON.
+#[derive(PartialEq, Debug, Serialize)]
+struct Plan {
+    kept_seconds: f64,
+    catch_up_seconds: f64,
+    needed_seconds: f64,
+    needed_bytes: f64,
+    may_be_offline_seconds: f64,
+    enough: bool,
+}
+
+impl Plan {
+    fn of(trail: &Retention, objective: &Objective) -> Self {
+        let kept_seconds = trail.kept_seconds().unwrap_or(f64::INFINITY);
+        let load =
+            trail.drain_per_second.map_or(0.0, |drain| (trail.records_per_second / drain).min(1.0));
+        let stretch = (1.0 + f64::from(objective.margin) / 100.0) / (1.0 - load);
+        let away = (objective.offline + objective.response).max(1.0);
+        Self {
+            kept_seconds,
+            catch_up_seconds: away * load / (1.0 - load),
+            needed_seconds: away * stretch,
+            needed_bytes: away * stretch * trail.bytes_per_second,
+            may_be_offline_seconds: (kept_seconds / stretch - objective.response).max(0.0),
+            enough: kept_seconds > away * stretch,
+        }
+    }
+
+    fn verdict(&self, trail: &Retention) -> String {
+        if self.enough {
+            return "enough".to_owned();
+        }
+        if self.needed_seconds.is_infinite() {
+            return "NOT ENOUGH, and no retention would be: the consumer is not faster than the source".to_owned();
+        }
+        let raise = |name, limit: Option<f64>, needed: f64, unit: f64| {
+            limit
+                .filter(|it| *it <= needed)
+                .map(|_| format!(" {name}={:.0}", rounded_up(needed) * unit))
+        };
+        let time = raise("retention.ms", trail.limit_seconds, self.needed_seconds, 1_000.0);
+        let size = raise("retention.bytes", trail.limit_bytes, self.needed_bytes, 1.0);
+        format!(
+            "NOT ENOUGH: highwater topic set {}{} (with --bootstrap and a login as its log needs them)",
+            trail.topic,
+            time.into_iter().chain(size).collect::<String>()
+        )
+    }
+
+    fn text(&self, trail: &Retention, objective: &Objective) -> String {
+        let Objective { offline, response, margin, .. } = *objective;
+        let (rate, daily) = (trail.records_per_second, size(trail.bytes_per_second * 86_400.0));
+        let catching_up = match trail.drain_per_second {
+            Some(drain) => {
+                format!("{} at {drain:.0} records a second", time(self.catch_up_seconds))
+            }
+            None => "not counted: no connection has had to; give --drain-rate".to_owned(),
+        };
+        let sum = format!(
+            "{} offline + {} to respond + catching up + {margin} %",
+            time(offline),
+            time(response)
+        );
+        let but = if trail.compacted { ", but only the newest record of each key" } else { "" };
+        output::facts(&[
+            (
+                "written",
+                format!(
+                    "{rate:.1} records a second, {daily} a day, measured over {}",
+                    time(trail.measured_seconds)
+                ),
+            ),
+            ("kept", format!("{} in topic {}{but}", time(self.kept_seconds), trail.topic)),
+            ("catching up", catching_up),
+            (
+                "needed",
+                format!("{}, {}: {sum}", time(self.needed_seconds), size(self.needed_bytes)),
+            ),
+            ("may be offline", time(self.may_be_offline_seconds)),
+            ("retention is", self.verdict(trail)),
+        ])
+    }
+}
+
+/// To two digits, and a tenth above: the rate of the next minute will be another.
+fn rounded_up(number: f64) -> f64 {
+    let step = 10_f64.powf(number.max(10.0).log10().floor() - 1.0);
+    (number * 1.1 / step).ceil() * step
+}
+
+fn time(seconds: f64) -> String {
+    SignedDuration::try_from_secs_f64(seconds.round())
+        .map_or_else(|_| "for ever".to_owned(), |time| format!("{time:#}"))
+}
+
+fn size(bytes: f64) -> String {
+    if bytes.is_finite() { format!("{:.2} GB", bytes / 1e9) } else { "any size".to_owned() }
+}
+
+pub(crate) async fn run(
+    api: &Api,
+    output: Output,
+    name: &str,
+    objective: &Objective,
+) -> Result<(), Failure> {
+    let answer = api.get(&format!("/highwater/v1/streams/{}/retention", segment(name))).await?;
+    let mut trail: Retention = serde_json::from_value(answer).map_err(|error| {
+        Failure::new(Exit::Failed, "MALFORMED", format!("the server's answer: {error}"))
+    })?;
+    trail.drain_per_second = objective.drain_rate.map(f64::from).or(trail.drain_per_second);
+    let plan = Plan::of(&trail, objective);
+    Ok(output::result(
+        output,
+        &json!({"trail": trail, "plan": plan}),
+        &plan.text(&trail, objective),
+    )?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: f64 = 3_600.0;
+    const DAY_AND_A_HALF: Objective =
+        Objective { offline: 24.0 * HOUR, response: 12.0 * HOUR, margin: 0, drain_rate: None };
+
+    fn trail(hours: f64) -> Retention {
+        Retention {
+            limit_seconds: Some(hours * HOUR),
+            records_per_second: 10.0,
+            bytes_per_second: 1_000.0,
+            ..Retention::default()
+        }
+    }
+
+    #[test]
+    fn a_day_offline_and_twelve_hours_to_respond_need_more_than_36_hours() {
+        assert!(!Plan::of(&trail(36.0), &DAY_AND_A_HALF).enough);
+        let plan = Plan::of(&trail(37.0), &DAY_AND_A_HALF);
+        assert_eq!((plan.enough, plan.may_be_offline_seconds), (true, 25.0 * HOUR));
+        let careful = Objective { margin: 25, ..DAY_AND_A_HALF };
+        assert_eq!(Plan::of(&trail(37.0), &careful).needed_seconds, 45.0 * HOUR);
+    }
+
+    #[test]
+    fn catching_up_counts_and_a_consumer_that_is_too_slow_never_does() {
+        let plan = |drain| {
+            Plan::of(&Retention { drain_per_second: Some(drain), ..trail(168.0) }, &DAY_AND_A_HALF)
+        };
+        assert_eq!(
+            (plan(20.0).catch_up_seconds, plan(20.0).may_be_offline_seconds),
+            (36.0 * HOUR, 72.0 * HOUR)
+        );
+        assert_eq!((plan(9.0).enough, plan(9.0).may_be_offline_seconds), (false, 0.0));
+    }
+
+    #[test]
+    fn the_limit_that_comes_first_is_the_one_to_raise() {
+        let small =
+            Retention { limit_bytes: Some(3.6e6), topic: "shop".to_owned(), ..trail(168.0) };
+        let plan = Plan::of(&small, &DAY_AND_A_HALF);
+        assert_eq!(plan.kept_seconds, HOUR);
+        assert!(plan.verdict(&small).contains("shop retention.bytes=150000000 "));
+    }
+}

@@ -1,0 +1,105 @@
+//! What the commands share that translate another product's configuration: the result on standard output, what
+//! became of the old one on standard error, and the exit code that says whether a person is needed.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::{Fate, Problem, Translated, Translation};
+use serde_json::json;
+
+use super::args::Output;
+use super::output;
+use crate::error::{Exit, Failure};
+
+/// Parts of names whose values may be secrets, beside those that the worker suspects.
+const SUSPECT: [&str; 6] = ["license", "api.key", "ssl", "sasl", "wallet", "properties"];
+
+/// Prints the new configuration as a file of a connector has it.
+pub(crate) fn print(name: &str, new: &Translation) -> std::io::Result<()> {
+    output::json(&json!({ "name": name, "config": new.config }))
+}
+
+/// Tells of each old property, those for a person last.
+pub(crate) fn report(output: Output, old: &BTreeMap<String, String>, new: &Translation) {
+    let mut lines: Vec<&Translated> = new.report.iter().collect();
+    lines.sort_by_key(|line| (line.fate, &line.key));
+    let value = |line: &Translated| old.get(&line.key).map(|value| shown(&line.key, value));
+    let entry = |line: &&Translated| json!({ "property": line.key, "value": value(line), "fate": line.fate.text(), "note": line.note });
+    let row = |line: &&Translated| {
+        let given = format!("{}={}", line.key, value(line).unwrap_or("(its default)"));
+        format!("{:<8} {given}\n           {}", line.fate.text(), line.note)
+    };
+    output::note(&match output {
+        Output::Json => {
+            json!({ "report": lines.iter().map(entry).collect::<Vec<_>>() }).to_string()
+        }
+        Output::Text => lines.iter().map(row).collect::<Vec<_>>().join("\n"),
+    });
+}
+
+/// A report is passed around. A URL may have a login in it, and any text a password.
+fn shown<'a>(key: &str, value: &'a str) -> &'a str {
+    let is_secret = highwater_worker::is_suspect(key)
+        || SUSPECT.iter().any(|part| key.to_lowercase().contains(part))
+        || value.to_lowercase().contains("password")
+        || value.replace(":@", "").contains('@');
+    if is_secret { "********" } else { value }
+}
+
+/// Fails with this code where keys are left to a person, or the new connector would refuse the result. What is
+/// given by reference cannot be judged here.
+pub(crate) fn complete(
+    code: &str,
+    new: &Translation,
+    mut refused: Vec<Problem>,
+) -> Result<(), Failure> {
+    refused
+        .retain(|problem| !new.config.get(&problem.key).is_some_and(|value| is_reference(value)));
+    let manual =
+        new.with(Fate::Manual).map(|line| Problem::new(&line.key, format!("({})", line.note)));
+    let left: Vec<Problem> = manual.chain(refused).collect();
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Usage, code, listed(&left))
+        .kept("all else was translated and printed")
+        .remedy("complete it by hand, then highwater connector validate --file FILE"))
+}
+
+/// `${provider:key}`; a variable of a template has no colon.
+fn is_reference(value: &str) -> bool {
+    value.split("${").skip(1).any(|rest| rest.split('}').next().is_some_and(|it| it.contains(':')))
+}
+
+/// Problems in one line.
+pub(crate) fn listed(problems: &[Problem]) -> String {
+    problems.iter().map(|it| format!("{} {}", it.key, it.message)).collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_may_be_a_secret_is_masked() {
+        for (key, value) in [
+            ("database.password", "hush"),
+            ("confluent.license", "hush"),
+            ("schema.history.internal.producer.sasl.jaas.config", "hush"),
+            ("database.url", "jdbc:oracle:thin:scott/hush@db:1521/X"),
+            ("database.url", "jdbc:oracle:thin:@db:1521/X?oracle.net.wallet_password=hush"),
+        ] {
+            assert!(!shown(key, value).contains("hush"), "{value}");
+        }
+        assert_eq!(shown("database.url", "jdbc:oracle:thin:@db:1/X"), "jdbc:oracle:thin:@db:1/X");
+    }
+
+    #[test]
+    fn only_what_is_given_by_reference_is_not_judged() {
+        let verdict = |value| {
+            let mut new = Translation::default();
+            new.set("key", value);
+            complete("X", &new, vec![Problem::new("key", "is wrong")]).is_ok()
+        };
+        assert!(verdict("${env:PORT}") && !verdict("${prefix}.${odd}") && !verdict("plain"));
+    }
+}

@@ -1,0 +1,3 @@
+pub(crate) mod gauges;
+pub(crate) mod log_levels;
+pub(crate) mod logging;
