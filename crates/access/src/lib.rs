@@ -29,6 +29,7 @@ mod access;
 mod authn;
 mod authz;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod random;
 mod users;

@@ -31,7 +31,7 @@
 mod allowed_paths;
 mod error;
 mod finding;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod generation;
 mod hold;

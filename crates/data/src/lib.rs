@@ -25,7 +25,7 @@ mod decimal;
 mod error;
 pub mod fit;
 pub mod float_text;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub mod infer;
 mod json;

@@ -33,6 +33,7 @@ mod config;
 mod consumer;
 mod counters;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group;
 mod network;

@@ -48,7 +48,7 @@ mod compaction;
 mod counters;
 mod disk;
 mod error;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod log;
 mod partition;

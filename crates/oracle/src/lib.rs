@@ -13,6 +13,7 @@ mod connector;
 pub mod delivery;
 pub mod engine;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub mod mining;
 mod model;

@@ -47,7 +47,7 @@ mod connector;
 mod encode;
 mod error;
 mod filter;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod lsn;
 mod monitor;

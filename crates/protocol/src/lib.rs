@@ -37,7 +37,7 @@ mod api;
 mod error;
 mod error_code;
 pub mod frame;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod header;
 mod message;

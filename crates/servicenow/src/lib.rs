@@ -16,7 +16,7 @@ mod counters;
 pub mod cutover;
 mod dictionary;
 mod error;
-#[doc(hidden)]
+#[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod gate;
 mod instances;

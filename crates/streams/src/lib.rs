@@ -33,7 +33,7 @@ mod doctor;
 mod error;
 mod fanout;
 mod format;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod pipeline;
 mod position;

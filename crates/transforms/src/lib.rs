@@ -25,7 +25,7 @@
 mod builtin;
 mod chain;
 mod field_path;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod number;
 mod options;

@@ -38,7 +38,7 @@ mod config;
 mod connectors_dir;
 mod distributed;
 mod doctor;
-#[doc(hidden)]
+#[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod herder;
 mod plugins;
