@@ -17,22 +17,24 @@ SYSTEMS = {"oracle", "postgres", "mysql", "sqlserver", "servicenow"}
 # Arrows point down only: a crate may use those named here (ARCHITECTURE.md, "Crates").
 MAY_USE = {
     "protocol": set(),
+    "net": set(),
     "access": set(),
     "client": set(),
     "config": set(),
-    "data": {"config"},
+    "data": {"config", "net"},
     "connector": {"config", "data", "protocol"},
     "transforms": {"config", "data"},
+    "cdc": {"connector"},
     "log": {"protocol"},
-    "kafka": {"protocol"},
-    "coordinator": {"log", "protocol"},
-    "broker": {"access", "coordinator", "log", "protocol"},
-    "worker": {"access", "connector", "data", "kafka", "transforms"},
-    "streams": {"access", "connector", "kafka"},
+    "kafka": {"net", "protocol"},
+    "coordinator": {"log", "net", "protocol"},
+    "broker": {"access", "coordinator", "log", "net", "protocol"},
+    "worker": {"access", "cdc", "connector", "data", "kafka", "net", "transforms"},
+    "streams": {"access", "cdc", "connector", "kafka", "net"},
     "console": {"access", "connector", "kafka"},
     "file": {"connector"},
-    "oracle-driver": {"connector", "oracle"},
-    **{system: {"connector"} for system in SYSTEMS},
+    "oracle-driver": {"connector", "net", "oracle"},
+    **{system: {"cdc", "connector", "net"} for system in SYSTEMS},
 }
 TOP = "highwater"
 # What a crate's tests alone may use besides: the embedded log stands in for a cluster, and a test for one

@@ -1,0 +1,1 @@
+//! The change model that all database sources share.

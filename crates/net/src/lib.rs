@@ -1,0 +1,2 @@
+//! Network building blocks that every other crate shares: TLS, the HTTP client, backoff and
+//! listener limits.
