@@ -1,0 +1,26 @@
+//! TLS 1.2 and 1.3 for clients and listeners, on `rustls` with the `ring` provider.
+
+mod client;
+pub mod pem;
+mod server;
+mod settings;
+
+use std::sync::Arc;
+
+pub use client::{Identity, Verification, cause, client_config, rejects_client, system_roots};
+use rustls::crypto::{CryptoProvider, ring};
+pub use server::{ClientCertificates, ServerTls, TlsError, TlsFiles};
+pub use settings::{CONVERT_JAVA_STORE, ClientTls, Password, Pem, PemPlace};
+pub use tokio_rustls::rustls::{self, ClientConfig};
+pub use tokio_rustls::{TlsConnector, client::TlsStream};
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
+/// Makes `ring` the process's default provider, for libraries that configure `rustls` themselves.
+/// Without a default, they panic if the binary contains two providers.
+pub fn install_default_provider() {
+    // An error means that a default is already installed.
+    let _ = ring::default_provider().install_default();
+}

@@ -1,0 +1,269 @@
+//! A listener's certificate and key, which can be replaced while the listener runs.
+//!
+//! The owner polls [`ServerTls::refresh`]. Changed files are loaded only after they stay the same
+//! for one more poll, so that a new certificate is not paired with the old key. If the new files
+//! are unusable, the old ones stay in use and the error is reported.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::{RootCertStore, ServerConfig};
+
+use super::pem::{self, ReadError};
+use super::provider;
+
+/// A listener's PEM files.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TlsFiles {
+    /// The certificate and its intermediates.
+    pub cert: PathBuf,
+    /// The private key.
+    pub key: PathBuf,
+    /// The policy for client certificates.
+    pub clients: ClientCertificates,
+}
+
+/// Whether clients present a certificate. Each path names the trusted authorities.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClientCertificates {
+    /// No certificate is requested.
+    Ignored,
+    /// A certificate identifies its client. Other clients log in.
+    Optional(PathBuf),
+    /// Clients without a certificate are rejected.
+    Required(PathBuf),
+}
+
+/// Why files cannot be used for TLS.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum TlsError {
+    /// A file cannot be read.
+    #[error("{}: {reason}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        reason: String,
+    },
+    /// The certificate and the key are not a usable pair.
+    #[error("certificate {} and key {}: {reason}", cert.display(), key.display())]
+    Pair {
+        /// The certificate.
+        cert: PathBuf,
+        /// The key.
+        key: PathBuf,
+        /// The cause.
+        reason: String,
+    },
+}
+
+impl TlsError {
+    /// Returns the stable error code.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::File { .. } => "TLS_FILE",
+            Self::Pair { .. } => "TLS_PAIR_INVALID",
+        }
+    }
+}
+
+/// A listener's TLS configuration.
+#[derive(Debug)]
+pub struct ServerTls {
+    files: TlsFiles,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    config: Arc<ServerConfig>,
+    ends: i64,
+    seen: Stamp,
+    /// A change that has been seen only once.
+    changing: Option<Stamp>,
+    fault: Option<TlsError>,
+}
+
+/// Each file's inode, length and ctime. The ctime also changes with the mode and the owner.
+type Stamp = Vec<Option<(u64, u64, i64, i64)>>;
+
+impl ServerTls {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// When they cannot be used.
+    pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
+        let seen = files.stamp();
+        let (config, ends) = files.read()?;
+        let state = State { config, ends, seen, changing: None, fault: None };
+        Ok(Self { files, state: Mutex::new(state) })
+    }
+
+    /// Reloads the files if they have changed. Returns whether it did.
+    ///
+    /// # Errors
+    /// Once per change, if the new files are unusable. An unreadable file is retried on each call.
+    pub fn refresh(&self) -> Result<bool, TlsError> {
+        let now = self.files.stamp();
+        let mut state = self.state();
+        let unchanged = state.seen == now;
+        if unchanged {
+            state.changing = None;
+            // A read error can be temporary.
+            if !matches!(state.fault, Some(TlsError::File { .. })) {
+                return Ok(false);
+            }
+        } else if state.changing.as_ref() != Some(&now) {
+            state.changing = Some(now);
+            return Ok(false);
+        }
+        state.seen = now;
+        state.changing = None;
+        match self.files.read() {
+            Ok((config, ends)) => {
+                (state.config, state.ends, state.fault) = (config, ends, None);
+                Ok(true)
+            }
+            Err(error) => {
+                let reported = unchanged && state.fault.as_ref() == Some(&error);
+                state.fault = Some(error.clone());
+                if reported { Ok(false) } else { Err(error) }
+            }
+        }
+    }
+
+    /// Returns the expiry of the certificate in use, in Unix seconds.
+    pub fn ends(&self) -> i64 {
+        self.state().ends
+    }
+
+    /// Returns why the current files are not in use.
+    pub fn fault(&self) -> Option<TlsError> {
+        self.state().fault.clone()
+    }
+
+    /// Returns the paths of the files.
+    pub const fn files(&self) -> &TlsFiles {
+        &self.files
+    }
+
+    /// Returns an acceptor for the certificate in use.
+    pub fn acceptor(&self) -> TlsAcceptor {
+        TlsAcceptor::from(Arc::clone(&self.state().config))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl TlsFiles {
+    fn client_ca(&self) -> Option<&Path> {
+        match &self.clients {
+            ClientCertificates::Ignored => None,
+            ClientCertificates::Optional(ca) | ClientCertificates::Required(ca) => Some(ca),
+        }
+    }
+
+    fn stamp(&self) -> Stamp {
+        let stamp = |path: &Path| {
+            let file = std::fs::metadata(path).ok()?;
+            Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
+        };
+        [Some(self.cert.as_path()), Some(&self.key), self.client_ca()]
+            .into_iter()
+            .flatten()
+            .map(stamp)
+            .collect()
+    }
+
+    /// Returns the configuration and the certificate's expiry.
+    fn read(&self) -> Result<(Arc<ServerConfig>, i64), TlsError> {
+        let pair = |reason: String| TlsError::Pair {
+            cert: self.cert.clone(),
+            key: self.key.clone(),
+            reason,
+        };
+        let chain = certificates(&self.cert)?;
+        let ends = chain.first().and_then(|der| expiry(der));
+        let ends = ends.ok_or_else(|| pair("the certificate cannot be read".to_owned()))?;
+        let key = pem::private_key(&bytes(&self.key)?)
+            .ok_or_else(|| failed(&self.key, "holds no private key in PEM"))?;
+        let builder = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| pair(error.to_string()))?;
+        let builder = match self.verifier()? {
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
+            None => builder.with_no_client_auth(),
+        };
+        let config =
+            builder.with_single_cert(chain, key).map_err(|error| pair(error.to_string()))?;
+        Ok((Arc::new(config), ends))
+    }
+
+    fn verifier(&self) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
+        let Some(path) = self.client_ca() else { return Ok(None) };
+        let mut roots = RootCertStore::empty();
+        for certificate in certificates(path)? {
+            roots.add(certificate).map_err(|error| failed(path, error.to_string()))?;
+        }
+        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        let builder = match self.clients {
+            ClientCertificates::Required(_) => builder,
+            _ => builder.allow_unauthenticated(),
+        };
+        builder.build().map(Some).map_err(|error| failed(path, error.to_string()))
+    }
+}
+
+/// Returns `None` if the certificate is malformed or its subject is not text.
+fn expiry(der: &[u8]) -> Option<i64> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    let is_text = certificate.subject().iter_attributes().all(|it| it.as_str().is_ok());
+    is_text.then(|| certificate.validity().not_after.timestamp())
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pem::certificates(&bytes(path)?).map_err(|error| match error {
+        pem::Error::NoItemsFound => failed(path, "holds no certificate in PEM"),
+        other => failed(path, other.to_string()),
+    })
+}
+
+fn bytes(path: &Path) -> Result<Vec<u8>, TlsError> {
+    pem::read_file(path).map_err(|error| match error {
+        ReadError::Io(error) => failed(path, error.to_string()),
+        ReadError::NotAFile => failed(path, "is no file"),
+        ReadError::TooLarge(_) => failed(path, "is larger than 4 MiB"),
+    })
+}
+
+fn failed(path: &Path, reason: impl Into<String>) -> TlsError {
+    TlsError::File { path: path.to_owned(), reason: reason.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_file_is_retried() {
+        let dir = tempfile::tempdir().unwrap();
+        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let [cert, key] = ["cert.pem", "key.pem"].map(|name| dir.path().join(name));
+        std::fs::write(&cert, made.cert.pem()).unwrap();
+        std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
+        let tls =
+            ServerTls::load(TlsFiles { cert, key, clients: ClientCertificates::Ignored }).unwrap();
+        assert_eq!(tls.refresh(), Ok(false));
+        // As after a read for which no descriptor was free.
+        tls.state().fault = Some(failed(Path::new("key.pem"), "Too many open files"));
+        assert_eq!(tls.refresh(), Ok(true));
+        assert_eq!((tls.fault(), tls.refresh()), (None, Ok(false)));
+    }
+}

@@ -1,0 +1,165 @@
+//! Client TLS settings that refer to PEM files or PEM text.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+
+use super::pem::{self, MAX_FILE_BYTES, ReadError};
+use super::{ClientConfig, TlsConnector, TlsStream, Verification, client_config, system_roots};
+
+/// Advice on converting a Java key store or an encrypted key to PEM.
+pub const CONVERT_JAVA_STORE: &str = "keytool -list -rfc -keystore FILE > FILE.pem for \
+     certificates, openssl pkcs12 -in FILE -nodes -out FILE.pem for a key, and type PEM";
+
+/// A client's TLS settings. Files are read for each connection, so renewal needs no restart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientTls {
+    /// The trusted authorities. With `None`, those of the operating system are used.
+    pub authorities: Option<Pem>,
+    /// The client's certificate chain and its key.
+    pub identity: Option<(Pem, Pem)>,
+    /// Whether the server's certificate must name the host.
+    pub verify_host: bool,
+}
+
+impl Default for ClientTls {
+    fn default() -> Self {
+        Self { authorities: None, identity: None, verify_host: true }
+    }
+}
+
+impl ClientTls {
+    /// Checks that a connection could use the settings.
+    ///
+    /// # Errors
+    /// Like [`Self::config`].
+    pub fn check(&self) -> Result<(), String> {
+        self.config().map(drop)
+    }
+
+    /// Reads the files and builds a client configuration.
+    ///
+    /// # Errors
+    /// A message that names the unusable setting.
+    pub fn config(&self) -> Result<ClientConfig, String> {
+        let verify = if self.verify_host { Verification::Full } else { Verification::Chain };
+        let verification = verify(self.roots()?);
+        let Some((chain, key)) = &self.identity else {
+            let config = client_config(verification, None);
+            return config.map_err(|error| format!("TLS cannot be used: {error}"));
+        };
+        let certificates = chain.certificates()?;
+        let private = pem::private_key(&key.read()?).ok_or_else(|| {
+            let missing = "holds no private key in PEM without a passphrase";
+            format!("{} {missing}: {CONVERT_JAVA_STORE}", key.setting)
+        })?;
+        client_config(verification, Some((certificates, private))).map_err(|error| {
+            format!("{} and {} do not fit together: {error}", chain.setting, key.setting)
+        })
+    }
+
+    /// Performs the handshake with `host` on an open connection.
+    ///
+    /// # Errors
+    /// If the settings are unusable or the handshake fails.
+    pub async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        host: &str,
+        stream: S,
+    ) -> Result<TlsStream<S>, String> {
+        let connector = TlsConnector::from(Arc::new(self.config()?));
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| format!("{host} is neither a host name nor an address"))?;
+        connector.connect(name, stream).await.map_err(|error| format!("TLS with {host}: {error}"))
+    }
+
+    fn roots(&self) -> Result<RootCertStore, String> {
+        let Some(pem) = &self.authorities else {
+            let empty = "the system's store of authorities (ssl.truststore.location names another) \
+                         cannot be used: no root trust anchors were provided";
+            return Some(system_roots()).filter(|it| !it.is_empty()).ok_or_else(|| empty.into());
+        };
+        let mut roots = RootCertStore::empty();
+        let added = pem.certificates()?.into_iter().try_for_each(|it| roots.add(it));
+        added.map_err(|error| format!("{} cannot be used: {error}", pem.setting))?;
+        Ok(roots)
+    }
+}
+
+/// The location of PEM data, and the setting that names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pem {
+    /// The setting, such as `ssl.truststore.location`.
+    pub setting: &'static str,
+    /// The location.
+    pub place: PemPlace,
+}
+
+/// The location of PEM data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PemPlace {
+    /// A file.
+    File(PathBuf),
+    /// The value of the setting.
+    Text(Password),
+}
+
+impl Pem {
+    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        pem::certificates(&self.read()?).map_err(|_| {
+            format!("{} holds no certificates in PEM; {CONVERT_JAVA_STORE}", self.name())
+        })
+    }
+
+    fn read(&self) -> Result<Vec<u8>, String> {
+        let reason = match &self.place {
+            PemPlace::Text(text) => return Ok(text.reveal().replace("\\n", "\n").into_bytes()),
+            PemPlace::File(path) => match pem::read_file(path) {
+                Ok(bytes) => return Ok(bytes),
+                Err(ReadError::Io(error)) => error.to_string(),
+                Err(_) => format!("it is no file of at most {MAX_FILE_BYTES} bytes"),
+            },
+        };
+        Err(format!("{} cannot be read: {reason}", self.name()))
+    }
+
+    fn name(&self) -> String {
+        match &self.place {
+            PemPlace::File(path) => format!("{} {}", self.setting, path.display()),
+            PemPlace::Text(_) => self.setting.to_owned(),
+        }
+    }
+}
+
+/// A secret that `Debug` does not print.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Password(String);
+
+impl Password {
+    /// Returns the secret.
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Password {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl From<&str> for Password {
+    fn from(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(hidden)")
+    }
+}
