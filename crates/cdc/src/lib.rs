@@ -1,1 +1,4 @@
 //! The change model that all database sources share.
+
+pub mod decode;
+pub mod schema;

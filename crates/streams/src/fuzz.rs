@@ -2,19 +2,18 @@
 //! a panic, or much memory for little input, is a fault.
 
 use bytes::Bytes;
+use highwater_cdc::decode::DedupState;
 use highwater_connector::{HW_HEADER, STATES_HEADER};
 use highwater_kafka::ReadRecord;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::pipeline::dedup::Marks;
 use crate::position::query::ConnectionRequest;
-use crate::position::token::{Sealer, decode, encode};
+use crate::position::token::{self, Sealer};
 use crate::resource::qos::QualityOfService;
 use crate::resource::store;
 use crate::resource::{Resource, is_stream_name, merge};
-use crate::source::decode::Change;
-use crate::source::log::TopicPartition;
+use crate::source::log::{TopicPartition, decode};
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
@@ -41,11 +40,11 @@ fn token(input: &[u8]) {
 
 /// What is inside of a token.
 fn body(input: &[u8]) {
-    let Some((place, marks)) = decode(input) else { return };
-    assert_eq!(decode(&encode(&place, &marks)), Some((place, marks.clone())));
+    let Some((place, marks)) = token::decode(input) else { return };
+    assert_eq!(token::decode(&token::encode(&place, &marks)), Some((place, marks.clone())));
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
     let token = sealer.seal(&place, &marks);
-    if token.len() <= crate::position::token::LONGEST {
+    if token.len() <= token::LONGEST {
         assert!(matches!(sealer.open(&token), Ok(opened) if opened == (place, marks)));
     }
 }
@@ -99,11 +98,11 @@ fn record(input: &[u8]) {
         }
     }
     let record = read(parts.get(2).copied(), headers);
-    let Ok(change) = Change::decode(&record) else { return };
+    let Ok(change) = decode(&record) else { return };
     let _ = (change.qualified_table(), change.table_key(), change.commit_time_us());
-    let mut marks = Marks::default();
+    let mut marks = DedupState::default();
     marks.advance(&change.hw);
-    let _ = marks.verdict(&change.hw);
+    let _ = marks.is_duplicate(&change.hw);
 }
 
 fn read(value: Option<&[u8]>, headers: Vec<(String, Bytes)>) -> ReadRecord {

@@ -1,15 +1,14 @@
 //! The oldest and the newest record that a trail still holds, for an answer that refuses a
 //! position.
 
+use highwater_cdc::decode::DedupState;
 use highwater_kafka::{KafkaError, ReadRecord, Watermarks};
 use serde::Serialize;
 
 use crate::format::time;
-use crate::pipeline::dedup::{Marks, Verdict};
 use crate::pipeline::stream_context::View;
 use crate::pipeline::transaction::Transactions;
-use crate::source::decode::Change;
-use crate::source::log::{Log, Scan, first_record};
+use crate::source::log::{Log, Scan, decode, first_record};
 
 /// What is retained, with the values that `begin` can take.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -54,14 +53,14 @@ pub(crate) async fn oldest(
     log_start: i64,
 ) -> Result<Option<Edge>, KafkaError> {
     Ok(first_record(log, &view.source, log_start).await?.and_then(|record| {
-        let mut marks = Marks::default();
-        view.advance(&mut marks, &Change::decode(&record).ok()?);
+        let mut marks = DedupState::default();
+        view.advance(&mut marks, &decode(&record).ok()?);
         edge(view, &record, &marks, "earliest")
     }))
 }
 
-fn edge(view: &View, record: &ReadRecord, marks: &Marks, begin: &'static str) -> Option<Edge> {
-    let change = Change::decode(record).ok()?;
+fn edge(view: &View, record: &ReadRecord, marks: &DedupState, begin: &'static str) -> Option<Edge> {
+    let change = decode(record).ok()?;
     Some(Edge {
         offset: record.offset.to_string(),
         time: change.commit_time_us().and_then(time::iso),
@@ -77,15 +76,16 @@ pub(crate) async fn scan(
     view: &View,
     edges: Watermarks,
     look_back: u64,
-) -> Result<(Marks, Transactions, Option<ReadRecord>), KafkaError> {
+) -> Result<(DedupState, Transactions, Option<ReadRecord>), KafkaError> {
     let reach = i64::try_from(look_back).unwrap_or(i64::MAX);
     let from = edges.log_start.max(edges.last_stable.saturating_sub(reach));
-    let (mut marks, mut transactions, mut last) = (Marks::default(), Transactions::default(), None);
+    let (mut marks, mut transactions, mut last) =
+        (DedupState::default(), Transactions::default(), None);
     let mut scan = Scan::new(log, &view.source, from..edges.last_stable);
     while let Some(record) = scan.next().await? {
         // What cannot be decoded stops a session that comes to it; a look back passes it.
-        if let Ok(change) = Change::decode(&record) {
-            if marks.verdict(&change.hw) == Verdict::New {
+        if let Ok(change) = decode(&record) {
+            if !marks.is_duplicate(&change.hw) {
                 transactions.enter(&change.hw, &marks);
             }
             view.advance(&mut marks, &change);

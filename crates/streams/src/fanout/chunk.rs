@@ -10,10 +10,10 @@ use super::batch::{Batch, Piece};
 use crate::format::gap::Gap;
 use crate::pipeline::processor::{Feed, Needed, Outcome};
 use crate::pipeline::transaction::{Extent, Transactions};
-use crate::pipeline::unordered_dedup::Overlap;
 use crate::resource::qos::OnGone;
 use crate::session::close_reason::Ending;
 use crate::source::cursor::{Cursor, Interruption};
+use crate::source::overlap;
 use crate::source::schema_cache::{Descriptions, Tables};
 
 /// Bytes at which a passage ends, however much its records grow on the way out.
@@ -105,7 +105,7 @@ impl Reading {
 
     async fn read_back(&mut self, offset: i64, from: i64) -> Result<(), Ending> {
         let Cursor { log, source, limits, .. } = &self.cursor;
-        let overlap = Overlap::read_back(log.as_ref(), source, (offset, from), limits.look_back);
+        let overlap = overlap::read_back(log.as_ref(), source, (offset, from), limits.look_back);
         self.feed.recall(overlap.await.map_err(|error| Ending::unavailable(&error))?);
         Ok(())
     }

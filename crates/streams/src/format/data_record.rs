@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_connector::{Column, TableDescription};
 use jiff::Timestamp;
 use serde_json::value::RawValue;
@@ -13,8 +14,6 @@ use crate::pipeline::redaction::Screen;
 use crate::pipeline::transaction::Standing;
 use crate::resource::encoding::{Encoding, Model};
 use crate::resource::metafields::Meta;
-use crate::source::decode::{Change, Operation, key_columns};
-use crate::source::image::Image;
 
 /// What the names of types have whose values may be of any size, whatever the source.
 const LARGE_TYPES: [&str; 7] = ["lob", "text", "bytea", "json", "xml", "long", "(max)"];
@@ -32,7 +31,7 @@ struct Omissions {
 pub(crate) struct Record<'a> {
     pub(crate) encoding: &'a Encoding,
     pub(crate) screen: &'a Screen,
-    pub(crate) change: &'a Change<'a>,
+    pub(crate) change: &'a ChangeEvent<'a>,
     /// Where the encoding [reads it](Encoding::reads_tables).
     pub(crate) table: Option<&'a TableDescription>,
     pub(crate) standing: Standing,

@@ -6,11 +6,11 @@
 //! that is new says that the create went elsewhere: the number of partitions was another one then.
 //! A position is given out for the create alone; whoever resumes before it reads the delete again.
 
+use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::Hw;
 use highwater_kafka::ReadRecord;
 
 use crate::fanout::batch::Sent;
-use crate::source::decode::{Change, Operation};
 
 /// The delete of a key change whose create is still to come.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,7 +33,7 @@ pub(crate) enum Part {
 }
 
 impl Held {
-    pub(crate) fn part(&self, change: &Change<'_>) -> Part {
+    pub(crate) fn part(&self, change: &ChangeEvent<'_>) -> Part {
         let (mine, other) = (&self.hw, &change.hw);
         let same = (mine.generation, &mine.lane, &mine.position, mine.index)
             == (other.generation, &other.lane, &other.position, other.index);

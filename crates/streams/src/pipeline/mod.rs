@@ -1,7 +1,5 @@
-pub(crate) mod dedup;
 mod key_change;
 pub(crate) mod processor;
 pub(crate) mod redaction;
 pub(crate) mod stream_context;
 pub(crate) mod transaction;
-pub(crate) mod unordered_dedup;

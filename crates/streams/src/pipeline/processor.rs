@@ -3,14 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_cdc::decode::{ChangeEvent, DedupState, Operation, Overlap};
 use highwater_connector::{Hw, TableDescription, TableKey};
 use highwater_kafka::{ReadRecord, partition_of};
 
-use super::dedup::{Marks, Verdict};
 use super::key_change::{Held, Part};
 use super::stream_context::View;
 use super::transaction::{self, Extent, Standing, Transactions};
-use super::unordered_dedup::Overlap;
 use crate::fanout::batch::{Batch, Sent};
 use crate::format::data_record::Record;
 use crate::format::gap::Gap;
@@ -19,7 +18,7 @@ use crate::position::query::Sending;
 use crate::resource::encoding::Encoding;
 use crate::resource::qos::QualityOfService;
 use crate::session::close_reason::Ending;
-use crate::source::decode::{Change, Operation};
+use crate::source::log::decode;
 
 /// What became of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,7 +52,7 @@ pub(crate) struct Needed {
 pub(crate) struct Feed {
     view: Arc<View>,
     qos: QualityOfService,
-    marks: Marks,
+    marks: DedupState,
     /// None until a record asks for it.
     overlap: Option<Overlap>,
     /// The tables of the batch that is being written.
@@ -64,7 +63,11 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
-    pub(crate) fn new(view: impl Into<Arc<View>>, qos: QualityOfService, marks: Marks) -> Self {
+    pub(crate) fn new(
+        view: impl Into<Arc<View>>,
+        qos: QualityOfService,
+        marks: DedupState,
+    ) -> Self {
         let (sending, transactions) = (Sending::AsTheyCome, Transactions::default());
         Self {
             view: view.into(),
@@ -130,8 +133,8 @@ impl Feed {
         Batch::new(self.view.event_source.clone())
     }
 
-    fn decode<'a>(&self, record: &'a ReadRecord) -> Result<Change<'a>, Ending> {
-        Change::decode(record).map_err(|error| Ending::undecodable(&self.view.source, &error))
+    fn decode<'a>(&self, record: &'a ReadRecord) -> Result<ChangeEvent<'a>, Ending> {
+        decode(record).map_err(|error| Ending::undecodable(&self.view.source, &error))
     }
 
     /// Looks for the end of a transaction among records that lie ahead.
@@ -166,7 +169,7 @@ impl Feed {
             }
             Part::Create => self.join(held, record, change, out),
             // Delivery began again further back, so the delete that is held will come again too.
-            Part::Other if self.marks.verdict(&change.hw) == Verdict::Duplicate => {
+            Part::Other if self.marks.is_duplicate(&change.hw) => {
                 let outcome = self.show(record, &change, out);
                 self.held.get_or_insert(held);
                 outcome
@@ -193,17 +196,17 @@ impl Feed {
     fn show_unordered(
         &mut self,
         record: &ReadRecord,
-        change: &Change<'_>,
+        change: &ChangeEvent<'_>,
         from: i64,
         out: &mut Batch,
     ) -> Result<Outcome, Ending> {
         let outcome = match &self.overlap {
             None => Outcome::NeedsOverlap(from),
-            Some(overlap) if overlap.has(&change.hw) => Outcome::Suppressed,
+            Some(overlap) if overlap.contains(&change.hw) => Outcome::Suppressed,
             Some(_) => self.show(record, change, out)?,
         };
         if let (Some(overlap), Outcome::Sent | Outcome::Passed) = (&mut self.overlap, &outcome) {
-            overlap.note(&change.hw, from);
+            overlap.insert(&change.hw, from);
         }
         Ok(outcome)
     }
@@ -212,10 +215,10 @@ impl Feed {
     fn show(
         &mut self,
         record: &ReadRecord,
-        change: &Change<'_>,
+        change: &ChangeEvent<'_>,
         out: &mut Batch,
     ) -> Result<Outcome, Ending> {
-        let duplicate = self.marks.verdict(&change.hw) == Verdict::Duplicate;
+        let duplicate = self.marks.is_duplicate(&change.hw);
         if change.operation == Operation::Tombstone {
             // Unless compaction took the delete before it, that one has said everything.
             if duplicate || self.marks.continues(&change.hw) {
@@ -259,7 +262,7 @@ impl Feed {
     fn show_in_transaction(
         &mut self,
         record: &ReadRecord,
-        change: &Change<'_>,
+        change: &ChangeEvent<'_>,
         out: &mut Batch,
     ) -> Result<Outcome, Ending> {
         let hw = &change.hw;
@@ -284,13 +287,13 @@ impl Feed {
         }
     }
 
-    fn hold(&mut self, record: &ReadRecord, change: &Change<'_>) {
+    fn hold(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) {
         let sent = self.pass(record, change);
         self.held = Some(Held { record: record.clone(), hw: change.hw.clone(), sent });
     }
 
     /// Whether the record is the delete of a key change whose create will stand in this partition.
-    fn awaits_create(&self, change: &Change<'_>) -> bool {
+    fn awaits_create(&self, change: &ChangeEvent<'_>) -> bool {
         let View { partitions, source, .. } = &*self.view;
         let new_key = change.other_key.filter(|_| change.operation == Operation::Delete);
         new_key.is_some_and(|key| partition_of(key, *partitions) == source.partition)
@@ -301,7 +304,7 @@ impl Feed {
         &mut self,
         held: Held,
         record: &ReadRecord,
-        create: Change<'_>,
+        create: ChangeEvent<'_>,
         out: &mut Batch,
     ) -> Result<Outcome, Ending> {
         if let Some(needed) = self.needed(&create) {
@@ -309,7 +312,7 @@ impl Feed {
             return Ok(Outcome::NeedsTable(needed));
         }
         let delete = self.decode(&held.record)?;
-        let mut update = Change { operation: Operation::Update, other_key: None, ..create };
+        let mut update = ChangeEvent { operation: Operation::Update, other_key: None, ..create };
         update.envelope.before = delete.envelope.before;
         let sent = self.pass(record, &update);
         if !self.view.shows(&update) {
@@ -334,14 +337,14 @@ impl Feed {
 
     /// Takes note of a record, and gives its position: marks depend on nothing but what stands
     /// before it in the log, whether it was shown or not (rule S1).
-    fn pass(&mut self, record: &ReadRecord, change: &Change<'_>) -> Sent {
+    fn pass(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
         self.view.advance(&mut self.marks, change);
         Sent { offset: record.offset, pos: self.view.pos(record, change, &self.marks) }
     }
 
     fn write(
         &self,
-        change: &Change<'_>,
+        change: &ChangeEvent<'_>,
         standing: Standing,
         sent: Sent,
         out: &mut Batch,
@@ -358,7 +361,7 @@ impl Feed {
     }
 
     /// The description that must be sent before the record.
-    fn needed(&self, change: &Change<'_>) -> Option<Needed> {
+    fn needed(&self, change: &ChangeEvent<'_>) -> Option<Needed> {
         let (table, version) = change.table_key().filter(|key| self.must_describe(*key))?;
         let server = change.server().unwrap_or(&self.view.source.topic).to_owned();
         Some(Needed { key: TableKey { table: table.to_owned(), version }, server })

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use highwater_access::Sight;
+use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::TableDescription;
 
 use crate::resource::masks::Mask;
-use crate::source::decode::{Change, Operation};
 
 /// See the module; by default it hides nothing.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct Screen {
 
 impl Screen {
     /// The text of DDL may hold values of any column, so it takes the whole table.
-    pub(crate) fn shows(&self, change: &Change<'_>) -> bool {
+    pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
         self.sight.as_ref().is_none_or(|sight| match change.qualified_table() {
             Some(table) if change.operation != Operation::Ddl => sight.has_some_of(table),
             table => sight.has_table(table.unwrap_or_default()),

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use highwater_access::Sight;
+use highwater_cdc::decode::{ChangeEvent, DedupState};
 use highwater_kafka::{ReadRecord, TopicDescription};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::dedup::{Marks, Verdict};
 use super::redaction::Screen;
 use crate::api::rest::BASE;
 use crate::fanout::batch::{Batch, Run};
@@ -17,8 +17,7 @@ use crate::resource::Resource;
 use crate::resource::config_hash::ContractHash;
 use crate::resource::encoding::Encoding;
 use crate::resource::rules::Rules;
-use crate::source::decode::Change;
-use crate::source::log::TopicPartition;
+use crate::source::log::{TopicPartition, decode};
 
 /// Everything about a stream that shapes records and positions.
 #[derive(Clone, Debug)]
@@ -96,18 +95,18 @@ impl View {
         batch.take()
     }
 
-    pub(crate) fn shows(&self, change: &Change<'_>) -> bool {
+    pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
         self.screen.shows(change) && self.rules.show(change)
     }
 
     /// A token can be opened by whoever has it, and a hash of hidden values would let them be guessed.
-    pub(crate) fn fingerprint(&self, record: &ReadRecord, change: &Change<'_>) -> Fingerprint {
+    pub(crate) fn fingerprint(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Fingerprint {
         Fingerprint::of((!self.is_restricted).then_some(record), &change.id)
     }
 
     /// Moves marks over a record.
-    pub(crate) fn advance(&self, marks: &mut Marks, change: &Change<'_>) {
-        let counts = self.counts && marks.verdict(&change.hw) == Verdict::New && self.shows(change);
+    pub(crate) fn advance(&self, marks: &mut DedupState, change: &ChangeEvent<'_>) {
+        let counts = self.counts && !marks.is_duplicate(&change.hw) && self.shows(change);
         marks.advance(&change.hw);
         if counts {
             marks.count(&change.hw);
@@ -115,8 +114,8 @@ impl View {
     }
 
     /// As [`Self::pos`], of a record that may not be one of a trail.
-    pub(crate) fn pos_behind(&self, record: &ReadRecord, marks: &Marks) -> Option<String> {
-        Some(self.pos(record, &Change::decode(record).ok()?, marks))
+    pub(crate) fn pos_behind(&self, record: &ReadRecord, marks: &DedupState) -> Option<String> {
+        Some(self.pos(record, &decode(record).ok()?, marks))
     }
 
     /// The same position, knowing that no record stands between it and offset `next`.
@@ -135,7 +134,12 @@ impl View {
     }
 
     /// The position of a record, given the marks that hold with it.
-    pub(crate) fn pos(&self, record: &ReadRecord, change: &Change<'_>, marks: &Marks) -> String {
+    pub(crate) fn pos(
+        &self,
+        record: &ReadRecord,
+        change: &ChangeEvent<'_>,
+        marks: &DedupState,
+    ) -> String {
         let place = Place {
             offset: record.offset,
             leader_epoch: record.leader_epoch,

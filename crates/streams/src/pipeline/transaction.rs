@@ -5,10 +5,10 @@
 
 use std::collections::{HashMap, HashSet};
 
+use highwater_cdc::decode::DedupState;
 use highwater_connector::Hw;
 use serde_json::{Value, json};
 
-use super::dedup::Marks;
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
@@ -114,7 +114,7 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     /// The client has not had what lies before here: no transaction that was open may be told as whole.
-    pub(crate) fn unseen(self, marks: &Marks) -> Self {
+    pub(crate) fn unseen(self, marks: &DedupState) -> Self {
         Self { headless: marks.lanes.keys().cloned().collect(), ..self }
     }
 
@@ -126,7 +126,7 @@ impl Transactions {
     }
 
     /// A new record is read, shown or not; `marks` are those before it.
-    pub(crate) fn enter(&mut self, hw: &Hw, marks: &Marks) {
+    pub(crate) fn enter(&mut self, hw: &Hw, marks: &DedupState) {
         if marks.generation != Some(hw.generation) {
             self.open.clear();
         }

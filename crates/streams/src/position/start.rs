@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use highwater_cdc::decode::DedupState;
 use highwater_kafka::{KafkaError, ListedOffset, OffsetSpec, ReadRecord, Watermarks};
 use jiff::Timestamp;
 use tokio::sync::{Semaphore, watch};
@@ -17,13 +18,11 @@ use crate::api::error::Refusal;
 use crate::config::Limits;
 use crate::format::gap::Gap;
 use crate::format::metadata::Beginning;
-use crate::pipeline::dedup::Marks;
 use crate::pipeline::stream_context::View;
 use crate::pipeline::transaction::Transactions;
 use crate::resource::qos::OnGone;
 use crate::source::cursor::LastRead;
-use crate::source::decode::Change;
-use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
+use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
 
 /// Questions that one decision takes, at most: two, asked again after a purge and after a wait.
 const MOST_QUESTIONS: usize = 12;
@@ -32,7 +31,7 @@ const MOST_QUESTIONS: usize = 12;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Start {
     pub(crate) begin: Beginning,
-    pub(crate) marks: Marks,
+    pub(crate) marks: DedupState,
     /// The record before, if there is one.
     pub(crate) last: Option<LastRead>,
     /// A position that begins here, too.
@@ -50,7 +49,7 @@ impl Start {
     fn new(requested: &'static str, offset: i64) -> Self {
         Self {
             begin: Beginning { requested, offset },
-            marks: Marks::default(),
+            marks: DedupState::default(),
             last: None,
             pos: None,
             gap: None,
@@ -224,7 +223,7 @@ impl<'a> Opening<'a> {
         Ok(Some(match record {
             None => Found::Nothing,
             Some(record) => Found::Record(
-                Change::decode(record).ok().map(|change| self.view.fingerprint(record, &change)),
+                decode(record).ok().map(|change| self.view.fingerprint(record, &change)),
             ),
         }))
     }

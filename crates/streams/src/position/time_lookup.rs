@@ -8,8 +8,7 @@ use std::time::Duration;
 use highwater_kafka::{KafkaError, OffsetSpec, Watermarks};
 use jiff::Timestamp;
 
-use crate::source::decode::Change;
-use crate::source::log::{Log, Scan, TopicPartition};
+use crate::source::log::{Log, Scan, TopicPartition, decode};
 
 /// What a lookup found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,7 +38,7 @@ pub(crate) async fn by_time(
     let offset = loop {
         let Some(record) = scan.next().await? else { break scan.reached() };
         // What cannot be decoded is not passed over: the session stops there, and says why.
-        let Ok(change) = Change::decode(&record) else { break record.offset };
+        let Ok(change) = decode(&record) else { break record.offset };
         if change.commit_time_us().is_some_and(|commit| commit >= time.as_microsecond()) {
             break record.offset;
         }

@@ -12,12 +12,12 @@ use aes_gcm_siv::aead::{Aead, KeyInit, Payload};
 use aes_gcm_siv::{Aes256GcmSiv, Nonce};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use highwater_cdc::decode::{DedupState, LaneMark};
 use highwater_connector::Generation;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::fingerprint::{Fingerprint, first};
-use crate::pipeline::dedup::{Mark, Marks};
 use crate::resource::config_hash::ContractHash;
 use crate::source::log::TopicPartition;
 
@@ -87,7 +87,7 @@ impl Sealer {
     }
 
     /// The token of the record at `place`, with the marks that hold once it was sent.
-    pub(crate) fn seal(&self, place: &Place, marks: &Marks) -> String {
+    pub(crate) fn seal(&self, place: &Place, marks: &DedupState) -> String {
         let body = encode(place, marks);
         let payload = Payload { msg: &body, aad: &self.head };
         // The cipher refuses only messages of many gigabytes.
@@ -102,7 +102,7 @@ impl Sealer {
     ///
     /// # Errors
     /// When it is damaged or belongs elsewhere.
-    pub(crate) fn open(&self, token: &str) -> Result<(Place, Marks), TokenFault> {
+    pub(crate) fn open(&self, token: &str) -> Result<(Place, DedupState), TokenFault> {
         let bytes = if token.len() > LONGEST { None } else { URL_SAFE_NO_PAD.decode(token).ok() };
         let bytes = bytes.ok_or(TokenFault::Damaged)?;
         let (head, sealed) = bytes.split_first_chunk::<HEAD>().ok_or(TokenFault::Damaged)?;
@@ -136,7 +136,7 @@ fn checksum(head: &[u8; HEAD]) -> [u8; 3] {
 }
 
 /// The body: varints, fixed bytes and texts behind their length, in this order.
-pub(crate) fn encode(place: &Place, marks: &Marks) -> Vec<u8> {
+pub(crate) fn encode(place: &Place, marks: &DedupState) -> Vec<u8> {
     let mut out = Vec::with_capacity(96);
     varint(&mut out, place.offset as u64);
     varint(&mut out, u64::from(place.leader_epoch as u32));
@@ -163,7 +163,7 @@ pub(crate) fn encode(place: &Place, marks: &Marks) -> Vec<u8> {
     out
 }
 
-pub(crate) fn decode(body: &[u8]) -> Option<(Place, Marks)> {
+pub(crate) fn decode(body: &[u8]) -> Option<(Place, DedupState)> {
     let mut body = Body(body);
     let offset = i64::try_from(body.varint()?).ok()?;
     let leader_epoch = u32::try_from(body.varint()?).ok()? as i32;
@@ -175,13 +175,13 @@ pub(crate) fn decode(body: &[u8]) -> Option<(Place, Marks)> {
     let place = Place { offset, leader_epoch, contract, fingerprint, grants, vacant };
     let generation = Generation::from_bits(u64::from_be_bytes(body.array()?));
     let mut marks =
-        Marks { generation: has_generation.then_some(generation), lanes: Default::default() };
+        DedupState { generation: has_generation.then_some(generation), lanes: Default::default() };
     for _ in 0..body.varint()? {
         let lane = body.text()?;
         let position = body.text()?;
         let index = body.varint()?;
         let part = u32::try_from(body.varint()?).ok()?;
-        marks.lanes.insert(lane, Mark { position, index, part, shown: 0 });
+        marks.lanes.insert(lane, LaneMark { position, index, part, shown: 0 });
     }
     if !body.0.is_empty() {
         for mark in marks.lanes.values_mut() {

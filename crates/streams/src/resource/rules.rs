@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::fields::{Fields, MOST, list};
-use crate::source::decode::{Change, Operation};
-use crate::source::image::Image;
 
 const OPERATION_TYPES: [&str; 7] =
     ["DML", "INSERT", "UPDATE", "DELETE", "UPSERT", "TRUNCATE", "DDL"];
@@ -69,7 +68,7 @@ impl Rules {
         self.0.is_empty()
     }
 
-    pub(crate) fn show(&self, change: &Change<'_>) -> bool {
+    pub(crate) fn show(&self, change: &ChangeEvent<'_>) -> bool {
         if self.is_empty() {
             return true;
         }
@@ -112,7 +111,7 @@ impl Filter {
         Self { object_names, operation_types, column_values }
     }
 
-    fn matches(&self, table: Option<&str>, change: &Change<'_>) -> Match {
+    fn matches(&self, table: Option<&str>, change: &ChangeEvent<'_>) -> Match {
         let kind = self.names(table).min(self.has_type(change.operation));
         if kind == Match::No || self.column_values.is_empty() {
             return kind;
@@ -153,7 +152,7 @@ impl Filter {
         (types.is_empty() || types.iter().any(|name| names.contains(&name.as_str()))).into()
     }
 
-    fn has_values(&self, image: &Image<'_>, change: &Change<'_>) -> Match {
+    fn has_values(&self, image: &Image<'_>, change: &ChangeEvent<'_>) -> Match {
         let has = |(column, wanted): (&String, &Vec<Value>)| {
             let value = image.value(column).filter(|_| !change.lacks(column));
             let value = value.and_then(|value| serde_json::from_str(value).ok());

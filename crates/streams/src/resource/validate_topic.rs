@@ -5,8 +5,7 @@ use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord};
 
 use crate::api::error::Refusal;
 use crate::resource::Resource;
-use crate::source::decode::Change;
-use crate::source::log::{Log, TopicPartition};
+use crate::source::log::{Log, TopicPartition, decode};
 
 /// Checks that the topic exists, has the partition, and holds records that can be shown at both ends.
 ///
@@ -62,7 +61,7 @@ fn check_partition(resource: &Resource, partitions: i32) -> Result<(), Refusal> 
 
 async fn check_records(log: &dyn Log, source: &TopicPartition) -> Result<(), Refusal> {
     let ends = ends(log, source).await.map_err(|error| Refusal::log_unavailable(&error))?;
-    match ends.iter().find_map(|record| Change::decode(record).err()) {
+    match ends.iter().find_map(|record| decode(record).err()) {
         None => Ok(()),
         Some(error) => Err(refused(
             "trail_undecodable",

@@ -1,11 +1,11 @@
 //! Why a connection ends: the close code, and the record before it that says more.
 
+use highwater_cdc::decode::DecodeError;
 use highwater_kafka::KafkaError;
 use serde_json::{Value, json};
 
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
-use crate::source::decode::Undecodable;
 use crate::source::log::TopicPartition;
 
 /// WebSocket close codes. Those from 4000 on are ours.
@@ -139,7 +139,7 @@ impl Ending {
         )
     }
 
-    pub(crate) fn undecodable(source: &TopicPartition, error: &Undecodable) -> Self {
+    pub(crate) fn undecodable(source: &TopicPartition, error: &DecodeError) -> Self {
         let TopicPartition { topic, partition } = source;
         let behind = error.offset + 1;
         Self::closed(

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 
-use highwater_kafka::{KafkaError, NewTopic, OffsetSpec, ReadRecord};
+use highwater_kafka::{KafkaError, NewTopic, ReadRecord};
 use tokio::sync::{Mutex, oneshot};
 use uuid::Uuid;
 
@@ -73,7 +73,7 @@ impl Leases {
         let Some(topic) = self.topic.as_ref().filter(|_| !book.holders.is_empty()) else {
             return Ok(());
         };
-        let start = log.list_offset(topic, OffsetSpec::Earliest).await?.map_or(0, |it| it.offset);
+        let start = log.start_offset(topic).await?;
         let mut claims = Scan::new(log, topic, book.followed.max(start)..i64::MAX);
         while let Some(claim) = claims.next().await? {
             book.take(&claim);

@@ -6,6 +6,7 @@ use std::fmt;
 use std::ops::Range;
 
 use async_trait::async_trait;
+use highwater_cdc::decode::{ChangeEvent, DecodeError};
 use highwater_kafka::{
     EpochEnd, Fetched, KafkaError, ListedOffset, NewTopic, OffsetSpec, OpenTransaction, ReadRecord,
     TopicDescription, Watermarks,
@@ -65,6 +66,11 @@ pub(crate) trait Log: Send + Sync {
         spec: OffsetSpec,
     ) -> Result<Option<ListedOffset>, KafkaError>;
 
+    /// Returns the first offset that is retained.
+    async fn start_offset(&self, at: &TopicPartition) -> Result<i64, KafkaError> {
+        Ok(self.list_offset(at, OffsetSpec::Earliest).await?.map_or(0, |listed| listed.offset))
+    }
+
     /// Where an epoch ended.
     async fn epoch_end(
         &self,
@@ -89,6 +95,12 @@ pub(crate) trait Log: Send + Sync {
 
     /// Closes what writes, before the log ends.
     async fn close(&self) {}
+}
+
+/// Decodes a fetched record as a change event.
+pub(crate) fn decode(record: &ReadRecord) -> Result<ChangeEvent<'_>, DecodeError> {
+    let ReadRecord { offset, key, value, headers, .. } = record;
+    ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers)
 }
 
 /// The record at an offset, or the next behind markers and what was aborted.

@@ -1,7 +1,6 @@
 pub(crate) mod cursor;
-pub(crate) mod decode;
-pub(crate) mod image;
 pub(crate) mod kafka_log;
 pub(crate) mod log;
+pub(crate) mod overlap;
 pub(crate) mod retention;
 pub(crate) mod schema_cache;

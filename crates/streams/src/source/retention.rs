@@ -104,7 +104,7 @@ pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], Kafk
     let Some(next) = behind.map(|session| session.progress.lock().next).min() else {
         return Ok([0.0; 2]);
     };
-    let start = log.list_offset(&source, OffsetSpec::Earliest).await?.map_or(0, |it| it.offset);
+    let start = log.start_offset(&source).await?;
     let end = log.list_offset(&source, OffsetSpec::Latest).await?.map_or(0, |it| it.offset);
     let (seconds, limits) =
         (age(log, &source, next.max(start)).await?, limits(log, &source.topic).await?);

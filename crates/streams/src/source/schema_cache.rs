@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use highwater_cdc::schema::topic;
 use highwater_connector::{TableDescription, TableKey, schema_topic};
-use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord};
+use highwater_kafka::{KafkaError, ReadRecord};
 use parking_lot::{Mutex as SyncMutex, RwLock};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -99,7 +100,7 @@ impl Tables {
         loop {
             let fetched = match self.log.fetch(&self.source, *next, AT_ONCE).await {
                 Err(error) if error.code() == Some(OFFSET_OUT_OF_RANGE) => {
-                    *next = self.log_start().await?;
+                    *next = self.log.start_offset(&self.source).await?;
                     self.log.fetch(&self.source, *next, AT_ONCE).await?
                 }
                 other => other?,
@@ -112,21 +113,12 @@ impl Tables {
         }
     }
 
-    async fn log_start(&self) -> Result<i64, KafkaError> {
-        let earliest = self.log.list_offset(&self.source, OffsetSpec::Earliest).await?;
-        Ok(earliest.map_or(0, |earliest| earliest.offset))
-    }
-
     fn take(&self, record: &ReadRecord) {
-        let Some(key) = record.key.as_deref().and_then(|key| serde_json::from_slice(key).ok())
-        else {
-            return;
-        };
-        let table = record.value.as_deref().map(serde_json::from_slice::<TableDescription>);
-        match table {
-            Some(Ok(table)) => drop(self.known.write().insert(key, Arc::new(table))),
-            None => drop(self.known.write().remove(&key)),
-            Some(Err(error)) => tracing::warn!(
+        match topic::read(record.key.as_deref(), record.value.as_deref()) {
+            Ok(Some((key, Some(table)))) => drop(self.known.write().insert(key, Arc::new(table))),
+            Ok(Some((key, None))) => drop(self.known.write().remove(&key)),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(
                 topic = self.source.topic,
                 offset = record.offset,
                 %error,

@@ -1,5 +1,6 @@
 //! The JSON of each kind of record, letter by letter.
 
+use highwater_cdc::decode::DedupState;
 use highwater_connector::{ColumnStates, Hw};
 use highwater_kafka::{ReadRecord, TopicDescription};
 use serde_json::{Value, json};
@@ -10,7 +11,6 @@ use crate::fanout::batch::Batch;
 use crate::format::gap::Gap;
 use crate::format::metadata::{self, Beginning};
 use crate::format::schema;
-use crate::pipeline::dedup::Marks;
 use crate::pipeline::processor::{Feed, Outcome};
 use crate::pipeline::stream_context::View;
 use crate::resource::Resource;
@@ -31,7 +31,7 @@ fn view(encoding: Encoding) -> View {
 /// The record's JSON under an encoding, its `pos` replaced by three dots.
 fn shown(encoding: &Encoding, record: &ReadRecord) -> String {
     let view = view(encoding.clone());
-    let mut feed = Feed::new(view, QualityOfService::ExactlyOnce, Marks::default());
+    let mut feed = Feed::new(view, QualityOfService::ExactlyOnce, DedupState::default());
     feed.describe(&orders(1).into(), &mut Batch::default());
     let mut batch = Batch::default();
     assert_eq!(feed.take(record, &mut batch), Ok(Outcome::Sent));
@@ -290,6 +290,6 @@ fn what_is_no_record_of_a_trail_is_told() {
     later.headers[0].1 = bytes::Bytes::from_static(br#"{"v":9,"g":"1","pos":"","i":0}"#);
     bad.push(later);
     for record in bad {
-        assert!(crate::source::decode::Change::decode(&record).is_err(), "{record:?}");
+        assert!(crate::source::log::decode(&record).is_err(), "{record:?}");
     }
 }

@@ -2,6 +2,7 @@
 //! together, and nothing is lost or shown twice wherever source and client break off.
 
 use bytes::Bytes;
+use highwater_cdc::decode::DedupState;
 use highwater_connector::Hw;
 use highwater_kafka::{ReadRecord, TopicDescription, partition_of};
 use proptest::prelude::*;
@@ -11,7 +12,6 @@ use uuid::Uuid;
 use super::client::{Server, config, log};
 use super::trails::{envelope, hw, orders, snapshot};
 use crate::fanout::batch::Batch;
-use crate::pipeline::dedup::Marks;
 use crate::pipeline::processor::{Feed, Outcome};
 use crate::pipeline::stream_context::View;
 use crate::resource::encoding::Encoding;
@@ -134,7 +134,7 @@ fn view(partitions: i32) -> View {
 type Shown = (String, u64, i64, String);
 
 /// A client that resumes behind the record at `from`, and leaves after `most` records.
-fn visit(trail: &[ReadRecord], from: i64, marks: Marks, qos: QualityOfService) -> Vec<Shown> {
+fn visit(trail: &[ReadRecord], from: i64, marks: DedupState, qos: QualityOfService) -> Vec<Shown> {
     let mut feed = Feed::new(view(PARTITIONS), qos, marks);
     let mut shown = Vec::new();
     for record in trail.iter().filter(|record| record.offset > from) {
@@ -167,7 +167,7 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
         }
     }
     let strict = QualityOfService::ExactlyOnce;
-    let whole = visit(&trail, -1, Marks::default(), strict);
+    let whole = visit(&trail, -1, DedupState::default(), strict);
     let seen: Vec<(String, u64)> = whole.iter().map(|(op, id, ..)| (op.clone(), *id)).collect();
     assert_eq!(seen, expected, "{events:?} {steps:?}");
     // Whichever record a client comes back with, it sees the rest, with the same positions.
@@ -176,7 +176,9 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
         assert_eq!(visit(&trail, *offset, marks, strict), whole[at + 1..], "{events:?} {steps:?}");
     }
     // Duplicates that pass bear the positions that others see.
-    for (_, _, offset, pos) in visit(&trail, -1, Marks::default(), QualityOfService::AtLeastOnce) {
+    for (_, _, offset, pos) in
+        visit(&trail, -1, DedupState::default(), QualityOfService::AtLeastOnce)
+    {
         assert!(whole.iter().all(|other| other.2 != offset || other.3 == pos));
         let (event, part, _) = &written[offset as usize];
         assert!(events[*event] != Event::Change || *part == 2, "a part was shown alone");
@@ -197,7 +199,8 @@ proptest! {
 
 /// The records that a client is shown of a partition.
 fn shown(partitions: i32, records: &[ReadRecord]) -> Vec<Value> {
-    let mut feed = Feed::new(view(partitions), QualityOfService::ExactlyOnce, Marks::default());
+    let mut feed =
+        Feed::new(view(partitions), QualityOfService::ExactlyOnce, DedupState::default());
     let mut batch = Batch::default();
     for (record, offset) in records.iter().zip(0..) {
         let record = ReadRecord { offset, ..record.clone() };

@@ -7,8 +7,8 @@ use super::client::{Server, log};
 use super::memory::MemoryLog;
 use super::sessions::pos;
 use super::trails::{TRAIL, hw, insert, record};
-use crate::pipeline::unordered_dedup::Overlap;
 use crate::source::log::TopicPartition;
+use crate::source::overlap::read_back;
 
 /// Of the row that was committed at this time.
 fn unordered(time: i64, repeats_from: i64) -> Hw {
@@ -48,11 +48,11 @@ async fn reading_back_passes_a_long_overlap_to_the_page_that_was_in_flight() {
     append(&log, [9_000, 1], 0);
     append(&log, (10..3_000).chain([5_000]).chain(10..3_000), 10);
     let (end, source) = (log.records(TRAIL).len() as i64, TopicPartition::first(TRAIL));
-    let mut overlap = Overlap::read_back(&*log, &source, (end, 4_000), 5).await.unwrap();
+    let mut overlap = read_back(&*log, &source, (end, 4_000), 5).await.unwrap();
     assert_eq!(
-        [2_999, 5_000, 9_000].map(|time| overlap.has(&unordered(time, 0))),
+        [2_999, 5_000, 9_000].map(|time| overlap.contains(&unordered(time, 0))),
         [false, true, false]
     );
-    overlap.note(&unordered(6_000, 5_001), 5_001);
-    assert!(!overlap.has(&unordered(5_000, 0)));
+    overlap.insert(&unordered(6_000, 5_001), 5_001);
+    assert!(!overlap.contains(&unordered(5_000, 0)));
 }

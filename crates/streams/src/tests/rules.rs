@@ -6,7 +6,7 @@ use super::client::Server;
 use super::sessions::{pos, rows};
 use super::trails::{TRAIL, envelope, hw, record};
 use crate::resource::Resource;
-use crate::source::decode::Change;
+use crate::source::log::decode;
 
 const CHANGES: [(&str, &str); 7] = [
     ("open", r#""op":"c","after":{"id":1,"state":"open"}"#),
@@ -27,7 +27,7 @@ fn shown(rules: &[(&str, Value)]) -> String {
     let resource = parse(&rules.collect()).unwrap();
     assert_eq!(Resource::parse(&resource.to_json()).as_ref(), Ok(&resource));
     let is_shown =
-        |rest| resource.rules.show(&Change::decode(&record(&hw(1, 0), &envelope(rest))).unwrap());
+        |rest| resource.rules.show(&decode(&record(&hw(1, 0), &envelope(rest))).unwrap());
     CHANGES
         .iter()
         .filter(|(_, rest)| is_shown(rest))

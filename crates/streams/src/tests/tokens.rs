@@ -2,12 +2,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use highwater_cdc::decode::DedupState;
 use highwater_connector::{Generation, Hw};
 use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::trails::hw;
-use crate::pipeline::dedup::Marks;
 use crate::position::fingerprint::Fingerprint;
 use crate::position::query::{Begin, ConnectionRequest};
 use crate::position::token::{Place, Sealer, TokenFault};
@@ -26,8 +26,8 @@ fn place() -> Place {
     }
 }
 
-fn marks() -> Marks {
-    let mut marks = Marks::default();
+fn marks() -> DedupState {
+    let mut marks = DedupState::default();
     marks.advance(&hw(0x01A2_B3C8, 4));
     marks.advance(&Hw { lane: Some("other".to_owned()), part: 2, ..hw(7, 300) });
     marks
@@ -165,7 +165,7 @@ proptest! {
             contract: ContractHash(contract),
             fingerprint: Fingerprint(fingerprint),
         };
-        let mut marks = Marks::default();
+        let mut marks = DedupState::default();
         for (lane, position, index, part) in lanes {
             let generation = Generation::from_bits(generation);
             marks.advance(&Hw { generation, lane: Some(lane), position, index, part, ..hw(0, 0) });

@@ -1,4 +1,4 @@
-//! Row images, column by column; each value stays the text that it was.
+//! Splits a row image into columns without parsing their values.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,15 +7,18 @@ use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// The columns of an image, in order, each value as its JSON text.
-pub(crate) struct Image<'a>(pub(crate) Vec<(Cow<'a, str>, &'a str)>);
+/// The columns of a row image in order: each name with its value's JSON text.
+pub struct Image<'a>(pub Vec<(Cow<'a, str>, &'a str)>);
 
 impl<'a> Image<'a> {
-    pub(crate) fn parse(image: &'a RawValue) -> Option<Self> {
+    /// Splits an image. Returns `None` if it is not a JSON object.
+    pub fn parse(image: &'a RawValue) -> Option<Self> {
         serde_json::from_str(image.get()).ok()
     }
 
-    pub(crate) fn value(&self, column: &str) -> Option<&'a str> {
+    /// Returns the JSON text of a column's value.
+    #[inline]
+    pub fn value(&self, column: &str) -> Option<&'a str> {
         self.0.iter().find(|(name, _)| name == column).map(|(_, value)| *value)
     }
 }
@@ -44,6 +47,6 @@ impl<'de> Visitor<'de> for Columns {
     }
 }
 
-/// A member name, borrowed where it holds no escape.
+/// A member name, borrowed unless it contains an escape.
 #[derive(Deserialize)]
 struct Name<'a>(#[serde(borrow)] Cow<'a, str>);

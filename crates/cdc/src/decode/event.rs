@@ -1,0 +1,267 @@
+//! Decodes a change record: the `hw` and `hw.states` headers and the JSON envelope (rule R1).
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use highwater_connector::{
+    ColumnStates, HW_HEADER, Hw, NEW_KEY_HEADER, OLD_KEY_HEADER, STATES_HEADER, contained_name,
+    qualified_name,
+};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+/// The kind of a change event.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Operation {
+    /// A row was inserted.
+    Insert,
+    /// A row was updated.
+    Update,
+    /// A row was deleted.
+    Delete,
+    /// The record without a value that follows a delete, so that compaction removes the key.
+    Tombstone,
+    /// A table was truncated.
+    Truncate,
+    /// A table's definition changed.
+    Ddl,
+    /// A row read by a snapshot.
+    SnapshotRow,
+    /// The snapshot of a table starts.
+    SnapshotBegin,
+    /// The snapshot of a table is complete.
+    SnapshotEnd,
+}
+
+/// A decoded change record. Images and texts borrow from the record's bytes.
+#[derive(Debug)]
+pub struct ChangeEvent<'a> {
+    /// The position in the source's history.
+    pub hw: Hw,
+    /// The record's identity as text (rule P4).
+    pub id: String,
+    /// The qualified table name, as [`Self::qualified_table`] returns it.
+    pub table: Option<String>,
+    /// The columns whose values are placeholders.
+    pub states: ColumnStates,
+    /// The kind of event.
+    pub operation: Operation,
+    /// The record's value.
+    pub envelope: Envelope<'a>,
+    /// The other record's key, if this is the delete or the create of a key change.
+    pub other_key: Option<&'a [u8]>,
+}
+
+/// The members of the envelope that readers use, as unparsed JSON.
+#[derive(Debug, Deserialize)]
+pub struct Envelope<'a> {
+    #[serde(borrow)]
+    op: Cow<'a, str>,
+    /// The row before the change. For a tombstone, the key columns.
+    #[serde(borrow, default)]
+    pub before: Option<&'a RawValue>,
+    /// The row after the change.
+    #[serde(borrow, default)]
+    pub after: Option<&'a RawValue>,
+    #[serde(borrow)]
+    source: Source<'a>,
+    /// The statement of a DDL event.
+    #[serde(borrow, default)]
+    pub ddl: Option<&'a RawValue>,
+    /// Whether the source derived the statement by comparing two table versions.
+    #[serde(default)]
+    pub ddl_inferred: bool,
+    /// The source position of a snapshot, on its begin and end marks.
+    #[serde(borrow, default)]
+    pub point: Option<&'a RawValue>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct Source<'a> {
+    #[serde(borrow, default)]
+    name: Option<Cow<'a, str>>,
+    #[serde(borrow, default)]
+    db: Option<Cow<'a, str>>,
+    #[serde(borrow, default)]
+    schema: Option<Cow<'a, str>>,
+    #[serde(borrow, default)]
+    table: Option<Cow<'a, str>>,
+    #[serde(borrow, default)]
+    pdb: Option<Cow<'a, str>>,
+    #[serde(default)]
+    ts_us: Option<i64>,
+    #[serde(default)]
+    ts_ms: Option<i64>,
+}
+
+impl Source<'_> {
+    fn qualified_table(&self) -> Option<String> {
+        let Self { db, schema, table, pdb, .. } = self;
+        let table = table.as_deref().filter(|table| !table.is_empty())?;
+        let qualifier = [schema, db].into_iter().flatten().find(|part| !part.is_empty());
+        Some(match (qualifier, pdb) {
+            (Some(qualifier), Some(pdb)) => contained_name(pdb, qualifier, table),
+            (Some(qualifier), None) => qualified_name(qualifier, table),
+            (None, _) => table.to_owned(),
+        })
+    }
+}
+
+/// A record is not a change record.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the record at offset {offset} is not one of a trail: {detail}")]
+pub struct DecodeError {
+    /// The record's offset.
+    pub offset: i64,
+    /// The reason. It never quotes a column value.
+    pub detail: String,
+}
+
+/// Reads a record's `hw` header. Returns `None` if the header is missing or unreadable.
+pub fn hw_header(headers: &[(String, Bytes)]) -> Option<Hw> {
+    Hw::decode(header(headers, HW_HEADER)?).ok()
+}
+
+fn header<'a>(headers: &'a [(String, Bytes)], name: &str) -> Option<&'a [u8]> {
+    headers.iter().find(|(header, _)| header == name).map(|(_, value)| &value[..])
+}
+
+impl<'a> ChangeEvent<'a> {
+    /// Decodes a record. `offset` is used only in the error.
+    ///
+    /// # Errors
+    /// If the `hw` header is missing, a header is unreadable, or the value is not a known envelope.
+    pub fn decode(
+        offset: i64,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        headers: &'a [(String, Bytes)],
+    ) -> Result<Self, DecodeError> {
+        let fault = |detail: String| DecodeError { offset, detail };
+        let hw = header(headers, HW_HEADER).ok_or_else(|| fault("no header hw".to_owned()))?;
+        let hw = Hw::decode(hw).map_err(|error| fault(error.to_string()))?;
+        let states = match header(headers, STATES_HEADER) {
+            Some(header) => ColumnStates::decode(header)
+                .map_err(|error| fault(format!("header hw.states: {error}")))?,
+            None => ColumnStates::default(),
+        };
+        let (operation, envelope) = content(key, value, &hw).map_err(fault)?;
+        let other_key = match operation {
+            Operation::Delete => header(headers, NEW_KEY_HEADER),
+            Operation::Insert => header(headers, OLD_KEY_HEADER),
+            _ => None,
+        };
+        let (id, table) = (hw.record_id_text(), envelope.source.qualified_table());
+        Ok(Self { hw, id, table, states, operation, envelope, other_key })
+    }
+
+    /// Returns the connector's `topic.prefix`, which names its schema topic.
+    #[inline]
+    pub fn server(&self) -> Option<&str> {
+        self.envelope.source.name.as_deref()
+    }
+
+    /// Returns `schema.table`, or `database.table` if the source has no schemas, after the name of
+    /// the pluggable database if there is one. Returns `None` for an event without a table.
+    #[inline]
+    pub fn qualified_table(&self) -> Option<&str> {
+        self.table.as_deref()
+    }
+
+    /// Returns the database, schema and table names that the source provided.
+    #[inline]
+    pub fn name_parts(&self) -> [Option<&str>; 3] {
+        let Source { db, schema, table, .. } = &self.envelope.source;
+        [db, schema, table].map(|part| part.as_deref().filter(|part| !part.is_empty()))
+    }
+
+    /// Returns whether the column's new value is unchanged or unavailable.
+    #[inline]
+    pub fn lacks(&self, column: &str) -> bool {
+        self.states.unchanged.iter().chain(&self.states.unavailable).any(|name| name == column)
+    }
+
+    /// Returns the table and version that describe the images, if the event has any.
+    #[inline]
+    pub fn table_key(&self) -> Option<(&str, u32)> {
+        let has_image = self.envelope.before.is_some() || self.envelope.after.is_some();
+        let version = self.hw.table_version.filter(|_| has_image)?;
+        Some((self.qualified_table()?, version))
+    }
+
+    /// Returns the commit time in microseconds since the Unix epoch.
+    #[inline]
+    pub fn commit_time_us(&self) -> Option<i64> {
+        let source = &self.envelope.source;
+        let millis = || source.ts_ms.and_then(|ms| ms.checked_mul(1_000));
+        self.hw.commit_time_us.or(source.ts_us).or_else(millis)
+    }
+}
+
+/// Parses a record's value, or the key of a tombstone.
+fn content<'a>(
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    hw: &Hw,
+) -> Result<(Operation, Envelope<'a>), String> {
+    let Some(value) = value else {
+        // A tombstone follows its delete, so it is never the first part of an event.
+        let key = key.filter(|_| hw.part > 0).ok_or("no value")?;
+        let key = key_columns(key).ok_or("no value, and the key is no JSON object")?;
+        return Ok((Operation::Tombstone, Envelope::of_tombstone(key)));
+    };
+    // Validating UTF-8 once is cheaper than validating each string.
+    let value = str::from_utf8(value).map_err(|error| format!("value: {error}"))?;
+    // The parser's message would quote the value, which the client may not be allowed to see.
+    let envelope: Envelope<'_> = serde_json::from_str(value)
+        .map_err(|error| format!("value: no envelope, at byte {}", error.column()))?;
+    let operation =
+        operation(&envelope.op).ok_or_else(|| format!("op {:?} is not known", envelope.op))?;
+    Ok((operation, envelope))
+}
+
+impl<'a> Envelope<'a> {
+    fn of_tombstone(key: &'a RawValue) -> Self {
+        Self {
+            op: Cow::Borrowed("d"),
+            before: Some(key),
+            after: None,
+            source: Source::default(),
+            ddl: None,
+            ddl_inferred: false,
+            point: None,
+        }
+    }
+}
+
+/// Returns a key's JSON object, without the `schema` and `payload` wrapper of Connect's converter.
+pub fn key_columns(key: &[u8]) -> Option<&RawValue> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct WithSchema<'a> {
+        #[serde(borrow, rename = "schema")]
+        _schema: &'a RawValue,
+        #[serde(borrow)]
+        payload: &'a RawValue,
+    }
+    let columns = match serde_json::from_slice::<WithSchema<'_>>(key) {
+        Ok(wrapped) => wrapped.payload,
+        Err(_) => serde_json::from_slice(key).ok()?,
+    };
+    columns.get().starts_with('{').then_some(columns)
+}
+
+/// Parses `op`: Debezium's letters and Highwater's additions.
+fn operation(op: &str) -> Option<Operation> {
+    Some(match op {
+        "c" => Operation::Insert,
+        "u" => Operation::Update,
+        "d" => Operation::Delete,
+        "t" => Operation::Truncate,
+        "r" => Operation::SnapshotRow,
+        "ddl" => Operation::Ddl,
+        "snapshot_begin" => Operation::SnapshotBegin,
+        "snapshot_end" => Operation::SnapshotEnd,
+        _ => return None,
+    })
+}

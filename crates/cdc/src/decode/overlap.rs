@@ -1,0 +1,39 @@
+//! Duplicate detection for sources without an order (rule P5).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use highwater_connector::Hw;
+use sha2::{Digest, Sha256};
+
+/// The identities of the records that an unordered source may still repeat. Clones share memory
+/// until one of them changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Overlap(Arc<BTreeSet<(i64, [u8; 16])>>);
+
+/// Returns the commit time and a hash of the identity, which includes the generation.
+fn key(hw: &Hw) -> (i64, [u8; 16]) {
+    let hash = Sha256::digest(hw.record_id_text());
+    (hw.commit_time_us.unwrap_or_default(), std::array::from_fn(|at| hash[at]))
+}
+
+impl Overlap {
+    /// The most identities that are kept. Repeats of further records are not detected.
+    pub const CAPACITY: usize = 250_000;
+
+    /// Returns whether the record was seen before.
+    pub fn contains(&self, hw: &Hw) -> bool {
+        self.0.contains(&key(hw))
+    }
+
+    /// Remembers a record, and forgets those committed before `from` ([`Hw::repeats_from_us`]).
+    pub fn insert(&mut self, hw: &Hw, from: i64) {
+        let keys = Arc::make_mut(&mut self.0);
+        while keys.first().is_some_and(|(time, _)| *time < from) {
+            keys.pop_first();
+        }
+        if keys.len() < Self::CAPACITY {
+            keys.insert(key(hw));
+        }
+    }
+}

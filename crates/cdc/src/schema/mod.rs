@@ -1,0 +1,3 @@
+//! Table schemas and the schema topic.
+
+pub mod topic;
