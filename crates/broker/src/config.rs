@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use highwater_access::{Access, SubjectRules};
 use highwater_log::Overrides;
+use highwater_net::tls::ServerTls;
 
 use crate::auth::sasl::SaslSettings;
-use crate::auth::tls::Tls;
 
 /// Settings of a broker. [`BrokerConfig::local`] has the defaults.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct BrokerConfig {
     /// How clients log in, where they have to.
     pub sasl: SaslSettings,
     /// TLS, if there is to be any.
-    pub tls: Option<Arc<Tls>>,
+    pub tls: Option<Arc<ServerTls>>,
     /// Which user a client certificate stands for.
     pub subjects: SubjectRules,
     /// The one broker's id.

@@ -39,7 +39,7 @@ pub use highwater_coordinator::{
 };
 
 pub use auth::sasl::SaslSettings;
-pub use auth::tls::{ClientCertificates, Tls, TlsError, TlsFiles};
 pub use counters::describe_metrics;
 pub use error::BrokerError;
-pub use network::connection_limit::{Door, Loss, Place};
+pub use highwater_net::tls::{ClientCertificates, ServerTls as Tls, TlsError, TlsFiles};
+pub use highwater_net::{ConnectionLimiter as Door, ConnectionSlot as Place, Eviction as Loss};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use highwater_config::{Config, ConfigKey, Importance, KeyType, Problem};
+use highwater_net::Backoff;
 use parking_lot::Mutex;
 
 use crate::avro::AvroSchema;
@@ -12,7 +13,7 @@ use crate::cache::Cache;
 use crate::converter::Role;
 use crate::error::DataError;
 use crate::plain::checked;
-use crate::registry::{Login, Patience, Registry, Server};
+use crate::registry::{Login, Registry, RequestPolicy, Server};
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
 
@@ -292,13 +293,12 @@ fn registry(config: &Config) -> Result<Registry, Vec<Problem>> {
     if servers.is_empty() {
         return Err(vec![Problem::new(URL, "must name one address at least")]);
     }
-    let patience = Patience {
-        connect: config.millis(CONNECT_TIMEOUT),
-        answer: config.millis(READ_TIMEOUT),
+    let policy = RequestPolicy {
+        connect_timeout: config.millis(CONNECT_TIMEOUT),
+        response_timeout: config.millis(READ_TIMEOUT),
         retries: u32::try_from(config.int(RETRIES)).unwrap_or(0),
-        wait: config.millis(RETRY_WAIT),
-        longest_wait: config.millis(RETRY_WAIT_MAX),
+        backoff: Backoff::new(config.millis(RETRY_WAIT), config.millis(RETRY_WAIT_MAX)),
     };
     let trust = Some(config.text(TRUST)).filter(|file| !file.is_empty());
-    Registry::new(servers, patience, trust).map_err(|what| vec![Problem::new(TRUST, what)])
+    Registry::new(servers, policy, trust).map_err(|what| vec![Problem::new(TRUST, what)])
 }

@@ -28,7 +28,6 @@
 //! ```
 
 mod admin;
-mod backoff;
 mod config;
 mod consumer;
 mod counters;

@@ -22,6 +22,13 @@ pub struct Backoff {
     attempts: u32,
 }
 
+/// From 20 ms to 1 s with half jitter, which suits retries against a nearby server.
+impl Default for Backoff {
+    fn default() -> Self {
+        Self::new(Duration::from_millis(20), Duration::from_secs(1)).with_jitter(Jitter::Half)
+    }
+}
+
 impl Backoff {
     /// Creates a backoff without jitter.
     pub const fn new(first: Duration, max: Duration) -> Self {

@@ -23,8 +23,7 @@ pub struct Driver {
 
 impl Driver {
     pub(crate) fn login(&self, database: &DatabaseSettings, queries: &QuerySettings) -> Login {
-        // The driver takes the process's provider, and panics where there are two and none was chosen.
-        let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+        highwater_net::tls::install_default_provider();
         let mut all = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, threads| Arc::strong_count(threads) > 1);
         let threads = Arc::clone(all.entry(format!("{database:?}")).or_default());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use highwater_connector::{Config, Problem};
+use highwater_net::Jitter;
 use tokio::time::Instant;
 
 use crate::answer::Fault;
@@ -34,7 +35,8 @@ impl Retries {
     }
 
     pub(crate) const fn begin(self) -> Backoff {
-        Backoff { retries: self, failures: 0, since: None }
+        let delays = highwater_net::Backoff::new(self.initial, self.max).with_jitter(Jitter::Full);
+        Backoff { retries: self, delays, since: None }
     }
 }
 
@@ -42,7 +44,7 @@ impl Retries {
 #[derive(Debug)]
 pub(crate) struct Backoff {
     retries: Retries,
-    pub(crate) failures: usize,
+    delays: highwater_net::Backoff,
     since: Option<Instant>,
 }
 
@@ -53,14 +55,16 @@ impl Backoff {
             self.since = None;
             return Duration::ZERO;
         }
-        let longest = self.retries.initial.saturating_mul(1 << self.failures.min(30));
-        self.failures += 1;
         self.since.get_or_insert_with(Instant::now);
-        longest.min(self.retries.max).mul_f64((self.retries.jitter)())
+        self.delays.next_delay_with((self.retries.jitter)())
+    }
+
+    pub(crate) const fn failures(&self) -> usize {
+        self.delays.attempts() as usize
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
         let is_late = self.since.is_some_and(|since| since.elapsed() > self.retries.elapsed);
-        is_late || self.failures >= self.retries.attempts
+        is_late || self.failures() >= self.retries.attempts
     }
 }

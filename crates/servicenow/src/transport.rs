@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_connector::{AllowedPaths, Config, Problem};
+use highwater_net::http::{client_builder, read_response};
 use http::{Request, Response};
 
 use crate::{keys, tls};
@@ -41,14 +42,11 @@ pub(crate) struct Http {
 
 impl Http {
     pub(crate) fn new(config: &Config, allowed: &AllowedPaths) -> Result<Self, Problem> {
-        let builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls::client_config(config, allowed)?)
+        let builder = client_builder(tls::client_config(config, allowed)?)
             .connect_timeout(config.millis(keys::CONNECT_TIMEOUT))
             .user_agent(config.text(keys::USER_AGENT))
-            .redirect(reqwest::redirect::Policy::none())
-            .retry(reqwest::retry::never())
-            .pool_idle_timeout(IDLE)
-            .no_proxy();
+            .gzip(true)
+            .pool_idle_timeout(IDLE);
         let builder = proxy(config)?.into_iter().fold(builder, reqwest::ClientBuilder::proxy);
         let client =
             builder.build().map_err(|error| Problem::new(keys::USER_AGENT, causes(error)))?;
@@ -70,15 +68,9 @@ fn proxy(config: &Config) -> Result<Option<reqwest::Proxy>, Problem> {
 impl Transport for Http {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Unanswered> {
         let request = request.try_into().map_err(unanswered)?;
-        let mut answer = self.client.execute(request).await.map_err(unanswered)?;
-        let mut body = Vec::new();
-        while let Some(chunk) = answer.chunk().await.map_err(unanswered)? {
-            if body.len() + chunk.len() > self.max_bytes {
-                return Err(Unanswered::TooLarge);
-            }
-            body.extend_from_slice(&chunk);
-        }
-        Ok(Response::from(answer).map(|_| body.into()))
+        let response = self.client.execute(request).await.map_err(unanswered)?;
+        let response = read_response(response, self.max_bytes).await.map_err(unanswered)?;
+        response.ok_or(Unanswered::TooLarge)
     }
 }
 
@@ -87,9 +79,8 @@ fn unanswered(error: reqwest::Error) -> Unanswered {
     if is_unsent { Unanswered::Unsent(causes(error)) } else { Unanswered::Cut(causes(error)) }
 }
 
-/// The last of them is the one that says something.
+/// Joins the whole chain, because only the root cause is specific.
 fn causes(error: reqwest::Error) -> String {
-    let error: &dyn std::error::Error = &error.without_url();
-    let chain = std::iter::successors(Some(error), |error| error.source());
-    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    let error = error.without_url();
+    highwater_net::http::causes(&error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

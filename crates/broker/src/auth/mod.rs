@@ -4,6 +4,5 @@ mod groups;
 mod records;
 pub(crate) mod sasl;
 pub(crate) mod session;
-pub(crate) mod tls;
 mod topics;
 mod transactions;

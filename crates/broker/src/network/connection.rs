@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_access::Principal;
 use highwater_coordinator::blocking;
+use highwater_net::{ConnectionSlot, Eviction};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::connection_limit::{Loss, Place};
 use super::frame::{Frame, FrameError, FramePolicy, FrameReader};
 use super::min_rate::{Pace, TooSlow};
 use super::sendfile_writer::Outlet;
@@ -71,15 +71,15 @@ pub(crate) async fn serve(
     node: Arc<Node>,
     stream: TcpStream,
     peer: SocketAddr,
-    (place, loss): (Place, Loss),
+    (slot, eviction): (ConnectionSlot, Eviction),
 ) -> Result<(), ConnectionError> {
     stream.set_nodelay(true)?;
     let entered = tokio::select! {
         entered = Box::pin(enter(node, stream, peer)) => entered?,
-        () = loss.came() => return Err(ConnectionError::Replaced),
+        () = eviction.came() => return Err(ConnectionError::Replaced),
     };
     let Some(entered) = entered else { return Ok(()) };
-    place.keep();
+    slot.keep();
     // Most of a connection's memory; who only connects does not get it.
     Box::pin(answer_requests(entered)).await
 }

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use highwater_net::{ConnectionLimiter, ConnectionSlot, Eviction};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::connection::{self, ConnectionError, stopped};
-use super::connection_limit::{Door, Loss, Place};
 use crate::counters::{self, OpenConnection};
 use crate::state::Node;
 
@@ -16,17 +16,21 @@ pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     let mut stopping = node.stopping.clone();
     let limits = &node.config.limits;
-    let (places, per_address) = (limits.connections, limits.connections_per_address);
-    let mut door =
-        Door::with_places_per_address("Kafka", places, per_address, counters::turned_away);
+    let (limit, per_address) = (limits.connections, limits.connections_per_address);
+    let mut limiter = ConnectionLimiter::with_places_per_address(
+        "Kafka",
+        limit,
+        per_address,
+        counters::turned_away,
+    );
     loop {
         tokio::select! {
             biased;
             () = stopped(&mut stopping) => break,
             Some(ended) = connections.join_next() => report_panic(ended),
             accepted = listener.accept() => {
-                if let Some((stream, peer, place)) = door.admit(accepted).await {
-                    connections.spawn(serve(Arc::clone(&node), stream, peer, place));
+                if let Some((stream, peer, slot)) = limiter.admit(accepted).await {
+                    connections.spawn(serve(Arc::clone(&node), stream, peer, slot));
                 }
             }
         }
@@ -37,9 +41,14 @@ pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
     }
 }
 
-async fn serve(node: Arc<Node>, stream: TcpStream, peer: SocketAddr, place: (Place, Loss)) {
+async fn serve(
+    node: Arc<Node>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    slot: (ConnectionSlot, Eviction),
+) {
     let _open = OpenConnection::count();
-    match connection::serve(node, stream, peer, place).await {
+    match connection::serve(node, stream, peer, slot).await {
         Ok(()) => {}
         Err(ConnectionError::Replaced) => {
             counters::replaced();

@@ -1,5 +1,4 @@
 pub(crate) mod connection;
-pub(crate) mod connection_limit;
 mod frame;
 pub(crate) mod listener;
 pub(crate) mod memory_pool;

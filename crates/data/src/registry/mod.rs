@@ -6,42 +6,47 @@ mod server;
 
 use std::time::Duration;
 
-use hyper::{Method, StatusCode};
+use highwater_net::Backoff;
+use highwater_net::http::{Client, Method, StatusCode};
 use serde_json::{Value as Json, json};
 
 use crate::error::DataError;
-use exchange::{Exchange, Tls};
 
 pub(crate) use server::{Login, Server};
 
-/// How long is waited, and how often.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
-    pub(crate) connect: Duration,
-    pub(crate) answer: Duration,
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+
+/// The timeouts of a request, and its retries.
+#[derive(Debug)]
+pub(crate) struct RequestPolicy {
+    pub(crate) connect_timeout: Duration,
+    pub(crate) response_timeout: Duration,
     pub(crate) retries: u32,
-    pub(crate) wait: Duration,
-    pub(crate) longest_wait: Duration,
+    pub(crate) backoff: Backoff,
 }
 
 /// The servers of one registry.
 #[derive(Debug)]
 pub(crate) struct Registry {
     servers: Vec<Server>,
-    patience: Patience,
-    tls: Tls,
+    client: Client,
+    retries: u32,
+    backoff: Backoff,
 }
 
 impl Registry {
-    /// A registry; `trust` is a file with the authorities to trust, in place of the system's.
+    /// `trust` names a file of authorities that replace those of the operating system.
     pub(crate) fn new(
         servers: Vec<Server>,
-        patience: Patience,
+        policy: RequestPolicy,
         trust: Option<&str>,
     ) -> Result<Self, String> {
-        let secure = servers.iter().any(Server::is_secure);
-        let tls = if secure { Tls::new(trust)? } else { Tls::none() };
-        Ok(Self { servers, patience, tls })
+        let RequestPolicy { connect_timeout, response_timeout, retries, backoff } = policy;
+        let is_secure = servers.iter().any(Server::is_secure);
+        let tls = is_secure.then(|| exchange::tls_config(trust)).transpose()?;
+        let max_response_bytes = MAX_RESPONSE_BYTES;
+        let client = Client { tls, connect_timeout, response_timeout, max_response_bytes };
+        Ok(Self { servers, client, retries, backoff })
     }
 
     /// The id of a schema under a subject; registered there, or looked up.
@@ -84,17 +89,15 @@ impl Registry {
         path: &str,
         body: Option<&Json>,
     ) -> Result<Json, DataError> {
-        let mut wait = self.patience.wait;
+        let mut backoff = self.backoff.clone();
         let mut why = String::new();
-        for attempt in 0..=self.patience.retries {
+        for attempt in 0..=self.retries {
             if attempt > 0 {
-                tokio::time::sleep(wait.min(self.patience.longest_wait)).await;
-                wait = wait.saturating_mul(2);
+                backoff.wait().await;
             }
             for server in &self.servers {
-                let exchange = Exchange { server, patience: &self.patience, tls: &self.tls };
                 let asked = format!("{method} {path}");
-                why = match exchange.send(method.clone(), path, body).await {
+                why = match exchange::send(&self.client, server, method.clone(), path, body).await {
                     Err(error) => {
                         format!("the schema registry {server} gives no answer to {asked}: {error}")
                     }

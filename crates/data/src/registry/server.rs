@@ -4,7 +4,7 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hyper::Uri;
+use highwater_net::http::Uri;
 
 /// A login, as it is sent.
 #[derive(Clone, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(crate) struct Server {
     pub(super) host: String,
     pub(super) port: u16,
     /// What stands before each path.
-    pub(super) base: String,
+    base: String,
     pub(super) login: Option<Login>,
 }
 
@@ -63,11 +63,6 @@ impl Server {
     pub(crate) const fn is_secure(&self) -> bool {
         self.secure
     }
-
-    /// The host without the brackets of an address.
-    pub(super) fn bare_host(&self) -> &str {
-        self.host.trim_matches(['[', ']'])
-    }
 }
 
 /// Without the login.
@@ -88,7 +83,7 @@ mod tests {
         assert_eq!(server.to_string(), "https://registry.example:443/api");
         assert_eq!(server.login, Some(Login::new("ann:s3cret")));
         assert!(!format!("{server:?}").contains("s3cret"));
-        assert_eq!(Server::new("http://[::1]:8081", None).unwrap().bare_host(), "::1");
+        assert_eq!(Server::new("http://[::1]:8081", None).unwrap().host, "[::1]");
         for wrong in ["registry:8081", "ftp://a", "http://", ""] {
             assert!(Server::new(wrong, None).is_err(), "{wrong}");
         }

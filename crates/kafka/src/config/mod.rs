@@ -95,7 +95,7 @@ impl Security {
         }
         let text = std::fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
         let security = Self::parse(&text)?;
-        security.tls.as_ref().map_or(Ok(()), tls::check).map_err(SecurityError::one)?;
+        security.tls.as_ref().map_or(Ok(()), Tls::check).map_err(SecurityError::one)?;
         Ok(security)
     }
 
@@ -228,7 +228,7 @@ impl Settings {
             if self.given(password).is_some() {
                 self.wrong(format!(
                     "{password} is for a file that is encrypted, which is not read here: {}",
-                    tls::CONVERT
+                    highwater_net::tls::CONVERT_JAVA_STORE
                 ));
             }
         }

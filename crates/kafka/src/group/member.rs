@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use highwater_net::Backoff;
 use highwater_protocol::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse,
     JoinGroupResponseMember, LeaveGroupRequest, MemberIdentity, SyncGroupRequest,
@@ -19,7 +20,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::membership::{Identity, Next};
 use crate::KafkaError;
-use crate::backoff::Backoff;
 use crate::network::cluster::Failure;
 use crate::network::coordinator::{Coordinator, KeyType, is_elsewhere};
 use crate::{Lease, Reader};
@@ -267,7 +267,7 @@ impl<P: GroupProtocol> Life<P> {
                         return Err(error);
                     }
                     tracing::debug!(group = self.settings.group, %error, "joining goes on");
-                    backoff.pause()
+                    backoff.next_delay()
                 }
             };
             sleep(pause).await;

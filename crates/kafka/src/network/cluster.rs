@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_net::Backoff;
 use highwater_protocol::{
     ErrorCode, MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
     Request,
@@ -14,7 +15,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::connection::{CallError, Connection, Limits};
 use super::pool::Pool;
 use crate::KafkaError;
-use crate::backoff::Backoff;
 use crate::error::told;
 use crate::security::Bootstrap;
 
@@ -107,7 +107,7 @@ impl Cluster {
                 Ok(Err(Failure::Transient(error))) => last = Some(error),
                 Err(_) => return Err(last.unwrap_or_else(|| self.unreachable("time ran out"))),
             }
-            let pause = backoff.pause();
+            let pause = backoff.next_delay();
             if Instant::now() + pause >= deadline {
                 return Err(last.unwrap_or_else(|| self.unreachable("time ran out")));
             }

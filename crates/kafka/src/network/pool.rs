@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
+use highwater_net::Backoff;
 use parking_lot::Mutex;
 
 use super::connection::{CallError, Connection, Limits};
-use crate::backoff::Backoff;
 use crate::security::Security;
 
 /// Connections a broker. A broker works on one request of a connection at a time, so one alone
@@ -81,7 +81,7 @@ impl Link {
 
     fn fail(&mut self, error: CallError) -> CallError {
         self.connection = None;
-        self.failed = Some((Instant::now() + self.backoff.pause(), error.clone()));
+        self.failed = Some((Instant::now() + self.backoff.next_delay(), error.clone()));
         error
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use highwater_net::Backoff;
 use highwater_protocol::records::BatchHeader;
 use highwater_protocol::{
     ErrorCode, InitProducerIdRequest, PartitionProduceData, PartitionProduceResponse,
@@ -16,7 +17,6 @@ use super::batch_queue::{Producer, Queue};
 use super::shared_state::{Deliveries, State};
 use super::transaction_coordinator::{NotAdded, TransactionCoordinator};
 use crate::KafkaError;
-use crate::backoff::Backoff;
 use crate::network::cluster::{Cluster, Failure, Leader, refused};
 use crate::network::connection::{CallError, Connection};
 use crate::reader::fetch;
@@ -234,7 +234,7 @@ impl Sender {
                 self.deliveries.progress.notify_one();
             }
             Event::Introduced(Err(failure)) => {
-                let pause = self.introduction.pause();
+                let pause = self.introduction.next_delay();
                 if self.note(None, failure) {
                     self.introduce(pause);
                 }
@@ -383,7 +383,7 @@ impl Sender {
             Err((at, failure)) => {
                 let queue = at.and_then(|at| queues.get(at)).copied();
                 if self.note(queue, failure) {
-                    let pause = self.enlistment.pause();
+                    let pause = self.enlistment.next_delay();
                     self.enlist(pause);
                 }
             }
@@ -407,7 +407,7 @@ impl Sender {
     /// Keeps a pause before the leader is looked for again.
     fn rest(&mut self, queue: usize) {
         self.set(queue, Route::Sought);
-        let pause = self.routes.get_mut(queue).map(|(_, backoff)| backoff.pause());
+        let pause = self.routes.get_mut(queue).map(|(_, backoff)| backoff.next_delay());
         self.events.spawn(async move {
             tokio::time::sleep(pause.unwrap_or_default()).await;
             Event::Rested(queue)

@@ -9,6 +9,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_net::Backoff;
 use highwater_protocol::{
     ErrorCode, FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
@@ -19,7 +20,6 @@ use tokio::time::{Instant, sleep};
 use super::fetch;
 use super::list_offsets;
 use crate::KafkaError;
-use crate::backoff::Backoff;
 use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::{CallError, Connection};
 use crate::reader::{OffsetSpec, Watermarks};
@@ -209,13 +209,13 @@ impl Poll {
                     self.backoff.reset();
                     Duration::ZERO
                 }
-                News::None | News::Failed => self.backoff.pause(),
+                News::None | News::Failed => self.backoff.next_delay(),
             },
             Err(error) => {
                 tracing::debug!(address = self.address, %error, "a watch lost its broker");
                 self.connection = None;
                 self.find_again(partitions.iter().map(|(key, _)| key)).await;
-                self.backoff.pause()
+                self.backoff.next_delay()
             }
         }
     }

@@ -6,7 +6,8 @@ pub(crate) mod scram;
 pub(crate) mod tls;
 
 use std::fmt;
-use std::path::PathBuf;
+
+pub use highwater_net::tls::{ClientTls as Tls, Password, Pem, PemPlace};
 
 /// Where a cluster is, and how it is spoken to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,80 +106,6 @@ impl Mechanism {
             Self::ScramSha512 => "SCRAM-SHA-512",
         }
     }
-}
-
-/// A text that is never printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Password(String);
-
-impl Password {
-    pub(crate) fn reveal(&self) -> &str {
-        &self.0
-    }
-}
-
-impl From<String> for Password {
-    fn from(text: String) -> Self {
-        Self(text)
-    }
-}
-
-impl From<&str> for Password {
-    fn from(text: &str) -> Self {
-        Self(text.to_owned())
-    }
-}
-
-impl fmt::Debug for Password {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(hidden)")
-    }
-}
-
-/// Whom TLS trusts, and who we are to it. Files are read at each connection, so one that is renewed
-/// counts from the next on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tls {
-    /// Certificates of the authorities that sign the brokers'; none: those that the system trusts.
-    pub authorities: Option<Pem>,
-    /// Our certificate with its chain, and its key.
-    pub identity: Option<(Pem, Pem)>,
-    /// Whether a broker's certificate has to name the host that was dialled.
-    pub verify_host: bool,
-}
-
-impl Tls {
-    /// Tries the settings, as a connection would use them.
-    ///
-    /// # Errors
-    /// What is wrong with a file.
-    pub fn check(&self) -> Result<(), String> {
-        tls::check(self)
-    }
-}
-
-impl Default for Tls {
-    fn default() -> Self {
-        Self { authorities: None, identity: None, verify_host: true }
-    }
-}
-
-/// Something in PEM, and the setting that said where it is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pem {
-    /// Setting, such as `ssl.truststore.location`.
-    pub setting: &'static str,
-    /// Where it is.
-    pub place: PemPlace,
-}
-
-/// Where something in PEM is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PemPlace {
-    /// In a file.
-    File(PathBuf),
-    /// In the setting itself.
-    Text(Password),
 }
 
 #[cfg(test)]

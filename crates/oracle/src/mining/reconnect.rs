@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use highwater_net::Jitter;
+
 use crate::session::SessionError;
 use crate::{Code, OracleError};
 
@@ -13,15 +15,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Backoff {
     budget: Duration,
-    pause: Duration,
+    delays: highwater_net::Backoff,
     waited: Duration,
-    attempts: u64,
 }
 
 impl Backoff {
     /// Within a budget (`cdc.retry.max.time.ms`).
     pub const fn new(budget: Duration) -> Self {
-        Self { budget, pause: FIRST_PAUSE, waited: Duration::ZERO, attempts: 0 }
+        let delays = highwater_net::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        Self { budget, delays: delays.with_jitter(Jitter::Half), waited: Duration::ZERO }
     }
 
     /// How long to wait before the next attempt. `spent` is the time since the database was lost.
@@ -39,10 +41,8 @@ impl Backoff {
         if spent.max(self.waited) >= self.budget {
             return Err(self.used_up(spent, error));
         }
-        let pause = self.pause - self.pause / 2 * jitter / u32::MAX;
-        self.pause = self.pause.saturating_mul(2).min(LONGEST_PAUSE);
+        let pause = self.delays.next_delay_with(1.0 - f64::from(jitter) / f64::from(u32::MAX));
         self.waited += pause;
-        self.attempts += 1;
         Ok(pause)
     }
 
@@ -52,7 +52,7 @@ impl Backoff {
             format!(
                 "the database is lost since {} s, after {} attempts: {}",
                 spent.as_secs(),
-                self.attempts,
+                self.delays.attempts(),
                 error.message
             ),
             "bring back the database, its listener and the network between, then restart the task",

@@ -5,26 +5,13 @@
 //! that a renewed certificate is used without a restart.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, ErrorKind};
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
-use tokio_rustls::rustls::crypto::{
-    CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature,
-};
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use highwater_net::tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use highwater_net::tls::rustls::{CertificateError, Error, RootCertStore};
+use highwater_net::tls::{self, ClientConfig, Identity, Verification, pem};
 
 use crate::error::code;
-
-/// Bound of a certificate or key file; the bundle of all public authorities has 200 KiB.
-const FILE_LIMIT: u64 = 4 * 1024 * 1024;
 
 /// What is promised of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -92,42 +79,31 @@ impl Tls {
             .then(|| "database.sslcert and database.sslkey are only used together".to_owned())
     }
 
-    /// What a handshake is made with; reads the files.
+    /// Reads the files and builds the client configuration.
     ///
     /// # Errors
-    /// When a file cannot be read or holds something else.
+    /// If a file is unreadable or has the wrong content.
     pub(crate) async fn config(&self) -> Result<ClientConfig, ConnectorError> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| unusable(format!("TLS cannot be used: {error}")))?
-            .dangerous()
-            .with_custom_certificate_verifier(self.verifier(provider).await?);
-        let mut config = if self.certificate.is_empty() {
-            builder.with_no_client_auth()
-        } else {
-            let (chain, key) = self.identity().await?;
-            builder.with_client_auth_cert(chain, key).map_err(|error| {
-                unusable(format!(
-                    "database.sslcert {} and database.sslkey {} do not fit together: {error}",
-                    self.certificate, self.key
-                ))
-            })?
-        };
-        // As libpq does, so that no server of another protocol takes the connection for its own.
+        let verification = self.verification().await?;
+        let identity =
+            if self.certificate.is_empty() { None } else { Some(self.identity().await?) };
+        let mut config = tls::client_config(verification, identity).map_err(|error| {
+            unusable(format!(
+                "database.sslcert {} and database.sslkey {} do not fit together: {error}",
+                self.certificate, self.key
+            ))
+        })?;
+        // As in libpq: ALPN keeps a server of another protocol from accepting the connection.
         config.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok(config)
     }
 
-    async fn verifier(
-        &self,
-        provider: Arc<CryptoProvider>,
-    ) -> Result<Arc<Verifier>, ConnectorError> {
-        let depth = match self.mode {
-            SslMode::VerifyFull => Depth::HostName,
-            SslMode::VerifyCa => Depth::Chain,
-            SslMode::Require if !self.root.is_empty() => Depth::Chain,
-            _ => return Ok(Arc::new(Verifier { provider, trusted: None, depth: Depth::Chain })),
+    async fn verification(&self) -> Result<Verification, ConnectorError> {
+        let verify = match self.mode {
+            SslMode::VerifyFull => Verification::Full,
+            SslMode::VerifyCa => Verification::Chain,
+            SslMode::Require if !self.root.is_empty() => Verification::Chain,
+            _ => return Ok(Verification::None),
         };
         let mut roots = RootCertStore::empty();
         for certificate in certificates("database.sslrootcert", &self.root).await? {
@@ -135,23 +111,14 @@ impl Tls {
                 unusable(format!("database.sslrootcert {} cannot be used: {error}", self.root))
             })?;
         }
-        let trusted =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-                .build()
-                .map_err(|error| {
-                    unusable(format!("database.sslrootcert {} cannot be used: {error}", self.root))
-                })?;
-        Ok(Arc::new(Verifier { provider, trusted: Some(trusted), depth }))
+        Ok(verify(roots))
     }
 
-    async fn identity(
-        &self,
-    ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), ConnectorError> {
+    async fn identity(&self) -> Result<Identity, ConnectorError> {
         let chain = certificates("database.sslcert", &self.certificate).await?;
         let bytes = read("database.sslkey", &self.key).await?;
         // pgjdbc, and so Debezium, takes keys as PKCS#8 DER; libpq takes PEM.
-        let key = PrivateKeyDer::from_pem_slice(&bytes)
-            .ok()
+        let key = pem::private_key(&bytes)
             .or_else(|| PrivateKeyDer::try_from(bytes).ok())
             .ok_or_else(|| {
                 unusable(format!(
@@ -164,32 +131,19 @@ impl Tls {
     }
 }
 
-/// What a file says is never part of an error: it may be any file of the machine.
 async fn read(setting: &str, path: &str) -> Result<Vec<u8>, ConnectorError> {
-    let why = match tokio::fs::metadata(Path::new(path)).await {
-        Err(error) => error.to_string(),
-        Ok(metadata) if !metadata.is_file() => "it is no file".to_owned(),
-        Ok(metadata) if metadata.len() > FILE_LIMIT => {
-            format!("it has {} bytes, more than {FILE_LIMIT}", metadata.len())
-        }
-        Ok(_) => match tokio::fs::read(path).await {
-            Ok(bytes) => return Ok(bytes),
-            Err(error) => error.to_string(),
-        },
-    };
-    Err(unusable(format!("{setting} {path} cannot be read: {why}")))
+    let file = Path::new(path).to_owned();
+    let read = tokio::task::spawn_blocking(move || pem::read_file(&file)).await;
+    read.unwrap_or_else(|error| Err(std::io::Error::from(error).into()))
+        .map_err(|error| unusable(format!("{setting} {path} cannot be read: {error}")))
 }
 
 async fn certificates(
     setting: &str,
     path: &str,
 ) -> Result<Vec<CertificateDer<'static>>, ConnectorError> {
-    let bytes = read(setting, path).await?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(unusable(format!("{setting} {path} holds no certificates in PEM"))),
-    }
+    pem::certificates(&read(setting, path).await?)
+        .map_err(|_| unusable(format!("{setting} {path} holds no certificates in PEM")))
 }
 
 fn unusable(what: String) -> ConnectorError {
@@ -203,86 +157,11 @@ fn unusable(what: String) -> ConnectorError {
     .keeping("everything: no connection was made")
 }
 
-/// How much of a certificate is checked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Depth {
-    /// Who signed it, and its time.
-    Chain,
-    /// Also whether it names the host.
-    HostName,
-}
-
-/// Checks the server's certificate as far as the mode asks.
-#[derive(Debug)]
-struct Verifier {
-    provider: Arc<CryptoProvider>,
-    /// None where any certificate will do.
-    trusted: Option<Arc<WebPkiServerVerifier>>,
-    depth: Depth,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
-        let verified =
-            trusted.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        match verified {
-            // The name is looked at last, so everything else was right.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if self.depth == Depth::Chain => Ok(ServerCertVerified::assertion()),
-            other => other,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
 /// The error that a failed handshake, or an alert of the server behind it, amounts to.
 pub(crate) fn tls_error(host: &str, error: &Error) -> ConnectorError {
-    use tokio_rustls::rustls::AlertDescription as Alert;
     match error {
         Error::InvalidCertificate(why) => certificate(host, why),
-        Error::AlertReceived(
-            alert @ (Alert::CertificateRequired
-            | Alert::BadCertificate
-            | Alert::UnknownCA
-            | Alert::UnsupportedCertificate
-            | Alert::CertificateExpired
-            | Alert::CertificateRevoked
-            | Alert::CertificateUnknown
-            | Alert::AccessDenied
-            | Alert::DecryptError),
-        ) => refused(
+        Error::AlertReceived(alert) if tls::rejects_client(*alert) => refused(
             code::TLS_CLIENT,
             format!("server {host} does not take our certificate: alert {alert:?}"),
             "name in database.sslcert a certificate, and in database.sslkey its key, that an \

@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_net::tls::TlsConnector;
+pub(crate) use highwater_net::tls::cause as tls_cause;
+use highwater_net::tls::rustls::pki_types::ServerName;
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls;
-use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::channel_binding::server_end_point;
 use super::tls::{SslMode, tls_error};
@@ -147,11 +147,6 @@ fn handshake(login: &Login, error: &io::Error) -> ConnectorError {
         || connection(format!("{login:?}: the TLS handshake broke off: {error}")),
         |cause| tls_error(&login.host, cause),
     )
-}
-
-/// What TLS says behind an I/O error.
-pub(crate) fn tls_cause(error: &io::Error) -> Option<&rustls::Error> {
-    error.get_ref()?.downcast_ref()
 }
 
 fn unavailable(login: &Login) -> ConnectorError {

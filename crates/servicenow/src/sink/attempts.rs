@@ -56,9 +56,9 @@ impl<'a> Attempts<'a> {
     async fn internal_error(&mut self, refusal: Refusal) -> Result<Sent, Error> {
         self.internal_errors += 1;
         if self.internal_errors >= self.engine.client.connection.retries.attempts.max(2) {
-            let failures = self.backoff.failures;
+            let failures = self.backoff.failures();
             self.await_instance().await?;
-            if self.backoff.failures == failures {
+            if self.backoff.failures() == failures {
                 return Ok(Sent::Refused(refusal));
             }
             self.internal_errors = 0;

@@ -138,7 +138,7 @@ impl Engine {
         match writer.write().await {
             Ok(written) => self.written(job, written),
             Err(Setback::Rejected(it)) => {
-                self.rejected(job, &it, writer.attempts.backoff.failures).await?
+                self.rejected(job, &it, writer.attempts.backoff.failures()).await?
             }
             // The row is made: the task stops behind the record, or each restart would make another.
             Err(Setback::Fatal(error @ Error::IdentityIgnored { .. })) => {
