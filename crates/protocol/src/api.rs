@@ -13,6 +13,7 @@ use crate::wire::Wire;
 use crate::writer::Writer;
 
 /// Decodes a body at a version, and encodes it again.
+#[cfg(any(test, feature = "fuzz"))]
 type RoundTrip = fn(bytes::Bytes, i16);
 
 macro_rules! apis {
@@ -70,6 +71,7 @@ macro_rules! apis {
         )*
 
         /// For the fuzz entries: the round trips of an API's request and response.
+        #[cfg(any(test, feature = "fuzz"))]
         pub(crate) fn round_trips(api: ApiKey) -> (RoundTrip, RoundTrip) {
             use crate::fuzz::round_trip;
             match api {
