@@ -170,6 +170,16 @@ impl ConfigDef {
         }
     }
 
+    /// Like [`Self::parse`], but ignores keys that the definition does not name exactly.
+    ///
+    /// # Errors
+    /// All missing keys and invalid values.
+    pub fn parse_known(&self, values: &BTreeMap<String, String>) -> Result<Config, Vec<Problem>> {
+        let mut known = values.clone();
+        known.retain(|name, _| self.keys.iter().any(|key| key.name == name));
+        self.parse(&known, &[])
+    }
+
     fn unknown(&self, name: &str, also: &[ConfigKey]) -> Problem {
         match nearest(name, self.keys.iter().chain(also).map(|key| key.name)) {
             Some(right) => Problem::new(name, format!("is not known; did you mean {right}?")),
@@ -292,6 +302,11 @@ impl Config {
     /// The text of a key; empty for a key that the definition lacks.
     pub fn text(&self, key: &str) -> &str {
         self.values.get(key).map_or("", String::as_str)
+    }
+
+    /// Returns the text of a key unless it is empty.
+    pub fn given(&self, key: &str) -> Option<&str> {
+        Some(self.text(key)).filter(|text| !text.is_empty())
     }
 
     /// A key of type [`KeyType::Int`]; 0 for a key that the definition lacks.

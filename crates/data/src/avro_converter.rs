@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_config::{Config, ConfigKey, Importance, KeyType, Problem};
+use highwater_config::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem};
 use highwater_net::Backoff;
 use parking_lot::Mutex;
 
@@ -12,7 +12,6 @@ use crate::avro::AvroSchema;
 use crate::cache::Cache;
 use crate::converter::Role;
 use crate::error::DataError;
-use crate::plain::checked;
 use crate::registry::{Login, Registry, RequestPolicy, Server};
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
@@ -195,7 +194,7 @@ impl AvroConverter {
                 )]);
             }
         }
-        let config = checked(keys(), options)?;
+        let config = ConfigDef::new(keys()).parse_known(options)?;
         let registry = registry(&config)?;
         let size = usize::try_from(config.int(CACHE)).unwrap_or(0);
         Ok(Self {
@@ -299,6 +298,6 @@ fn registry(config: &Config) -> Result<Registry, Vec<Problem>> {
         retries: u32::try_from(config.int(RETRIES)).unwrap_or(0),
         backoff: Backoff::new(config.millis(RETRY_WAIT), config.millis(RETRY_WAIT_MAX)),
     };
-    let trust = Some(config.text(TRUST)).filter(|file| !file.is_empty());
-    Registry::new(servers, policy, trust).map_err(|what| vec![Problem::new(TRUST, what)])
+    Registry::new(servers, policy, config.given(TRUST))
+        .map_err(|what| vec![Problem::new(TRUST, what)])
 }

@@ -139,7 +139,7 @@ impl PlainConverter {
                 format!("is not known; the converters are {known}"),
             )]);
         };
-        let config = checked(keys, options)?;
+        let config = ConfigDef::new(keys).parse_known(options)?;
         Ok(match simple_name(class).unwrap_or_default() {
             "JsonConverter" => Self::Json(Box::new(json(&config)?)),
             "StringConverter" => utf8(&config)?,
@@ -213,16 +213,6 @@ impl PlainConverter {
 /// Connect would put a mark in place of what is no UTF-8.
 fn utf8_of(bytes: &[u8]) -> Result<&str, DataError> {
     std::str::from_utf8(bytes).map_err(|_| DataError::unfit("bytes that are no text in UTF-8"))
-}
-
-/// The options of these keys.
-pub(crate) fn checked(
-    keys: Vec<ConfigKey>,
-    options: &BTreeMap<String, String>,
-) -> Result<Config, Vec<Problem>> {
-    let known = options.iter().filter(|(name, _)| keys.iter().any(|key| key.name == name.as_str()));
-    let known = known.map(|(name, value)| (name.clone(), value.clone())).collect();
-    ConfigDef::new(keys).parse(&known, &[])
 }
 
 fn json(config: &Config) -> Result<JsonConverter, Vec<Problem>> {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use highwater_config::Problem;
 use highwater_data::DataError;
 
+use crate::builtin::new_transform;
 use crate::options::{Problems, wrong};
 use crate::predicate::Predicate;
 use crate::record::Record;
 use crate::stray_keys::stray_keys;
-use crate::transform::{Transform, new_transform};
+use crate::transform::Transform;
 
 pub(crate) const TRANSFORMS: &str = "transforms";
 pub(crate) const PREDICATES: &str = "predicates";

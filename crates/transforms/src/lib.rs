@@ -1,7 +1,7 @@
 //! Kafka Connect's transforms and predicates over its data, under Connect's names and options.
 //!
 //! A [`Chain`] is what a connector's configuration says: transforms in order, each perhaps under a
-//! predicate. A transform is one file here, named after it. Where a transform of Connect would change a
+//! predicate. Each transform is one file in `builtin`. Where a transform of Connect would change a
 //! value beyond what it was asked to, ours refuses (`docs/reference/transforms.md` lists the cases).
 //!
 //! ```
@@ -36,8 +36,9 @@ mod record;
 mod stray_keys;
 mod transform;
 
+pub use builtin::{TRANSFORMS, new_transform, transform_keys};
 pub use chain::{Chain, TransformError};
 pub use place::Place;
 pub use predicate::{PREDICATES, Predicate, predicate_keys};
 pub use record::Record;
-pub use transform::{Applied, TRANSFORMS, Transform, new_transform, transform_keys};
+pub use transform::{Applied, Transform};

@@ -59,9 +59,3 @@ pub(crate) fn some_list(config: &Config, key: &str) -> Result<Vec<String>, Probl
     let items = list(config, key);
     if items.is_empty() { Err(wrong(key, "must name one at least")) } else { Ok(items) }
 }
-
-/// A text that is not empty, as `None` where it is.
-pub(crate) fn given(config: &Config, key: &str) -> Option<String> {
-    let text = config.text(key);
-    (!text.is_empty()).then(|| text.to_owned())
-}

@@ -1,6 +1,6 @@
 //! Where in a record a transform works.
 
-use highwater_data::{DataError, Field, Map, SchemaAndValue, Struct, Value};
+use highwater_data::{DataError, Field, Map, Schema, SchemaAndValue, Struct, Value};
 
 use crate::record::Record;
 
@@ -53,6 +53,11 @@ pub(crate) fn struct_of(value: &Value) -> Result<&Struct, DataError> {
             value.kind_name()
         ))),
     }
+}
+
+/// Creates an empty struct of a schema.
+pub(crate) fn new_struct(schema: &Schema) -> Result<Struct, DataError> {
+    Struct::new(schema).ok_or_else(|| DataError::unfit("no schema of a struct"))
 }
 
 /// The value of a field or, where that is null and `replace_null` says so, its default.

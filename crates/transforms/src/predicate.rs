@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use highwater_config::{ConfigKey, Importance, KeyType};
+use highwater_config::{ConfigDef, ConfigKey, Importance, KeyType};
 
 use crate::options::{Problems, required, wrong};
 use crate::pattern::Pattern;
 use crate::record::Record;
-use crate::transform::checked;
 
 /// What a record must be for a transform to work on it.
 #[derive(Clone, Debug)]
@@ -75,7 +74,7 @@ impl Predicate {
             let known = PREDICATES.join(", ");
             return Err(wrong("type", format!("is not known; the predicates are {known}")));
         };
-        let config = checked(keys, options)?;
+        let config = ConfigDef::new(keys).parse_known(options)?;
         Ok(match name {
             "HasHeaderKey" if config.text(NAME).is_empty() => {
                 return Err(wrong(NAME, "must not be empty"));

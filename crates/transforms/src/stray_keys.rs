@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use highwater_config::{Problem, nearest};
 
+use crate::builtin::transform_keys;
 use crate::chain::{PREDICATES, TRANSFORMS, names};
 use crate::options::Problems;
 use crate::predicate::predicate_keys;
-use crate::transform::transform_keys;
 
 /// Options that each has beside those of its class.
 const OF_TRANSFORMS: [&str; 4] = ["type", "predicate", "negate", "plugin.version"];

@@ -1,5 +1,6 @@
 //! Avro as the AvroConverter that people use with a schema registry has it: schemas of Connect as
 //! schemas of Avro with what Avro lacks beside them, and values as Avro's bytes.
+//! It uses no other folder.
 
 mod decode;
 mod default;

@@ -1,4 +1,4 @@
-//! Connect's JsonConverter: values as JSON, alone or beside their schema.
+//! Connect's JsonConverter: values as JSON, with or without their schema. It uses no other folder.
 
 mod read;
 mod read_schema;

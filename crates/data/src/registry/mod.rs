@@ -1,5 +1,5 @@
-//! A schema registry, as Confluent's REST API has it: a schema's id under a subject, the schema of an
-//! id. What is asked is remembered by the converter, so that a connection a request is cheap enough.
+//! A client of Confluent's schema registry API. It looks up a schema's id and an id's schema. The
+//! converter caches both, so each request can use a new connection. It may use only `error`.
 
 mod exchange;
 mod server;

@@ -9,13 +9,13 @@ use highwater_data::{
 
 use crate::number;
 use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list, wrong};
-use crate::place::{Place, filled, map_of, name, struct_of};
+use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
 const SPEC: &str = "spec";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         required(
             SPEC,
@@ -41,7 +41,7 @@ enum Spec {
     Fields(HashMap<String, Type>),
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let spec = spec(&some_list(config, SPEC)?).map_err(|what| wrong(SPEC, what))?;
     let (replace_null, memo) = (config.flag(REPLACE_NULL), SchemaMemo::default());
     Ok(Box::new(Cast { place, spec, replace_null, memo }))
@@ -116,7 +116,7 @@ fn in_struct(
     fields: &HashMap<String, Type>,
     replace_null: bool,
 ) -> Result<Value, DataError> {
-    let mut new = Struct::new(schema).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+    let mut new = new_struct(schema)?;
     for (place, (field, value)) in row.entries().enumerate() {
         let value = filled(field, value, replace_null);
         let value = match fields.get(&*field.name) {

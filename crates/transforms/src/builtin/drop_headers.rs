@@ -9,7 +9,7 @@ use crate::transform::{Applied, Transform};
 
 const HEADERS: &str = "headers";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![required(HEADERS, KeyType::List, "Names of the headers to take off.")]
 }
 
@@ -18,7 +18,7 @@ struct DropHeaders {
     names: Vec<String>,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     Ok(Box::new(DropHeaders { names: some_list(config, HEADERS)? }))
 }
 

@@ -11,7 +11,7 @@ use crate::transform::{Applied, Transform};
 
 const FIELD: &str = "field";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     let field = required(FIELD, KeyType::String, "The field.").of_importance(Importance::Medium);
     vec![field, syntax(), replace_null()]
 }
@@ -24,7 +24,7 @@ struct ExtractField {
     replace_null: bool,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let name = config.text(FIELD).to_owned();
     let path = FieldPath::new(config, FIELD, &name)?;
     Ok(Box::new(ExtractField { place, path, name, replace_null: config.flag(REPLACE_NULL) }))

@@ -8,13 +8,13 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, optional};
-use crate::place::{Place, filled, map_of, struct_of};
+use crate::place::{Place, filled, map_of, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
 const DELIMITER: &str = "delimiter";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![optional(DELIMITER, KeyType::String, ".", "What stands between the joined names.")]
 }
 
@@ -25,7 +25,7 @@ struct Flatten {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let delimiter = config.text(DELIMITER).to_owned();
     Ok(Box::new(Flatten { place, delimiter, memo: SchemaMemo::default() }))
 }
@@ -45,8 +45,7 @@ impl Transform for Flatten {
             Some(schema) => {
                 let row = struct_of(&old.value)?;
                 let new = self.memo.get(schema, || self.schema(schema))?;
-                let mut flat =
-                    Struct::new(&new).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+                let mut flat = new_struct(&new)?;
                 self.row(row, "", &mut flat)?;
                 SchemaAndValue::of(new, flat.into())
             }

@@ -8,7 +8,7 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list, wrong};
-use crate::place::{Place, filled, map_of, name, struct_of};
+use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
@@ -16,7 +16,7 @@ const FIELDS: &str = "fields";
 const HEADERS: &str = "headers";
 const OPERATION: &str = "operation";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         required(FIELDS, KeyType::List, "The fields."),
         required(HEADERS, KeyType::List, "The headers' names, as many and in the same order."),
@@ -35,7 +35,7 @@ struct HeaderFrom {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let (fields, headers) = (some_list(config, FIELDS)?, some_list(config, HEADERS)?);
     if fields.len() != headers.len() {
         return Err(wrong(HEADERS, format!("must be as many as {FIELDS}")));
@@ -94,8 +94,7 @@ impl HeaderFrom {
             return Ok((found, None));
         }
         let new = self.memo.get(schema, || Ok(self.without(schema)))?;
-        let mut rest =
-            Struct::new(&new).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+        let mut rest = new_struct(&new)?;
         for (field, value) in row.entries().filter(|(field, _)| !self.takes(&field.name)) {
             rest.put(&field.name, filled(field, value, self.replace_null))?;
         }

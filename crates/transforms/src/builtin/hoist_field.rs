@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use highwater_config::{Config, ConfigKey, Importance, KeyType};
-use highwater_data::{DataError, Schema, SchemaAndValue, SchemaMemo, Struct, Value};
+use highwater_data::{DataError, Schema, SchemaAndValue, SchemaMemo, Value};
 
 use crate::options::{Problems, required};
-use crate::place::{Place, name};
+use crate::place::{Place, name, new_struct};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
 const FIELD: &str = "field";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     let field = required(FIELD, KeyType::String, "Name of the one field.");
     vec![field.of_importance(Importance::Medium)]
 }
@@ -24,7 +24,7 @@ struct HoistField {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let field = Arc::from(config.text(FIELD));
     Ok(Box::new(HoistField { place, field, memo: SchemaMemo::default() }))
 }
@@ -41,8 +41,7 @@ impl Transform for HoistField {
                 let wrapped = self.memo.get(&schema, || {
                     Ok(Schema::of_fields([(self.field.clone(), schema.clone())]))
                 })?;
-                let mut row = Struct::new(&wrapped)
-                    .ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+                let mut row = new_struct(&wrapped)?;
                 row.put(&self.field, old.value)?;
                 SchemaAndValue::of(wrapped, row.into())
             }

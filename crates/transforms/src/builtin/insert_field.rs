@@ -5,8 +5,8 @@ use highwater_data::{
     DataError, Fields, Logical, Schema, SchemaAndValue, SchemaMemo, Struct, Type, Value,
 };
 
-use crate::options::{Problems, REPLACE_NULL, given, optional, replace_null, wrong};
-use crate::place::{Place, filled, map_of, name, struct_of};
+use crate::options::{Problems, REPLACE_NULL, optional, replace_null, wrong};
+use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
@@ -17,7 +17,7 @@ const TIMESTAMP: &str = "timestamp.field";
 const STATIC: &str = "static.field";
 const STATIC_VALUE: &str = "static.value";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     let text = KeyType::String;
     vec![
         optional(
@@ -59,7 +59,7 @@ enum What {
     Text(String),
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let mut fields = Vec::new();
     let all = [
         (TOPIC, What::Topic),
@@ -69,8 +69,8 @@ pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, 
         (STATIC, What::Text(config.text(STATIC_VALUE).to_owned())),
     ];
     for (key, what) in all {
-        let Some(name) = given(config, key) else { continue };
-        if key == STATIC && given(config, STATIC_VALUE).is_none() {
+        let Some(name) = config.given(key).map(str::to_owned) else { continue };
+        if key == STATIC && config.given(STATIC_VALUE).is_none() {
             return Err(wrong(STATIC_VALUE, format!("must be given beside {STATIC}")));
         }
         let required = name.ends_with('!');
@@ -152,8 +152,7 @@ impl InsertField {
     }
 
     fn row(&self, row: &Struct, schema: &Schema, record: &Record) -> Result<Value, DataError> {
-        let mut new =
-            Struct::new(schema).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+        let mut new = new_struct(schema)?;
         for (place, (field, value)) in row.entries().enumerate() {
             new.put_at(place, filled(field, value, self.replace_null))?;
         }

@@ -6,15 +6,15 @@ use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, Decimal, SchemaAndValue, Struct, Value};
 
 use crate::number;
-use crate::options::{Problems, REPLACE_NULL, given, optional, replace_null, required, some_list};
-use crate::place::{Place, filled, map_of, name, struct_of};
+use crate::options::{Problems, REPLACE_NULL, optional, replace_null, required, some_list};
+use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "fields";
 const REPLACEMENT: &str = "replacement";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         required(FIELDS, KeyType::List, "The fields."),
         optional(
@@ -36,11 +36,11 @@ struct MaskField {
     replace_null: bool,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     Ok(Box::new(MaskField {
         place,
         fields: some_list(config, FIELDS)?,
-        replacement: given(config, REPLACEMENT),
+        replacement: config.given(REPLACEMENT).map(str::to_owned),
         replace_null: config.flag(REPLACE_NULL),
     }))
 }
@@ -69,8 +69,7 @@ impl Transform for MaskField {
 
 impl MaskField {
     fn row(&self, row: &Struct) -> Result<Value, DataError> {
-        let mut new =
-            Struct::new(row.schema()).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+        let mut new = new_struct(row.schema())?;
         for (place, (field, value)) in row.entries().enumerate() {
             let value = filled(field, value, self.replace_null);
             let masked = self.fields.iter().any(|name| **name == *field.name);

@@ -13,7 +13,7 @@ use crate::transform::{Applied, Transform};
 const REGEX: &str = "regex";
 const REPLACEMENT: &str = "replacement";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         required(
             REGEX,
@@ -41,7 +41,7 @@ enum Part {
     Named(String),
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let pattern = Pattern::new(config.text(REGEX)).map_err(|what| wrong(REGEX, what))?;
     let replacement =
         parts(config.text(REPLACEMENT), &pattern).map_err(|what| wrong(REPLACEMENT, what))?;

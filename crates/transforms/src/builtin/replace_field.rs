@@ -9,7 +9,7 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, REPLACE_NULL, list, optional, replace_null, wrong};
-use crate::place::{Place, filled, map_of, struct_of};
+use crate::place::{Place, filled, map_of, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
@@ -17,7 +17,7 @@ const EXCLUDE: &str = "exclude";
 const INCLUDE: &str = "include";
 const RENAMES: &str = "renames";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     let list = KeyType::List;
     vec![
         optional(EXCLUDE, list, "", "Fields to leave out, whatever include says."),
@@ -37,7 +37,7 @@ struct ReplaceField {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let mut renames = HashMap::new();
     for pair in list(config, RENAMES) {
         match pair.split(':').collect::<Vec<_>>().as_slice() {
@@ -109,8 +109,7 @@ impl ReplaceField {
     }
 
     fn row(&self, row: &Struct, schema: &Schema) -> Result<Value, DataError> {
-        let mut new =
-            Struct::new(schema).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+        let mut new = new_struct(schema)?;
         let kept = row.entries().filter(|(field, _)| self.keeps(&field.name));
         for (place, (field, value)) in kept.enumerate() {
             new.put_at(place, filled(field, value, self.replace_null))?;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, Schema, SchemaAndValue, SchemaMemo, Struct, Value};
 
-use crate::options::{Problems, REPLACE_NULL, given, optional, replace_null, wrong};
-use crate::place::{Place, filled};
+use crate::options::{Problems, REPLACE_NULL, optional, replace_null, wrong};
+use crate::place::{Place, filled, new_struct};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
 const NAME: &str = "schema.name";
 const VERSION: &str = "schema.version";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         optional(NAME, KeyType::String, "", "The name; empty: as it was.")
             .of_importance(Importance::High),
@@ -32,9 +32,11 @@ struct SetSchemaMetadata {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
-    let name = given(config, NAME).map(Arc::from);
-    let version = given(config, VERSION)
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+    let name = config.given(NAME).map(str::to_owned).map(Arc::from);
+    let version = config
+        .given(VERSION)
+        .map(str::to_owned)
         .map(|text| {
             text.trim().parse().map_err(|_| wrong(VERSION, "must be a whole number of 32 bits"))
         })
@@ -71,8 +73,7 @@ impl Transform for SetSchemaMetadata {
 
 impl SetSchemaMetadata {
     fn copied(&self, row: &Struct, schema: &Schema) -> Result<Value, DataError> {
-        let mut copy =
-            Struct::new(schema).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+        let mut copy = new_struct(schema)?;
         for (place, (field, value)) in row.entries().enumerate() {
             copy.put_at(place, filled(field, value, self.replace_null))?;
         }

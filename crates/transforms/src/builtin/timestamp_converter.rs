@@ -6,8 +6,8 @@ use highwater_data::{
     Type, Value,
 };
 
-use crate::options::{Problems, REPLACE_NULL, given, optional, replace_null, required, wrong};
-use crate::place::{Place, filled, map_of, name, struct_of};
+use crate::options::{Problems, REPLACE_NULL, optional, replace_null, required, wrong};
+use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
@@ -16,7 +16,7 @@ const TARGET: &str = "target.type";
 const FORMAT: &str = "format";
 const PRECISION: &str = "unix.precision";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         optional(FIELD, KeyType::String, "", "The field; empty: the whole key or value.")
             .of_importance(Importance::High),
@@ -67,7 +67,7 @@ enum Precision {
     Nanoseconds,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let target = match config.text(TARGET) {
         "string" => Form::Text,
         "unix" => Form::Unix,
@@ -76,7 +76,8 @@ pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, 
         "Timestamp" => Form::Timestamp,
         _ => return Err(wrong(TARGET, "must be string, unix, Date, Time or Timestamp")),
     };
-    let format = given(config, FORMAT).map(|format| DateFormat::new(&format)).transpose();
+    let format =
+        config.given(FORMAT).map(str::to_owned).map(|format| DateFormat::new(&format)).transpose();
     let format = format.map_err(|what| wrong(FORMAT, what))?;
     if target == Form::Text && format.is_none() {
         return Err(wrong(FORMAT, "must be given for string"));
@@ -91,7 +92,7 @@ pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, 
             return Err(wrong(PRECISION, message));
         }
     };
-    let (field, replace_null) = (given(config, FIELD), config.flag(REPLACE_NULL));
+    let (field, replace_null) = (config.given(FIELD).map(str::to_owned), config.flag(REPLACE_NULL));
     let memo = SchemaMemo::default();
     Ok(Box::new(TimestampConverter { place, field, target, format, precision, replace_null, memo }))
 }
@@ -176,8 +177,7 @@ impl TimestampConverter {
     }
 
     fn row(&self, row: &Struct, schema: &Schema, name: &str) -> Result<Value, DataError> {
-        let mut new =
-            Struct::new(schema).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+        let mut new = new_struct(schema)?;
         for (place, (field, value)) in row.entries().enumerate() {
             let mut value = filled(field, value, self.replace_null);
             if *field.name == *name {

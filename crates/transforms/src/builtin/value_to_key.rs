@@ -1,17 +1,17 @@
 //! ValueToKey: makes the key of fields of the value.
 
 use highwater_config::{Config, ConfigKey, KeyType};
-use highwater_data::{DataError, Fields, Schema, SchemaAndValue, SchemaMemo, Struct, Type, Value};
+use highwater_data::{DataError, Fields, Schema, SchemaAndValue, SchemaMemo, Type, Value};
 
 use crate::field_path::{FieldPath, syntax};
 use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list};
-use crate::place::{Place, map_of, name, struct_of};
+use crate::place::{Place, map_of, name, new_struct, struct_of};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "fields";
 
-pub(crate) fn keys() -> Vec<ConfigKey> {
+pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         required(FIELDS, KeyType::List, "Fields of the value that the key is made of."),
         syntax(),
@@ -26,7 +26,7 @@ struct ValueToKey {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(super) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let field = |name: String| Ok((name.clone(), FieldPath::new(config, FIELDS, &name)?));
     let fields =
         some_list(config, FIELDS)?.into_iter().map(field).collect::<Result<_, Problems>>()?;
@@ -57,8 +57,7 @@ impl Transform for ValueToKey {
         } else {
             let row = struct_of(&record.value.value)?;
             let schema = self.memo.get(row.schema(), || self.schema(row.schema()))?;
-            let mut key =
-                Struct::new(&schema).ok_or_else(|| DataError::unfit("no schema of a struct"))?;
+            let mut key = new_struct(&schema)?;
             for (place, (_, path)) in self.fields.iter().enumerate() {
                 key.put_at(place, path.in_struct(row, self.replace_null)?)?;
             }
