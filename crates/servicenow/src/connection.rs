@@ -47,7 +47,7 @@ pub(crate) fn below(url: &Url, target: &str) -> String {
 }
 
 fn url(config: &Config, key: &str) -> Result<Option<Url>, Problem> {
-    let Some(text) = keys::given(config, key) else { return Ok(None) };
+    let Some(text) = config.given(key) else { return Ok(None) };
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let url =
         url.ok_or_else(|| Problem::new(key, "must be a URL that begins with https:// or http://"))?;

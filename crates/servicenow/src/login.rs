@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::call::pair;
-use crate::keys::{self, given};
+use crate::keys::{self};
 
 /// A token is given up so long before its end.
 const EARLY: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ impl Login {
             }
         };
         let secrets = [keys::PASSWORD, keys::CLIENT_SECRET, keys::PROXY_PASSWORD];
-        let secrets = secrets.into_iter().filter_map(|key| given(config, key));
+        let secrets = secrets.into_iter().filter_map(|key| config.given(key));
         let secrets = secrets.flat_map(|it| [it.to_owned(), pair("", it).split_off(1)]).collect();
         Ok(Self { scheme, secrets })
     }

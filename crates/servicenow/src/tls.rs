@@ -9,7 +9,7 @@ use highwater_net::tls::rustls::RootCertStore;
 use highwater_net::tls::rustls::pki_types::CertificateDer;
 use highwater_net::tls::{self, ClientConfig, Verification, pem};
 
-use crate::keys::{KEYSTORE, TRUSTSTORE, given};
+use crate::keys::{KEYSTORE, TRUSTSTORE};
 
 pub(crate) fn client_config(
     config: &Config,
@@ -31,7 +31,7 @@ pub(crate) fn client_config(
 }
 
 fn read(config: &Config, key: &str, allowed: &AllowedPaths) -> Result<Option<Vec<u8>>, Problem> {
-    let Some(path) = given(config, key) else { return Ok(None) };
+    let Some(path) = config.given(key) else { return Ok(None) };
     let (file, mut pem) = (allowed.open(path.as_ref(), OpenOptions::new().read(true)), Vec::new());
     file.and_then(|file| file.take(pem::MAX_FILE_BYTES).read_to_end(&mut pem))
         .map_err(|it| unusable(key, it))?;

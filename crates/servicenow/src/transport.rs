@@ -55,10 +55,10 @@ impl Http {
 }
 
 fn proxy(config: &Config) -> Result<Option<reqwest::Proxy>, Problem> {
-    let Some(url) = keys::given(config, keys::PROXY_URL) else { return Ok(None) };
+    let Some(url) = config.given(keys::PROXY_URL) else { return Ok(None) };
     let proxy =
         reqwest::Proxy::all(url).map_err(|error| Problem::new(keys::PROXY_URL, causes(error)))?;
-    Ok(Some(match keys::given(config, keys::PROXY_USERNAME) {
+    Ok(Some(match config.given(keys::PROXY_USERNAME) {
         Some(user) => proxy.basic_auth(user, config.text(keys::PROXY_PASSWORD)),
         None => proxy,
     }))

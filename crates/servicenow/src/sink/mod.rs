@@ -1,5 +1,6 @@
-//! The sink. A record is made a `write`, waits in one of the `lanes`, and is done by the `writer` in `attempts`; the `engine`
-//! keeps them going, and the `task` tells the worker which are complete.
+//! The sink. Each record becomes a `write` and waits in one of the `lanes`. The `engine` runs a
+//! `writer` for it, and the `task` reports completed records to the worker. It may use the modules
+//! at the crate root, but not `source`.
 
 mod attempts;
 pub(crate) mod batch;

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use super::keys;
 use super::lanes::Job;
 use super::outcome::{Rejection, Written};
-use crate::keys::given;
 
 /// Bytes of a body that a report holds: one that the log refuses would stop the task.
 const LONGEST_BODY: usize = 256 << 10;
@@ -36,7 +35,7 @@ pub(super) struct Reporter {
 impl Reporter {
     pub(super) fn read(config: &Config) -> Self {
         let [success_topic, error_topic] =
-            [keys::SUCCESS_TOPIC, keys::ERROR_TOPIC].map(|key| given(config, key).map(Arc::from));
+            [keys::SUCCESS_TOPIC, keys::ERROR_TOPIC].map(|key| config.given(key).map(Arc::from));
         Self { success_topic, error_topic, has_body: config.flag(keys::REQUEST_BODY) }
     }
 

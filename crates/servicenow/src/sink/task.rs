@@ -21,7 +21,7 @@ use crate::client::Client;
 use crate::counters;
 use crate::error::{Error, invalid};
 use crate::instances::Instances;
-use crate::keys::{ensure, given};
+use crate::keys::ensure;
 
 /// How long writes that are at work are waited for at a stop or a failure: within the worker's own patience.
 const DRAIN: Duration = Duration::from_secs(7);
@@ -127,7 +127,7 @@ impl SinkTask for WritingTask {
         let otherwise = "would drop records without a trace: set reporter.error.topic, or \
                          errors.tolerance=all and errors.deadletterqueue.topic.name";
         ensure(is_kept, keys::ON_ERRORS, otherwise).map_err(invalid)?;
-        if given(&self.config, keys::BOOTSTRAP).is_some() {
+        if self.config.given(keys::BOOTSTRAP).is_some() {
             tracing::warn!(
                 "{} is without effect: reports go to the server's own log",
                 keys::BOOTSTRAP

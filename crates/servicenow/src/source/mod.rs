@@ -1,5 +1,6 @@
-//! The source. For each table a `reader` asks for the `window`s that a `sweep` chooses, and a `task` makes records
-//! of the rows that `dedup` has not seen.
+//! The source. For each table, a `reader` requests the `window`s that a `sweep` chooses. The `task`
+//! creates records from the rows that `dedup` has not seen. It may use the modules at the crate
+//! root, but not `sink`.
 
 mod assignment;
 mod connector;
