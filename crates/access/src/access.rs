@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::authn::mechanism::Hash;
 use crate::authn::password::Password;
-use crate::authn::rate_limit::Attempts;
+use crate::authn::rate_limit::LoginRateLimit;
 use crate::authn::token::Shown;
 use crate::authn::verifier::{SALT, Verifier};
 use crate::authz::operation::Operation;
@@ -32,7 +32,7 @@ const OWN_ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
 pub struct Access {
     kind: Listeners,
     contents: RwLock<Arc<Contents>>,
-    attempts: Attempts,
+    attempts: LoginRateLimit,
 }
 
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl fmt::Debug for OwnLogin {
 impl Access {
     fn with(kind: Listeners, contents: Contents) -> Self {
         let contents = RwLock::new(Arc::new(contents));
-        Self { kind, contents, attempts: Attempts::default() }
+        Self { kind, contents, attempts: LoginRateLimit::default() }
     }
 
     /// Everybody who comes is the server itself: for a log that is embedded in a program.
@@ -178,7 +178,7 @@ impl Access {
     }
 
     /// The failed logins.
-    pub const fn attempts(&self) -> &Attempts {
+    pub const fn attempts(&self) -> &LoginRateLimit {
         &self.attempts
     }
 
@@ -227,7 +227,7 @@ impl Access {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::{Login, Mechanism, Refusal, Role, Step};
+    use crate::{Login, LoginError, Mechanism, Role, Step};
 
     fn with_ann() -> (tempfile::TempDir, UsersFile) {
         let dir = tempfile::tempdir().unwrap();
@@ -248,7 +248,7 @@ mod tests {
         .unwrap();
     }
 
-    fn plain(access: &Access, message: &[u8]) -> Result<Principal, Refusal> {
+    fn plain(access: &Access, message: &[u8]) -> Result<Principal, LoginError> {
         match Login::begin(Mechanism::Plain).step(access, message)? {
             Step::LoggedIn(principal, _) => Ok(principal),
             Step::Asked(_) => panic!("PLAIN asks nothing"),
@@ -269,14 +269,14 @@ mod tests {
         let access = Access::of_users(file.clone()).unwrap();
         assert_eq!(access.everybody(), None);
         assert_eq!(plain(&access, b"\0ann\0secret of ann"), Ok(Principal::user("ann")));
-        assert_eq!(plain(&access, b"\0ann\0secret of bob"), Err(Refusal::Credentials));
-        assert_eq!(plain(&access, b"\0bob\0secret of ann"), Err(Refusal::Credentials));
+        assert_eq!(plain(&access, b"\0ann\0secret of bob"), Err(LoginError::Credentials));
+        assert_eq!(plain(&access, b"\0bob\0secret of ann"), Err(LoginError::Credentials));
         let (ann, topic) = (Principal::user("ann"), Resource::Topic("a"));
         assert!(access.allow(&ann, Operation::Read, topic));
 
         put(&file, "ann", b"another one", None);
         assert!(access.refresh().unwrap() && !access.refresh().unwrap());
-        assert_eq!(plain(&access, b"\0ann\0secret of ann"), Err(Refusal::Credentials));
+        assert_eq!(plain(&access, b"\0ann\0secret of ann"), Err(LoginError::Credentials));
         assert_eq!(plain(&access, b"\0ann\0another one"), Ok(ann.clone()));
         assert!(!access.allow(&ann, Operation::Read, topic));
     }
@@ -388,7 +388,7 @@ mod tests {
         let message = format!("\0{}\0{}", own.name(), own.secret());
         assert_eq!(plain(&access, message.as_bytes()), Ok(Principal::Server));
         let (other, _) = Access::private();
-        assert_eq!(plain(&other, message.as_bytes()), Err(Refusal::Credentials));
+        assert_eq!(plain(&other, message.as_bytes()), Err(LoginError::Credentials));
         assert!(!format!("{own:?} {access:?}").contains(own.secret()));
     }
 }

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::sync::LazyLock;
 
 use crate::authn::certificate::{Certificate, SubjectRules};
-use crate::authn::http_header::Authorization;
+use crate::authn::http_header::AuthorizationHeader;
 use crate::authn::mechanism::Hash;
 use crate::authn::password::Password;
 use crate::authn::plain;
@@ -49,7 +49,7 @@ fn grant(input: &[u8]) {
 }
 
 fn authorization(input: &[u8]) {
-    let _ = Authorization::parse(input);
+    let _ = AuthorizationHeader::parse(input);
 }
 
 fn token(input: &[u8]) {

@@ -6,6 +6,9 @@
 //! [`UsersFile`], with a [`Role`] (what one may see and steer) and [`Grant`]s (whose records one may
 //! read and write), [`Verifier`]s in place of their passwords, and [`Token`]s without what is shown of them.
 //!
+//! `authz` defines permissions, `authn` checks credentials, and `users` stores both. `access`, `login`
+//! and `session` combine them for a listener.
+//!
 //! Nothing here does I/O but the users file, and nothing prints a secret.
 //!
 //! ```
@@ -31,18 +34,18 @@ mod authz;
 mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod login;
 mod random;
+mod session;
 mod users;
 
 pub use access::{Access, OwnLogin};
 pub use authn::certificate::{Certificate, SubjectRules};
-pub use authn::http_header::Authorization;
-pub use authn::login::{Login, Step};
-pub use authn::login_error::Refusal;
+pub use authn::http_header::AuthorizationHeader;
+pub use authn::login_error::LoginError;
 pub use authn::mechanism::{Hash, Mechanism};
 pub use authn::password::Password;
-pub use authn::rate_limit::Attempts;
-pub use authn::session::Pass;
+pub use authn::rate_limit::LoginRateLimit;
 pub use authn::token::{NewToken, Token};
 pub use authn::verifier::Verifier;
 pub use authz::grant::Grant;
@@ -50,7 +53,15 @@ pub use authz::operation::Operation;
 pub use authz::principal::Principal;
 pub use authz::resource::{Kind, Resource, is_internal};
 pub use authz::role::Role;
-pub use authz::visible_columns::Sight;
 pub use error::AccessError;
+pub use login::{Login, Step};
+pub use session::Session;
 pub use users::file::{Contents, UsersFile, check_name};
 pub use users::user::{User, Users};
+pub use users::visible_columns::VisibleColumns;
+
+// Former names.
+pub use {
+    AuthorizationHeader as Authorization, LoginError as Refusal, LoginRateLimit as Attempts,
+    Session as Pass, VisibleColumns as Sight,
+};

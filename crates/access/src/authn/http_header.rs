@@ -6,11 +6,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use zeroize::Zeroizing;
 
-use super::login_error::Refusal;
+use super::login_error::LoginError;
 use super::password::Password;
 
 /// What a header says.
-pub enum Authorization {
+pub enum AuthorizationHeader {
     /// A user's name and password.
     Basic(String, Password),
     /// A token.
@@ -18,19 +18,19 @@ pub enum Authorization {
 }
 
 /// Nothing of the secrets.
-impl fmt::Debug for Authorization {
+impl fmt::Debug for AuthorizationHeader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.scheme())
     }
 }
 
-impl Authorization {
+impl AuthorizationHeader {
     /// Reads the header's value.
     ///
     /// # Errors
     /// When it is neither; its text is not quoted.
-    pub fn parse(value: &[u8]) -> Result<Self, Refusal> {
-        let wrong = Refusal::Malformed("Authorization is `Basic …` or `Bearer …`");
+    pub fn parse(value: &[u8]) -> Result<Self, LoginError> {
+        let wrong = LoginError::Malformed("Authorization is `Basic …` or `Bearer …`");
         let value = std::str::from_utf8(value).map_err(|_| wrong)?.trim();
         let (scheme, rest) = value.split_once(' ').ok_or(wrong)?;
         let rest = rest.trim_start();
@@ -78,25 +78,25 @@ mod tests {
     #[test]
     fn both_schemes_are_read() {
         let basic = format!("bAsIc {}", BASE64.encode("ann:s:cret"));
-        match Authorization::parse(basic.as_bytes()).unwrap() {
-            Authorization::Basic(name, password) => {
+        match AuthorizationHeader::parse(basic.as_bytes()).unwrap() {
+            AuthorizationHeader::Basic(name, password) => {
                 assert_eq!((name.as_str(), password.bytes()), ("ann", &b"s:cret"[..]));
             }
-            Authorization::Bearer(_) => panic!("it is Basic"),
+            AuthorizationHeader::Bearer(_) => panic!("it is Basic"),
         }
-        match Authorization::parse(b"Bearer  abc ").unwrap() {
-            Authorization::Bearer(token) => assert_eq!(token.as_str(), "abc"),
-            Authorization::Basic(..) => panic!("it is Bearer"),
+        match AuthorizationHeader::parse(b"Bearer  abc ").unwrap() {
+            AuthorizationHeader::Bearer(token) => assert_eq!(token.as_str(), "abc"),
+            AuthorizationHeader::Basic(..) => panic!("it is Bearer"),
         }
     }
 
     #[test]
     fn what_is_written_is_read_as_the_same() {
         for said in [
-            Authorization::Basic("ann".to_owned(), Password::new(b"s:cret")),
-            Authorization::Bearer(Zeroizing::new("abc".to_owned())),
+            AuthorizationHeader::Basic("ann".to_owned(), Password::new(b"s:cret")),
+            AuthorizationHeader::Bearer(Zeroizing::new("abc".to_owned())),
         ] {
-            let read = Authorization::parse(said.to_header().as_bytes()).unwrap();
+            let read = AuthorizationHeader::parse(said.to_header().as_bytes()).unwrap();
             assert_eq!(*read.to_header(), *said.to_header());
         }
     }
@@ -116,16 +116,17 @@ mod tests {
             &encoded(":s3cret"),
             &encoded("ann:"),
         ] {
-            let refused = Authorization::parse(value.as_bytes()).unwrap_err();
+            let refused = AuthorizationHeader::parse(value.as_bytes()).unwrap_err();
             assert!(!refused.to_string().contains("s3cret"), "{value}");
         }
-        assert!(Authorization::parse(b"Basic \xff").is_err());
+        assert!(AuthorizationHeader::parse(b"Basic \xff").is_err());
     }
 
     #[test]
     fn no_secret_is_printed() {
-        let basic = Authorization::parse(format!("Basic {}", BASE64.encode("a:s3cret")).as_bytes());
-        let bearer = Authorization::parse(b"Bearer s3cret");
+        let basic =
+            AuthorizationHeader::parse(format!("Basic {}", BASE64.encode("a:s3cret")).as_bytes());
+        let bearer = AuthorizationHeader::parse(b"Bearer s3cret");
         assert_eq!(format!("{basic:?} {bearer:?}"), "Ok(basic) Ok(bearer)");
     }
 }

@@ -2,7 +2,7 @@
 
 /// Why a login failed. Whether the user exists it does not say.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum LoginError {
     /// The user, or the password, is wrong.
     #[error("user or password is wrong")]
     Credentials,

@@ -14,9 +14,9 @@ use crate::random;
 /// The key that made-up salts come from. It lies with the users, so that they stay the same over
 /// restarts and restores.
 #[derive(Clone)]
-pub(crate) struct Decoy(Zeroizing<[u8; 32]>);
+pub(crate) struct MockCredentials(Zeroizing<[u8; 32]>);
 
-impl Decoy {
+impl MockCredentials {
     /// Of a key's text.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let bytes = Zeroizing::new(BASE64.decode(text).ok()?);
@@ -46,13 +46,13 @@ impl Decoy {
     }
 }
 
-impl Default for Decoy {
+impl Default for MockCredentials {
     fn default() -> Self {
         Self(Zeroizing::new(random::bytes()))
     }
 }
 
-impl fmt::Debug for Decoy {
+impl fmt::Debug for MockCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Decoy")
     }

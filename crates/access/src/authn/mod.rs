@@ -1,13 +1,13 @@
-pub(crate) mod certificate;
-pub(crate) mod http_header;
-pub(crate) mod login;
-pub(crate) mod login_error;
-pub(crate) mod mechanism;
-pub(crate) mod mock_credentials;
-pub(crate) mod password;
-pub(crate) mod plain;
-pub(crate) mod rate_limit;
-pub(crate) mod scram;
-pub(crate) mod session;
-pub(crate) mod token;
-pub(crate) mod verifier;
+//! Authentication: passwords, tokens, certificates and SASL messages. It may use `authz`.
+
+pub(super) mod certificate;
+pub(super) mod http_header;
+pub(super) mod login_error;
+pub(super) mod mechanism;
+pub(super) mod mock_credentials;
+pub(super) mod password;
+pub(super) mod plain;
+pub(super) mod rate_limit;
+pub(super) mod scram;
+pub(super) mod token;
+pub(super) mod verifier;

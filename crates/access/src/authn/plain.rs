@@ -1,12 +1,12 @@
 //! What a client says in PLAIN: `[authzid] NUL user NUL password` (RFC 4616).
 
-use super::login_error::Refusal;
+use super::login_error::LoginError;
 use super::password::Password;
 
 /// User and password of a PLAIN message. Who wants to act for another user is refused, as Apache
 /// Kafka does.
-pub(crate) fn parse(message: &[u8]) -> Result<(&str, Password), Refusal> {
-    let wrong = Refusal::Malformed("PLAIN is [user] NUL user NUL password");
+pub(crate) fn parse(message: &[u8]) -> Result<(&str, Password), LoginError> {
+    let wrong = LoginError::Malformed("PLAIN is [user] NUL user NUL password");
     let mut parts = message.split(|byte| *byte == 0);
     let (Some(authzid), Some(user), Some(password), None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
@@ -18,7 +18,7 @@ pub(crate) fn parse(message: &[u8]) -> Result<(&str, Password), Refusal> {
         return Err(wrong);
     }
     if !authzid.is_empty() && authzid != user.as_bytes() {
-        return Err(Refusal::Malformed("a login for another user is not offered"));
+        return Err(LoginError::Malformed("a login for another user is not offered"));
     }
     Ok((user, Password::new(password)))
 }

@@ -19,12 +19,12 @@ const ADDRESSES: usize = 10_000;
 
 /// The failures of each address.
 #[derive(Debug, Default)]
-pub struct Attempts {
+pub struct LoginRateLimit {
     /// Until when the failures so far count.
     until: Mutex<HashMap<IpAddr, Instant>>,
 }
 
-impl Attempts {
+impl LoginRateLimit {
     /// Whether this address may try a password now.
     pub fn may_try(&self, address: IpAddr, now: Instant) -> bool {
         let until = self.until.lock().get(&network(address)).copied();
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn failures_are_let_pass_in_a_burst_and_then_one_a_pause() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let (attempts, now) = (LoginRateLimit::default(), Instant::now());
         let (guesser, other) = (address("192.0.2.1"), address("192.0.2.2"));
         for _ in 0..BURST {
             assert!(attempts.may_try(guesser, now));
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn addresses_are_remembered_within_a_bound() {
-        let (attempts, now) = (Attempts::default(), Instant::now());
+        let (attempts, now) = (LoginRateLimit::default(), Instant::now());
         for number in 0..u32::try_from(ADDRESSES).unwrap() + 100 {
             attempts.failed(IpAddr::V4(number.into()), now);
         }

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use subtle::ConstantTimeEq as _;
 
-use super::login_error::Refusal;
+use super::login_error::LoginError;
 use super::mechanism::Hash;
 use super::verifier::Verifier;
 use crate::authz::principal::Principal;
@@ -38,9 +38,9 @@ pub(crate) struct Challenge {
 }
 
 impl<'a> ClientFirst<'a> {
-    pub(crate) fn parse(message: &'a [u8]) -> Result<Self, Refusal> {
+    pub(crate) fn parse(message: &'a [u8]) -> Result<Self, LoginError> {
         let text = utf8(message)?;
-        let malformed = Refusal::Malformed("it is no first message of SCRAM");
+        let malformed = LoginError::Malformed("it is no first message of SCRAM");
         let mut commas = text.match_indices(',').map(|(at, _)| at);
         let (Some(flag_end), Some(header_end)) = (commas.next(), commas.next()) else {
             return Err(malformed);
@@ -49,7 +49,7 @@ impl<'a> ClientFirst<'a> {
         let authzid = &text[flag_end + 1..header_end];
         match &text[..flag_end] {
             "n" | "y" => {}
-            _ => return Err(Refusal::Malformed("channel binding is not offered")),
+            _ => return Err(LoginError::Malformed("channel binding is not offered")),
         }
         let mut parts = bare.split(',');
         let user = parts.next().and_then(|part| part.strip_prefix("n=")).ok_or(malformed)?;
@@ -60,10 +60,10 @@ impl<'a> ClientFirst<'a> {
         }
         // Such as `tokenauth=true`: it would mean something that we do not do.
         if parts.any(|extension| extension.starts_with("tokenauth=")) {
-            return Err(Refusal::Malformed("delegation tokens are not offered"));
+            return Err(LoginError::Malformed("delegation tokens are not offered"));
         }
         if !authzid.is_empty() && authzid.strip_prefix("a=").and_then(name) != Some(user.clone()) {
-            return Err(Refusal::Malformed("a login for another user is not offered"));
+            return Err(LoginError::Malformed("a login for another user is not offered"));
         }
         Ok(Self { gs2_header, bare, user, nonce })
     }
@@ -102,9 +102,9 @@ impl Challenge {
 
     /// Who it is, and the server's last message, which proves to the client that the server has
     /// the verifier.
-    pub(crate) fn answer(self, message: &[u8]) -> Result<(Principal, Vec<u8>), Refusal> {
+    pub(crate) fn answer(self, message: &[u8]) -> Result<(Principal, Vec<u8>), LoginError> {
         let text = utf8(message)?;
-        let malformed = Refusal::Malformed("it is no last message of SCRAM");
+        let malformed = LoginError::Malformed("it is no last message of SCRAM");
         let (without_proof, proof) = text.rsplit_once(",p=").ok_or(malformed)?;
         let proof = BASE64.decode(proof).map_err(|_| malformed)?;
         let mut parts = without_proof.split(',');
@@ -115,7 +115,7 @@ impl Challenge {
         }
         // The whole of it, as RFC 5802 (5.1) asks and Apache Kafka does since CVE-2024-56128.
         if nonce != self.nonce {
-            return Err(Refusal::Malformed(
+            return Err(LoginError::Malformed(
                 "its nonce is not the one it was told; librdkafka before 2.6.1 doubles its own part",
             ));
         }
@@ -127,7 +127,7 @@ impl Challenge {
                 let signature = hash.hmac(&self.verifier.server_key, said.as_bytes());
                 Ok((principal, format!("v={}", BASE64.encode(signature)).into_bytes()))
             }
-            None => Err(Refusal::Credentials),
+            None => Err(LoginError::Credentials),
         }
     }
 }
@@ -143,8 +143,8 @@ fn proves(hash: Hash, stored_key: &[u8], said: &[u8], proof: &[u8]) -> bool {
     hash.digest(&client_key).ct_eq(stored_key).into()
 }
 
-fn utf8(message: &[u8]) -> Result<&str, Refusal> {
-    std::str::from_utf8(message).map_err(|_| Refusal::Malformed("it is not UTF-8"))
+fn utf8(message: &[u8]) -> Result<&str, LoginError> {
+    std::str::from_utf8(message).map_err(|_| LoginError::Malformed("it is not UTF-8"))
 }
 
 /// A name in which `=2C` stands for a comma and `=3D` for an equals sign.
@@ -177,7 +177,7 @@ mod tests {
         server_nonce: &str,
         first: &str,
         last: &str,
-    ) -> Result<(String, String), Refusal> {
+    ) -> Result<(String, String), LoginError> {
         let first = ClientFirst::parse(first.as_bytes())?;
         let principal = Some(Principal::user(&first.user));
         let challenge = first.challenge(verifier.clone(), principal, server_nonce);
@@ -207,7 +207,7 @@ mod tests {
         );
         assert_eq!(server_last, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
         let other = last.replace("p=dH", "p=dI");
-        assert_eq!(login(&verifier, nonce, first, &other), Err(Refusal::Credentials));
+        assert_eq!(login(&verifier, nonce, first, &other), Err(LoginError::Credentials));
         for broken in [
             last.replace("c=biws", "c=eSws"),
             last.replace("r=rOpr", "r=rOps"),
@@ -217,7 +217,10 @@ mod tests {
             "c=biws".to_owned(),
             String::new(),
         ] {
-            assert!(matches!(login(&verifier, nonce, first, &broken), Err(Refusal::Malformed(_))));
+            assert!(matches!(
+                login(&verifier, nonce, first, &broken),
+                Err(LoginError::Malformed(_))
+            ));
         }
     }
 
@@ -250,7 +253,7 @@ mod tests {
                 let server_first = String::from_utf8(challenge.message()).unwrap();
                 let last = proof(hash, "secret", salt, "n=ann,r=abc", &server_first, "abcdef");
                 let answer = challenge.answer(last.as_bytes()).map(|(who, _)| who);
-                assert_eq!(answer, principal.ok_or(Refusal::Credentials));
+                assert_eq!(answer, principal.ok_or(LoginError::Credentials));
             }
         }
     }

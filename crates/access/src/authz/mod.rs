@@ -1,6 +1,7 @@
-pub(crate) mod grant;
-pub(crate) mod operation;
-pub(crate) mod principal;
-pub(crate) mod resource;
-pub(crate) mod role;
-pub(crate) mod visible_columns;
+//! Authorization: principals, operations, resources, roles and grants. It uses no other folder.
+
+pub(super) mod grant;
+pub(super) mod operation;
+pub(super) mod principal;
+pub(super) mod resource;
+pub(super) mod role;

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 
 use super::user::{User, Users};
-use crate::authn::mock_credentials::Decoy;
+use crate::authn::mock_credentials::MockCredentials;
 use crate::authn::token::Token;
 use crate::authn::verifier::Verifier;
 use crate::authz::grant::Grant;
@@ -41,7 +41,7 @@ pub struct Contents {
     /// The users.
     pub users: Users,
     /// What makes up an answer for who is none.
-    pub(crate) decoy: Decoy,
+    pub(crate) decoy: MockCredentials,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -174,7 +174,7 @@ impl UsersFile {
             invalid(line, "it is no TOML, or not as a users file has it".to_owned())
         };
         let document: Document = toml::from_str(text).map_err(unread)?;
-        let decoy = Decoy::parse(&document.decoy_key)
+        let decoy = MockCredentials::parse(&document.decoy_key)
             .ok_or_else(|| invalid(1, "decoy_key is not 32 bytes in base64".to_owned()))?;
         let mut users = Users::default();
         for entry in document.users {

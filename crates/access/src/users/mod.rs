@@ -1,2 +1,5 @@
-pub(crate) mod file;
-pub(crate) mod user;
+//! Users, their permissions and the users file. It may use `authn` and `authz`.
+
+pub(super) mod file;
+pub(super) mod user;
+pub(super) mod visible_columns;

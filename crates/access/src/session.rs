@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use super::password::Password;
-use super::token::Shown;
-use super::verifier::Verifier;
 use crate::access::Access;
+use crate::authn::password::Password;
+use crate::authn::token::Shown;
+use crate::authn::verifier::Verifier;
 use crate::authz::operation::Operation;
 use crate::authz::principal::Principal;
 use crate::authz::resource::Resource;
-use crate::authz::visible_columns::Sight;
 use crate::users::user::User;
+use crate::users::visible_columns::VisibleColumns;
 
 /// Who came in, and by what. It holds no secret.
 #[derive(Clone)]
-pub struct Pass {
+pub struct Session {
     access: Arc<Access>,
     principal: Principal,
     proof: Proof,
@@ -30,7 +30,7 @@ enum Proof {
     Until(i64),
 }
 
-impl Pass {
+impl Session {
     /// Of everybody, where nobody logs in.
     pub fn of_everybody(access: &Arc<Access>) -> Option<Self> {
         Some(Self {
@@ -76,9 +76,11 @@ impl Pass {
     }
 
     /// The tables and columns that its user may read now; `None` for who needs no grant.
-    pub fn sight(&self) -> Option<Sight> {
+    pub fn sight(&self) -> Option<VisibleColumns> {
         let Principal::User(name) = &self.principal else { return None };
-        self.access.of_user(name, Sight::of).unwrap_or_else(|| Some(Sight::default()))
+        self.access
+            .of_user(name, VisibleColumns::of)
+            .unwrap_or_else(|| Some(VisibleColumns::default()))
     }
 }
 

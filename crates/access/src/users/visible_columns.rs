@@ -2,17 +2,17 @@
 
 use ring::digest::{SHA256, digest};
 
-use super::grant::Grant;
-use super::operation::Operation::Read;
-use super::resource::{Kind, Resource};
-use super::role::Role;
+use crate::authz::grant::Grant;
+use crate::authz::operation::Operation::Read;
+use crate::authz::resource::{Kind, Resource};
+use crate::authz::role::Role;
 use crate::users::user::User;
 
 /// See the module; nothing by default. Two that are equal see the same.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Sight(Vec<Grant>);
+pub struct VisibleColumns(Vec<Grant>);
 
-impl Sight {
+impl VisibleColumns {
     /// `None` for who needs no grant.
     pub(crate) fn of(user: &User) -> Option<Self> {
         let counts =

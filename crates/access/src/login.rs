@@ -1,10 +1,10 @@
 //! A login by SASL, step by step, without I/O.
 
-use super::login_error::Refusal;
-use super::mechanism::{Hash, Mechanism};
-use super::plain;
-use super::scram::{self, Challenge, ClientFirst};
 use crate::access::Access;
+use crate::authn::login_error::LoginError;
+use crate::authn::mechanism::{Hash, Mechanism};
+use crate::authn::plain;
+use crate::authn::scram::{self, Challenge, ClientFirst};
 use crate::authz::principal::Principal;
 
 /// A login under way.
@@ -45,11 +45,11 @@ impl Login {
     ///
     /// # Errors
     /// When the login failed.
-    pub fn step(&mut self, access: &Access, message: &[u8]) -> Result<Step, Refusal> {
+    pub fn step(&mut self, access: &Access, message: &[u8]) -> Result<Step, LoginError> {
         match std::mem::replace(&mut self.0, State::Over) {
             State::Plain => {
                 let (user, password) = plain::parse(message)?;
-                let principal = access.check(user, &password).ok_or(Refusal::Credentials)?;
+                let principal = access.check(user, &password).ok_or(LoginError::Credentials)?;
                 Ok(Step::LoggedIn(principal, Vec::new()))
             }
             State::Scram(hash) => {
@@ -64,7 +64,7 @@ impl Login {
                 let (principal, last) = challenge.answer(message)?;
                 Ok(Step::LoggedIn(principal, last))
             }
-            State::Over => Err(Refusal::Malformed("the login is over")),
+            State::Over => Err(LoginError::Malformed("the login is over")),
         }
     }
 }
