@@ -6,6 +6,9 @@
 //! admins ride over lost connections, restarts and moved leaders for a while; a writer that cannot
 //! keep its contract breaks and says so.
 //!
+//! Folders, from the top: `admin`; `consumer` and `producer`; `group`; `reader`; `network`;
+//! `config` and `security`. None uses one that is listed before it.
+//!
 //! ```no_run
 //! use highwater_kafka::{OffsetSpec, Reader};
 //!
@@ -30,7 +33,6 @@
 mod admin;
 mod config;
 mod consumer;
-mod counters;
 mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -51,15 +53,16 @@ pub use config::properties;
 pub use consumer::settings::{ConsumerSettings, OffsetReset};
 pub use consumer::subscription::{Awaited, Subscription};
 pub use consumer::{Consumer, Polled};
-pub use counters::describe_metrics;
 pub use error::KafkaError;
-pub use group::lease::Lease;
 pub use group::member::{Assigned, GroupEvent, GroupMember, GroupProtocol, Member, MemberSettings};
 pub use group::membership::Identity;
 pub use group::offsets::{Commit, GroupOffsets};
 pub use highwater_protocol::{ErrorCode, TopicPartition};
+pub use network::counters::describe_metrics;
+pub use network::lease::Lease;
+pub use network::tls::encrypt;
 pub use producer::partitioner::partition_of;
-pub use producer::sync_writer::Journal;
+pub use producer::sync_writer::{SyncWriter, SyncWriter as Journal};
 pub use producer::{
     Acknowledgement, OutgoingRecord, TransactionSettings, Writer, WriterSettings, at_least_once,
     writer,
@@ -67,6 +70,5 @@ pub use producer::{
 pub use reader::{
     EpochEnd, Fetched, ListedOffset, OffsetSpec, ReadRecord, Reader, ReaderSettings, Watermarks,
 };
-pub use security::tls::encrypt;
 pub use security::{Bootstrap, Mechanism, Password, Pem, PemPlace, Sasl, Security, Tls};
 pub use topic_name::{TOPIC_NAME_RULE, is_topic_name};

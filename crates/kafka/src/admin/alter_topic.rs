@@ -1,12 +1,9 @@
 //! Changing single settings of a topic (KIP-339).
 
-use highwater_protocol::{
-    AlterConfigsResource, AlterableConfig, ErrorCode, IncrementalAlterConfigsRequest,
-};
+use highwater_protocol::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
 
-use crate::admin::{TOPIC_RESOURCE, check, silent};
-use crate::network::cluster::Cluster;
-use crate::network::cluster::{Failure, refused};
+use crate::admin::{TOPIC_RESOURCE, check_existing, silent};
+use crate::network::cluster::{Cluster, Failure};
 use crate::{Admin, KafkaError};
 
 /// Kafka's numbers for what is done to a setting.
@@ -55,8 +52,5 @@ async fn alter(cluster: &Cluster, name: &str, changes: &[SettingChange]) -> Resu
     let told = answer.responses.into_iter().find(|told| told.resource_name == name);
     let told = told.ok_or_else(|| silent("IncrementalAlterConfigs", name))?;
     let what = || format!("change the settings of topic {name}");
-    if told.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-        return Err(Failure::Final(refused(what(), told.error_code, None)));
-    }
-    check(told.error_code, told.error_message.as_deref(), what)
+    check_existing(told.error_code, told.error_message.as_deref(), what)
 }

@@ -1,10 +1,11 @@
-//! Topics and their configurations.
+//! The admin client: topics, configurations, groups and transactions. It may use every other
+//! folder.
 
-pub(crate) mod alter_topic;
+pub(super) mod alter_topic;
 mod fencing;
-pub(crate) mod groups;
-pub(crate) mod log_dirs;
-pub(crate) mod open_transaction;
+pub(super) mod groups;
+pub(super) mod log_dirs;
+pub(super) mod open_transaction;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use highwater_protocol::{
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::network::cluster::{Cluster, Failure, refused};
+use crate::network::cluster::{Cluster, Failure, check, refused};
 use crate::{KafkaError, Reader};
 
 /// How long the cluster may take to make or delete a topic.
@@ -36,7 +37,7 @@ const OURS: &str = "highwater.";
 const DURABLE: &str = "durable";
 
 /// The kind of resource that a topic is, in DescribeConfigs.
-pub(crate) const TOPIC_RESOURCE: i8 = 2;
+const TOPIC_RESOURCE: i8 = 2;
 
 /// The source of a configuration entry that was set on the topic, in DescribeConfigs.
 const OF_THE_TOPIC: i8 = 1;
@@ -370,27 +371,24 @@ async fn describe_config(cluster: &Cluster, name: &str) -> Result<DescribeConfig
     let told = answer.results.into_iter().find(|told| told.resource_name == name);
     let told = told.ok_or_else(|| silent("DescribeConfigs", name))?;
     let what = || format!("describe the configuration of topic {name}");
-    if told.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-        return Err(Failure::Final(refused(what(), told.error_code, None)));
-    }
-    check(told.error_code, told.error_message.as_deref(), what)?;
+    check_existing(told.error_code, told.error_message.as_deref(), what)?;
     Ok(told)
 }
 
-pub(crate) fn check(
+/// Like [`check`], but an unknown topic is a final error.
+fn check_existing(
     code: ErrorCode,
     message: Option<&str>,
     what: impl FnOnce() -> String,
 ) -> Result<(), Failure> {
-    if code.is_ok() {
-        return Ok(());
+    match code {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Err(Failure::Final(refused(what(), code, None))),
+        _ => check(code, message, what),
     }
-    let error = refused(what(), code, message);
-    Err(if code.is_retriable() { Failure::Transient(error) } else { Failure::Final(error) })
 }
 
 /// The failure for an answer that leaves out what was asked for.
-pub(crate) fn silent(api: &str, name: &str) -> Failure {
+fn silent(api: &str, name: &str) -> Failure {
     let detail = format!("it says nothing of {name}");
     Failure::Final(KafkaError::Malformed { what: format!("the answer to {api}"), detail })
 }

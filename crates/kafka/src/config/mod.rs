@@ -1,13 +1,12 @@
-//! A file of client settings, in the names of Kafka's Java clients or of librdkafka.
+//! Parses client security settings, named as in Kafka's Java clients or librdkafka. It may use
+//! `security`.
 
 pub mod properties;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::security::tls::Identity;
-use crate::security::{Pem, PemPlace, Tls};
-use crate::security::{jaas, tls};
+use crate::security::{Pem, PemPlace, Tls, jaas};
 use crate::{Mechanism, Password, Sasl, Security};
 
 /// Largest file of settings that is read.
@@ -247,13 +246,13 @@ impl Settings {
         let Some(kind) = self.given(setting).map(str::to_ascii_uppercase) else { return };
         if kind != "PEM" {
             let file = self.given(file).unwrap_or("FILE");
-            let how = tls::conversion(setting.contains("truststore"), &kind, file);
+            let how = conversion(setting.contains("truststore"), &kind, file);
             self.wrong(format!("{setting} must be PEM: {how}"));
         }
     }
 
     /// Our certificate and key: in one file or text, or one each.
-    fn identity(&mut self) -> Option<Identity> {
+    fn identity(&mut self) -> Option<(Pem, Pem)> {
         if let Some(both) = self.pem(&[("ssl.keystore.location", true)]) {
             for other in SEPARATE {
                 self.refuse_both("ssl.keystore.location", other);
@@ -337,6 +336,23 @@ fn nearest(key: &str) -> Option<&'static str> {
     let closeness = |known: &&str| strsim::normalized_damerau_levenshtein(key, known);
     let nearest = KNOWN.into_iter().max_by(|a, b| closeness(a).total_cmp(&closeness(b)))?;
     (closeness(&nearest) > 0.7).then_some(nearest)
+}
+
+/// Returns the commands that convert a Java store to PEM.
+fn conversion(is_trust: bool, kind: &str, file: &str) -> String {
+    let stem = Path::new(file).with_extension("").display().to_string();
+    if is_trust {
+        return format!("keytool -list -rfc -keystore {file} > {stem}.pem");
+    }
+    let pkcs12 = if kind == "JKS" { format!("{stem}.p12") } else { file.to_owned() };
+    let to_pem = format!("openssl pkcs12 -in {pkcs12} -nodes -out {stem}.pem");
+    if kind == "JKS" {
+        return format!(
+            "keytool -importkeystore -srckeystore {file} -destkeystore {pkcs12} -deststoretype \
+             PKCS12, then {to_pem}"
+        );
+    }
+    to_pem
 }
 
 #[cfg(test)]

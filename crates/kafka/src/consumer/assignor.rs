@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Its name in a group.
-pub(crate) const RANGE: &str = "range";
+pub(super) const RANGE: &str = "range";
 
 /// A member, and the topics that it wants.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Subscriber {
-    pub(crate) member_id: String,
-    pub(crate) instance_id: Option<String>,
-    pub(crate) topics: BTreeSet<String>,
+pub(super) struct Subscriber {
+    pub(super) member_id: String,
+    pub(super) instance_id: Option<String>,
+    pub(super) topics: BTreeSet<String>,
 }
 
 impl Subscriber {
@@ -22,12 +22,12 @@ impl Subscriber {
 }
 
 /// The partitions of a member, by topic.
-pub(crate) type Share = BTreeMap<String, Vec<i32>>;
+pub(super) type Share = BTreeMap<String, Vec<i32>>;
 
 /// Shares out the partitions of each topic in consecutive runs of about the same length; where it
 /// does not come out even, the first members have one more. `counts` are the partitions that topics
 /// have; one that it lacks does not exist.
-pub(crate) fn range(
+pub(super) fn range(
     mut members: Vec<Subscriber>,
     counts: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, Share> {

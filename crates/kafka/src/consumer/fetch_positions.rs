@@ -11,7 +11,7 @@ use crate::reader::{Fetched, ReadRecord, Watermarks};
 
 /// Where a consumer stands in a partition.
 #[derive(Debug)]
-struct Place {
+struct FetchPosition {
     /// The next offset to fetch.
     next_fetch: i64,
     /// Fetched and not given.
@@ -24,7 +24,7 @@ struct Place {
     gone: bool,
 }
 
-impl Place {
+impl FetchPosition {
     /// The next offset to give.
     fn position(&self) -> i64 {
         self.waiting.front().map_or(self.next_fetch, |record| record.offset)
@@ -38,47 +38,47 @@ impl Place {
 
 /// See the module's text.
 #[derive(Debug, Default)]
-pub(crate) struct Places {
-    held: BTreeMap<TopicPartition, Place>,
+pub(super) struct FetchPositions {
+    held: BTreeMap<TopicPartition, FetchPosition>,
     /// Who was fetched last: the others come first, so that a busy partition starves none.
     last: Option<TopicPartition>,
     records: usize,
     bytes: usize,
 }
 
-impl Places {
-    pub(crate) fn insert(
+impl FetchPositions {
+    pub(super) fn insert(
         &mut self,
         partition: TopicPartition,
         offset: i64,
         edges: watch::Receiver<Watermarks>,
     ) {
         let (waiting, unproven, gone) = (VecDeque::new(), true, false);
-        let place = Place { next_fetch: offset, waiting, edges, unproven, gone };
+        let place = FetchPosition { next_fetch: offset, waiting, edges, unproven, gone };
         self.held.insert(partition, place);
     }
 
     /// Lets go of everything, and says of what.
-    pub(crate) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
         self.held.keys()
     }
 
-    pub(crate) fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.held.get(partition).map(Place::position)
+    pub(super) fn position(&self, partition: &TopicPartition) -> Option<i64> {
+        self.held.get(partition).map(FetchPosition::position)
     }
 
     /// Offsets up to the ends of all partitions.
-    pub(crate) fn lag(&self) -> i64 {
-        let behind = |place: &Place| place.edges.borrow().last_stable - place.position();
+    pub(super) fn lag(&self) -> i64 {
+        let behind = |place: &FetchPosition| place.edges.borrow().last_stable - place.position();
         self.held.values().filter(|place| !place.gone).map(|place| behind(place).max(0)).sum()
     }
 
     /// Goes on at another offset; false when the partition is not held.
-    pub(crate) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
+    pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let Some(place) = self.held.get_mut(partition) else { return false };
         self.records -= place.waiting.len();
         self.bytes -= place.waiting.iter().map(size).sum::<usize>();
@@ -88,7 +88,7 @@ impl Places {
     }
 
     /// What to fetch next, and from which offset, while less is waiting than these bounds.
-    pub(crate) fn to_fetch(&self, records: usize, bytes: usize) -> Option<(TopicPartition, i64)> {
+    pub(super) fn to_fetch(&self, records: usize, bytes: usize) -> Option<(TopicPartition, i64)> {
         if self.records >= records || self.bytes >= bytes {
             return None;
         }
@@ -102,7 +102,7 @@ impl Places {
     }
 
     /// Takes in what was fetched.
-    pub(crate) fn fetched(&mut self, partition: &TopicPartition, fetched: Fetched) {
+    pub(super) fn fetched(&mut self, partition: &TopicPartition, fetched: Fetched) {
         let Some(place) = self.held.get_mut(partition) else { return };
         self.records += fetched.records.len();
         self.bytes += fetched.records.iter().map(size).sum::<usize>();
@@ -112,14 +112,14 @@ impl Places {
     }
 
     /// Reads a partition no longer: it was deleted.
-    pub(crate) fn drop_out(&mut self, partition: &TopicPartition) {
+    pub(super) fn drop_out(&mut self, partition: &TopicPartition) {
         if let Some(place) = self.held.get_mut(partition) {
             place.gone = true;
         }
     }
 
     /// Gives what waits, at most so many and about so many bytes, but at least one.
-    pub(crate) fn give(
+    pub(super) fn give(
         &mut self,
         records: usize,
         bytes: usize,
@@ -140,7 +140,7 @@ impl Places {
     }
 
     /// Waits until some partition may have more to fetch; for ever when none is held.
-    pub(crate) async fn changed(&mut self) {
+    pub(super) async fn changed(&mut self) {
         let open = self.held.values_mut().filter(|place| !place.gone);
         let changes = open.map(|place| {
             Box::pin(async {
@@ -182,8 +182,8 @@ mod tests {
     }
 
     /// Partitions of `t` that each have records up to 100.
-    fn places(count: i32) -> (Places, Vec<watch::Sender<Watermarks>>) {
-        let mut places = Places::default();
+    fn places(count: i32) -> (FetchPositions, Vec<watch::Sender<Watermarks>>) {
+        let mut places = FetchPositions::default();
         let senders = (0..count).map(|partition| {
             let edges = Watermarks { log_start: 0, high_watermark: 100, last_stable: 100 };
             let (sender, receiver) = watch::channel(edges);

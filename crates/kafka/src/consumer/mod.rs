@@ -1,4 +1,4 @@
-//! A consumer: a member of a group that reads the partitions which the group gives it.
+//! A group member that reads its assigned partitions. It may use `group`, `reader` and `network`.
 
 mod assignor;
 mod fetch_positions;
@@ -20,7 +20,7 @@ use crate::network::coordinator::{Coordinator, KeyType};
 use crate::{
     ConsumerSettings, KafkaError, OffsetReset, OffsetSpec, ReadRecord, Reader, Watermarks,
 };
-use fetch_positions::Places;
+use fetch_positions::FetchPositions;
 use subscription::{Awaited, Subscribing, partitions};
 
 /// What [`Consumer::poll`] brings.
@@ -59,7 +59,7 @@ pub struct Consumer {
     coordinator: Arc<Coordinator>,
     member: Member,
     phase: Phase,
-    places: Places,
+    places: FetchPositions,
     paused: bool,
     awaited: Option<Awaited>,
 }
@@ -97,7 +97,7 @@ impl Consumer {
             coordinator,
             member,
             phase: Phase::Joining,
-            places: Places::default(),
+            places: FetchPositions::default(),
             paused: false,
             awaited: None,
         }
@@ -184,7 +184,7 @@ impl Consumer {
         let awaited = self.settings.subscription.awaited(self.reader.shared_cluster(), &wanted);
         // It is only told of: the group's leader looks whether it is there.
         self.awaited = awaited.await.unwrap_or(None);
-        let (mut places, mut begins) = (Places::default(), GroupOffsets::new());
+        let (mut places, mut begins) = (FetchPositions::default(), GroupOffsets::new());
         for partition in wanted {
             match self.begin(&partition, committed.get(&partition).copied()).await {
                 Ok((offset, edges)) => {

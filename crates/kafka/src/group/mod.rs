@@ -1,4 +1,6 @@
-pub(crate) mod lease;
-pub(crate) mod member;
-pub(crate) mod membership;
-pub(crate) mod offsets;
+//! Group membership and committed offsets, for any group protocol. It may use `reader` and
+//! `network`.
+
+pub(super) mod member;
+pub(super) mod membership;
+pub(super) mod offsets;

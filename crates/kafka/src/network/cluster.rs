@@ -183,15 +183,10 @@ impl Cluster {
         code: ErrorCode,
         what: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
-        if code.is_ok() {
-            return Ok(());
+        if !code.is_ok() && code.is_retriable() {
+            self.forget(leader);
         }
-        let error = refused(what(), code, None);
-        if !code.is_retriable() {
-            return Err(Failure::Final(error));
-        }
-        self.forget(leader);
-        Err(Failure::Transient(error))
+        check(code, None, what)
     }
 
     /// Brokers and the named topics; all topics without names.
@@ -356,6 +351,19 @@ fn no_leader(topic: &str, partition: i32, told: Option<&MetadataResponseTopic>) 
     } else {
         Failure::Final(refused(what(), code, None))
     }
+}
+
+/// Turns an error code into a failure, which is transient if the code is retriable.
+pub(crate) fn check(
+    code: ErrorCode,
+    message: Option<&str>,
+    what: impl FnOnce() -> String,
+) -> Result<(), Failure> {
+    if code.is_ok() {
+        return Ok(());
+    }
+    let error = refused(what(), code, message);
+    Err(if code.is_retriable() { Failure::Transient(error) } else { Failure::Final(error) })
 }
 
 /// The error for a code that a broker answered with.

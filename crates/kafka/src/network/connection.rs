@@ -17,10 +17,10 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::counters::{self, OpenConnection};
-use crate::group::lease::{Lease, Leased};
+use super::counters::{self, OpenConnection};
+use super::lease::{Lease, Leased};
+use super::{sasl, tls};
 use crate::security::{Sasl, Security};
-use crate::security::{sasl, tls};
 
 /// Requests that may wait for their answers on one connection.
 const IN_FLIGHT: usize = 64;

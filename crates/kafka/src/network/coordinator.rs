@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_protocol::{ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse, Request};
 use tokio::sync::Mutex;
 
-use super::cluster::{Cluster, Failure, address, refused};
+use super::cluster::{Cluster, Failure, address, check};
 use super::connection::{CallError, Connection};
 use crate::KafkaError;
 
@@ -75,14 +75,10 @@ impl Coordinator {
         code: ErrorCode,
         what: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
-        if code.is_ok() {
-            return Ok(());
-        }
         if is_elsewhere(code) {
             self.forget().await;
         }
-        let error = refused(what(), code, None);
-        Err(if code.is_retriable() { Failure::Transient(error) } else { Failure::Final(error) })
+        check(code, None, what)
     }
 
     /// Looks for it the next time it is asked. What is on its way is answered to nobody.
@@ -111,12 +107,8 @@ impl Coordinator {
         };
         let answer = self.cluster.ask_any(&request).await?;
         let (code, message, host, port) = found(answer);
-        if code.is_ok() {
-            return Ok(address(&host, port));
-        }
-        let error =
-            refused(format!("find the coordinator of {}", self.key), code, message.as_deref());
-        Err(if code.is_retriable() { Failure::Transient(error) } else { Failure::Final(error) })
+        check(code, message.as_deref(), || format!("find the coordinator of {}", self.key))?;
+        Ok(address(&host, port))
     }
 }
 

@@ -1,4 +1,10 @@
-pub(crate) mod cluster;
-pub(crate) mod connection;
-pub(crate) mod coordinator;
+//! Connections to brokers, with TLS and SASL, and cluster metadata. It may use `security`.
+
+pub(super) mod cluster;
+pub(super) mod connection;
+pub(super) mod coordinator;
+pub(super) mod counters;
+pub(super) mod lease;
 mod pool;
+mod sasl;
+pub(super) mod tls;

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use super::ack_order::Bounds;
 use super::partitioner::partition_of;
 use super::sender::{PROPAGATION, Sender};
-use super::shared_state::{Book, Deliveries, State};
+use super::shared_state::{Book, SharedState, State};
 use super::transaction_coordinator::TransactionCoordinator;
 use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::Limits;
@@ -35,8 +35,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_ANSWER: usize = 16 << 20;
 
 /// See the module's text.
-pub(crate) struct Accumulator {
-    deliveries: Arc<Deliveries>,
+pub(super) struct Accumulator {
+    shared: Arc<SharedState>,
     cluster: Arc<Cluster>,
     sender: JoinHandle<()>,
     /// Partitions by topic, and when they were counted.
@@ -46,7 +46,7 @@ pub(crate) struct Accumulator {
 }
 
 /// The cluster, as a writer speaks to it.
-pub(crate) fn cluster(settings: &WriterSettings) -> Arc<Cluster> {
+pub(super) fn cluster(settings: &WriterSettings) -> Arc<Cluster> {
     let limits = Limits {
         connect: CONNECT_TIMEOUT,
         request: REQUEST_TIMEOUT,
@@ -58,7 +58,7 @@ pub(crate) fn cluster(settings: &WriterSettings) -> Arc<Cluster> {
 
 impl Accumulator {
     /// Starts sending: in transactions, where there is a coordinator of them.
-    pub(crate) fn start(
+    pub(super) fn start(
         settings: &WriterSettings,
         cluster: Arc<Cluster>,
         transactions: Option<Arc<TransactionCoordinator>>,
@@ -66,16 +66,16 @@ impl Accumulator {
         let bounds =
             Bounds { records: settings.max_in_flight_records, bytes: settings.max_in_flight_bytes };
         let batch = BATCH_BYTES.min(settings.max_request_bytes);
-        let deliveries = Arc::new(Deliveries::new(bounds, batch, settings.lease.clone()));
+        let shared = Arc::new(SharedState::new(bounds, batch, settings.lease.clone()));
         let sender = Sender::new(
-            Arc::clone(&deliveries),
+            Arc::clone(&shared),
             Arc::clone(&cluster),
             transactions,
             settings.linger,
             settings.delivery_timeout,
         );
         Self {
-            deliveries,
+            shared,
             cluster,
             sender: tokio::spawn(sender.run()),
             partitions: HashMap::new(),
@@ -85,14 +85,14 @@ impl Accumulator {
     }
 
     /// The state, with what is overdue counted as failed.
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.deliveries.state();
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.shared.state();
         state.expire(Instant::now(), self.delivery_timeout);
         state
     }
 
     /// The failure, if there is one.
-    pub(crate) fn check(&self) -> Result<(), KafkaError> {
+    pub(super) fn check(&self) -> Result<(), KafkaError> {
         self.state().check()
     }
 
@@ -106,7 +106,7 @@ impl Accumulator {
             if let Some(sequence) = self.try_enqueue(book, record, partition, Instant::now())? {
                 return Ok(sequence);
             }
-            self.deliveries.progress(LOOK_AGAIN).await;
+            self.shared.progress(LOOK_AGAIN).await;
         }
     }
 
@@ -137,7 +137,7 @@ impl Accumulator {
         partition: i32,
         now: Instant,
     ) -> Result<Option<u64>, KafkaError> {
-        let mut state = self.deliveries.state();
+        let mut state = self.shared.state();
         state.check()?;
         let entered = state.enter(book, record, partition, now);
         if entered.is_none() {
@@ -145,7 +145,7 @@ impl Accumulator {
         }
         drop(state);
         if entered.is_none_or(|(_, look)| look) {
-            self.deliveries.work.notify_one();
+            self.shared.work.notify_one();
         }
         Ok(entered.map(|(sequence, _)| sequence))
     }
@@ -174,12 +174,12 @@ impl Accumulator {
     }
 
     /// See [`Writer::send`](crate::Writer::send).
-    pub(crate) async fn send(&mut self, record: &OutgoingRecord) -> Result<u64, KafkaError> {
+    pub(super) async fn send(&mut self, record: &OutgoingRecord) -> Result<u64, KafkaError> {
         self.enqueue(Book::Records, record).await
     }
 
     /// See [`Writer::try_send`](crate::Writer::try_send).
-    pub(crate) fn try_send(&self, record: &OutgoingRecord) -> Result<Option<u64>, KafkaError> {
+    pub(super) fn try_send(&self, record: &OutgoingRecord) -> Result<Option<u64>, KafkaError> {
         self.check_size(record)?;
         // Read once for both: a record costs little else here.
         let now = Instant::now();
@@ -190,8 +190,8 @@ impl Accumulator {
     }
 
     /// See [`Writer::acknowledged`](crate::Writer::acknowledged).
-    pub(crate) fn acknowledged(&self) -> Result<Vec<Acknowledgement>, KafkaError> {
-        let reported = self.state().ledger(Book::Records).report();
+    pub(super) fn acknowledged(&self) -> Result<Vec<Acknowledgement>, KafkaError> {
+        let reported = self.state().ack_order(Book::Records).report();
         if reported.is_empty() {
             self.check()?;
         }
@@ -199,48 +199,48 @@ impl Accumulator {
     }
 
     /// See [`Writer::ready`](crate::Writer::ready).
-    pub(crate) async fn ready(&self) -> Result<(), KafkaError> {
+    pub(super) async fn ready(&self) -> Result<(), KafkaError> {
         loop {
             {
                 let mut state = self.state();
-                let records = state.ledger(Book::Records);
+                let records = state.ack_order(Book::Records);
                 if records.has_news() || records.is_settled() {
                     return Ok(());
                 }
                 state.check()?;
             }
-            self.deliveries.progress(LOOK_AGAIN).await;
+            self.shared.progress(LOOK_AGAIN).await;
         }
     }
 
     /// See [`Writer::offsets`](crate::Writer::offsets).
-    pub(crate) async fn offsets(&mut self, records: &[OutgoingRecord]) -> Result<(), KafkaError> {
+    pub(super) async fn offsets(&mut self, records: &[OutgoingRecord]) -> Result<(), KafkaError> {
         for record in records {
             self.enqueue(Book::Offsets, record).await?;
         }
         self.settle(Book::Offsets).await?;
-        self.deliveries.state().ledger(Book::Offsets).report();
+        self.shared.state().ack_order(Book::Offsets).report();
         Ok(())
     }
 
     /// Waits for news, for a while.
-    pub(crate) async fn progress(&self) {
-        self.deliveries.progress(LOOK_AGAIN).await;
+    pub(super) async fn progress(&self) {
+        self.shared.progress(LOOK_AGAIN).await;
     }
 
     /// Waits until everything in a book is safe.
-    pub(crate) async fn settle(&self, book: Book) -> Result<(), KafkaError> {
+    pub(super) async fn settle(&self, book: Book) -> Result<(), KafkaError> {
         loop {
             {
                 let mut state = self.state();
                 state.check()?;
-                if state.ledger(book).is_settled() {
+                if state.ack_order(book).is_settled() {
                     return Ok(());
                 }
                 state.hurry();
             }
-            self.deliveries.work.notify_one();
-            self.deliveries.progress(LOOK_AGAIN).await;
+            self.shared.work.notify_one();
+            self.shared.progress(LOOK_AGAIN).await;
         }
     }
 }

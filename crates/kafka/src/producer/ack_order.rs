@@ -11,9 +11,9 @@ use crate::Acknowledgement;
 
 /// How much may wait for acknowledgement.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
-    pub(crate) records: usize,
-    pub(crate) bytes: usize,
+pub(super) struct Bounds {
+    pub(super) records: usize,
+    pub(super) bytes: usize,
 }
 
 /// A record that was sent, and where it is stored once that is known.
@@ -27,14 +27,14 @@ struct Sent {
 
 /// Where a record is stored.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StoredAt {
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
+pub(super) struct StoredAt {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
 }
 
 /// Records sent and not yet reported, in the order of sending.
 #[derive(Debug)]
-pub(crate) struct Ledger {
+pub(super) struct AckOrder {
     bounds: Bounds,
     /// Sequence of the first of `sent`.
     first: u64,
@@ -45,8 +45,8 @@ pub(crate) struct Ledger {
     waiting_bytes: usize,
 }
 
-impl Ledger {
-    pub(crate) const fn new(bounds: Bounds) -> Self {
+impl AckOrder {
+    pub(super) const fn new(bounds: Bounds) -> Self {
         Self {
             bounds,
             first: 1,
@@ -66,7 +66,7 @@ impl Ledger {
     }
 
     /// Enters a record that is about to be sent and returns its sequence; `None` when there is no room.
-    pub(crate) fn enter(&mut self, topic: &Arc<str>, bytes: usize, at: Instant) -> Option<u64> {
+    pub(super) fn enter(&mut self, topic: &Arc<str>, bytes: usize, at: Instant) -> Option<u64> {
         if !self.has_room(bytes) {
             return None;
         }
@@ -89,7 +89,7 @@ impl Ledger {
 
     /// Notes where a record is stored. What is not waiting for it is left alone, so that nothing
     /// is reported twice.
-    pub(crate) fn store(&mut self, sequence: u64, place: StoredAt) {
+    pub(super) fn store(&mut self, sequence: u64, place: StoredAt) {
         let Some(index) = sequence.checked_sub(self.first) else { return };
         let Some(sent) = usize::try_from(index).ok().and_then(|index| self.sent.get_mut(index))
         else {
@@ -111,7 +111,7 @@ impl Ledger {
     }
 
     /// Takes what may be reported.
-    pub(crate) fn report(&mut self) -> Vec<Acknowledgement> {
+    pub(super) fn report(&mut self) -> Vec<Acknowledgement> {
         let first = self.first;
         self.first += self.reportable as u64;
         let reported = self.sent.drain(..std::mem::take(&mut self.reportable));
@@ -119,17 +119,17 @@ impl Ledger {
     }
 
     /// Whether [`Self::report`] would bring something.
-    pub(crate) const fn has_news(&self) -> bool {
+    pub(super) const fn has_news(&self) -> bool {
         self.reportable > 0
     }
 
     /// Whether nothing waits for acknowledgement.
-    pub(crate) const fn is_settled(&self) -> bool {
+    pub(super) const fn is_settled(&self) -> bool {
         self.waiting_records == 0
     }
 
     /// The topic that has waited longer than `patience`, if any has.
-    pub(crate) fn overdue(&self, now: Instant, patience: Duration) -> Option<Arc<str>> {
+    pub(super) fn overdue(&self, now: Instant, patience: Duration) -> Option<Arc<str>> {
         let oldest = self.sent.get(self.reportable)?;
         (now.saturating_duration_since(oldest.at) >= patience).then(|| Arc::clone(&oldest.topic))
     }
@@ -146,12 +146,12 @@ mod tests {
 
     use super::*;
 
-    fn ledger(records: usize, bytes: usize) -> Ledger {
-        Ledger::new(Bounds { records, bytes })
+    fn ack_order(records: usize, bytes: usize) -> AckOrder {
+        AckOrder::new(Bounds { records, bytes })
     }
 
-    fn enter(ledger: &mut Ledger, bytes: usize) -> Option<u64> {
-        ledger.enter(&Arc::from("trail"), bytes, Instant::now())
+    fn enter(ack_order: &mut AckOrder, bytes: usize) -> Option<u64> {
+        ack_order.enter(&Arc::from("trail"), bytes, Instant::now())
     }
 
     fn place(offset: i64) -> StoredAt {
@@ -160,41 +160,47 @@ mod tests {
 
     #[test]
     fn a_gap_holds_back_all_behind_it() {
-        let mut ledger = ledger(10, 1000);
+        let mut ack_order = ack_order(10, 1000);
         for _ in 0..3 {
-            enter(&mut ledger, 10);
+            enter(&mut ack_order, 10);
         }
-        ledger.store(2, place(1));
-        ledger.store(3, place(2));
-        assert!(!ledger.has_news());
-        ledger.store(1, place(0));
-        let offsets: Vec<i64> = ledger.report().iter().map(|ack| ack.offset).collect();
+        ack_order.store(2, place(1));
+        ack_order.store(3, place(2));
+        assert!(!ack_order.has_news());
+        ack_order.store(1, place(0));
+        let offsets: Vec<i64> = ack_order.report().iter().map(|ack| ack.offset).collect();
         assert_eq!(offsets, [0, 1, 2]);
-        assert!(ledger.is_settled());
+        assert!(ack_order.is_settled());
     }
 
     #[test]
     fn bounds_hold_and_one_large_record_passes_alone() {
-        let mut ledger = ledger(2, 100);
-        assert_eq!(enter(&mut ledger, 1000), Some(1));
-        assert_eq!(enter(&mut ledger, 1), None);
-        ledger.store(1, place(0));
-        assert_eq!(enter(&mut ledger, 60), Some(2));
-        assert_eq!(enter(&mut ledger, 60), None);
-        assert_eq!(enter(&mut ledger, 40), Some(3));
-        assert_eq!(enter(&mut ledger, 0), None);
+        let mut ack_order = ack_order(2, 100);
+        assert_eq!(enter(&mut ack_order, 1000), Some(1));
+        assert_eq!(enter(&mut ack_order, 1), None);
+        ack_order.store(1, place(0));
+        assert_eq!(enter(&mut ack_order, 60), Some(2));
+        assert_eq!(enter(&mut ack_order, 60), None);
+        assert_eq!(enter(&mut ack_order, 40), Some(3));
+        assert_eq!(enter(&mut ack_order, 0), None);
     }
 
     #[test]
     fn the_oldest_unacknowledged_record_decides_what_is_overdue() {
-        let (mut ledger, start, patience) =
-            (ledger(10, 100), Instant::now(), Duration::from_secs(5));
-        ledger.enter(&Arc::from("a"), 1, start);
-        ledger.enter(&Arc::from("b"), 1, start + Duration::from_secs(3));
-        assert_eq!(ledger.overdue(start + Duration::from_secs(5), patience), Some(Arc::from("a")));
-        ledger.store(1, place(0));
-        assert_eq!(ledger.overdue(start + Duration::from_secs(5), patience), None);
-        assert_eq!(ledger.overdue(start + Duration::from_secs(8), patience), Some(Arc::from("b")));
+        let (mut ack_order, start, patience) =
+            (ack_order(10, 100), Instant::now(), Duration::from_secs(5));
+        ack_order.enter(&Arc::from("a"), 1, start);
+        ack_order.enter(&Arc::from("b"), 1, start + Duration::from_secs(3));
+        assert_eq!(
+            ack_order.overdue(start + Duration::from_secs(5), patience),
+            Some(Arc::from("a"))
+        );
+        ack_order.store(1, place(0));
+        assert_eq!(ack_order.overdue(start + Duration::from_secs(5), patience), None);
+        assert_eq!(
+            ack_order.overdue(start + Duration::from_secs(8), patience),
+            Some(Arc::from("b"))
+        );
     }
 
     /// One step of a history of a writer.
@@ -223,29 +229,29 @@ mod tests {
             steps in prop::collection::vec(step(), 1..300),
         ) {
             let bounds = Bounds { records: 8, bytes: 120 };
-            let mut ledger = Ledger::new(bounds);
+            let mut ack_order = AckOrder::new(bounds);
             let (mut sent, mut delivered, mut reported) = (0u64, std::collections::BTreeSet::new(), 0);
             for step in steps {
                 match step {
-                    Step::Send(bytes) => if let Some(sequence) = enter(&mut ledger, bytes) {
+                    Step::Send(bytes) => if let Some(sequence) = enter(&mut ack_order, bytes) {
                         sent += 1;
                         prop_assert_eq!(sequence, sent);
                     },
                     Step::Deliver(which) if sent > 0 => {
                         let sequence = which.index(sent as usize) as u64 + 1;
-                        ledger.store(sequence, place(sequence as i64));
+                        ack_order.store(sequence, place(sequence as i64));
                         delivered.insert(sequence);
                     }
                     Step::Deliver(_) => {}
-                    Step::Report => for ack in ledger.report() {
+                    Step::Report => for ack in ack_order.report() {
                         reported += 1;
                         prop_assert_eq!(ack.sequence, reported);
                         prop_assert_eq!(ack.offset, reported as i64);
                         prop_assert!(delivered.contains(&reported));
                     },
                 }
-                prop_assert!(ledger.waiting_records <= bounds.records);
-                prop_assert_eq!(ledger.waiting_records as u64, sent - delivered.len() as u64);
+                prop_assert!(ack_order.waiting_records <= bounds.records);
+                prop_assert_eq!(ack_order.waiting_records as u64, sent - delivered.len() as u64);
             }
         }
     }

@@ -29,10 +29,10 @@ const WARM: Duration = Duration::from_secs(60);
 /// Who the broker takes us for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producer {
-    pub(crate) id: i64,
-    pub(crate) epoch: i16,
+    pub(super) id: i64,
+    pub(super) epoch: i16,
     /// Whether what it sends is part of transactions.
-    pub(crate) transactional: bool,
+    pub(super) transactional: bool,
 }
 
 impl Producer {
@@ -45,10 +45,10 @@ impl Producer {
 
 /// Records of one book whose sequences follow each other.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Run {
-    pub(crate) book: Book,
-    pub(crate) first: u64,
-    pub(crate) count: u64,
+pub(super) struct Run {
+    pub(super) book: Book,
+    pub(super) first: u64,
+    pub(super) count: u64,
 }
 
 /// A batch that is being filled, or full.
@@ -74,9 +74,9 @@ struct Sealed {
 
 /// See the module's text.
 #[derive(Debug)]
-pub(crate) struct Queue {
-    pub(crate) topic: Arc<str>,
-    pub(crate) partition: i32,
+pub(super) struct BatchQueue {
+    pub(super) topic: Arc<str>,
+    pub(super) partition: i32,
     /// Bytes of a batch at most, unless one record has more.
     limit: usize,
     filling: VecDeque<Filling>,
@@ -88,19 +88,19 @@ pub(crate) struct Queue {
     disturbed: bool,
     stored_at: Option<Instant>,
     /// The offset of a batch that lies before all that are not known to be stored.
-    pub(crate) landmark: Option<i64>,
+    pub(super) landmark: Option<i64>,
     /// What is being filled goes out at once.
     hurried: bool,
     /// Whether the open transaction has its partition.
-    pub(crate) enlisted: bool,
+    pub(super) enlisted: bool,
     /// Whether it has taken offset records: each transaction ends with one.
     takes_offsets: bool,
     /// What keeps its batches from being stored, as far as that passes.
-    pub(crate) trouble: Option<String>,
+    pub(super) trouble: Option<String>,
 }
 
-impl Queue {
-    pub(crate) fn new(topic: Arc<str>, partition: i32, limit: usize) -> Self {
+impl BatchQueue {
+    pub(super) fn new(topic: Arc<str>, partition: i32, limit: usize) -> Self {
         Self {
             topic,
             partition,
@@ -120,7 +120,7 @@ impl Queue {
     }
 
     /// Adds a record. Returns whether the sender has to look: a batch began or became full.
-    pub(crate) fn push(
+    pub(super) fn push(
         &mut self,
         record: &OutgoingRecord,
         book: Book,
@@ -141,22 +141,22 @@ impl Queue {
     }
 
     /// What is being filled goes out without waiting to grow.
-    pub(crate) fn hurry(&mut self) {
+    pub(super) fn hurry(&mut self) {
         self.hurried = !self.filling.is_empty();
     }
 
     /// Whether anything waits to be sent or is in flight.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         !self.filling.is_empty() || !self.sealed.is_empty()
     }
 
     /// Whether it shall join the open transaction: it has something to send, or will have.
-    pub(crate) fn is_to_enlist(&self) -> bool {
+    pub(super) fn is_to_enlist(&self) -> bool {
         !self.enlisted && (self.is_busy() || self.takes_offsets)
     }
 
     /// When the batch that is being filled has waited long enough; `None` without one.
-    pub(crate) fn due(&self, linger: Duration) -> Option<Instant> {
+    pub(super) fn due(&self, linger: Duration) -> Option<Instant> {
         let first = self.filling.front()?;
         let now = self.hurried || self.filling.len() > 1;
         Some(if now { first.began } else { first.began + linger })
@@ -171,7 +171,7 @@ impl Queue {
     }
 
     /// Whether [`Self::next`] would give a batch.
-    pub(crate) fn is_ready(&self, now: Instant, linger: Duration) -> bool {
+    pub(super) fn is_ready(&self, now: Instant, linger: Duration) -> bool {
         let waits = self.sealed.iter().any(|batch| !batch.sent);
         self.has_room(now) && (waits || self.due(linger).is_some_and(|due| due <= now))
     }
@@ -180,7 +180,7 @@ impl Queue {
     ///
     /// # Errors
     /// When a batch cannot be made.
-    pub(crate) fn next(
+    pub(super) fn next(
         &mut self,
         producer: Producer,
         now: Instant,
@@ -204,7 +204,7 @@ impl Queue {
     }
 
     /// A batch is stored. Gives its records once.
-    pub(crate) fn stored(&mut self, sequence: i32, now: Instant) -> Vec<Run> {
+    pub(super) fn stored(&mut self, sequence: i32, now: Instant) -> Vec<Run> {
         let Some(batch) = self.answered(sequence) else { return Vec::new() };
         batch.stored = true;
         let runs = std::mem::take(&mut batch.runs);
@@ -219,14 +219,14 @@ impl Queue {
 
     /// A batch failed in a way that passes, or its fate is unknown: it is sent again, and so are
     /// those behind it.
-    pub(crate) fn failed(&mut self, sequence: i32) {
+    pub(super) fn failed(&mut self, sequence: i32) {
         self.answered(sequence);
         self.disturbed = true;
         self.settle();
     }
 
     /// A batch that [`Self::next`] gave did not go out, and is the next one still.
-    pub(crate) fn unsent(&mut self, sequence: i32) {
+    pub(super) fn unsent(&mut self, sequence: i32) {
         if let Some(batch) = self.answered(sequence) {
             batch.sent = false;
         }
@@ -238,7 +238,7 @@ impl Queue {
     ///
     /// # Errors
     /// When a half cannot be made.
-    pub(crate) fn halve(&mut self, sequence: i32) -> Result<bool, BatchError> {
+    pub(super) fn halve(&mut self, sequence: i32) -> Result<bool, BatchError> {
         let its = |batch: &Sealed| batch.sequence == sequence && !batch.stored;
         let Some(at) = self.sealed.iter().position(its) else { return Ok(true) };
         let Some(batch) = self.sealed.get(at).filter(|batch| batch.records() > 1) else {
@@ -255,12 +255,12 @@ impl Queue {
     }
 
     /// Whether a batch before this one is not stored, so that the broker may rightly miss it.
-    pub(crate) fn is_behind(&self, sequence: i32) -> bool {
+    pub(super) fn is_behind(&self, sequence: i32) -> bool {
         self.sealed.front().is_some_and(|first| first.sequence != sequence)
     }
 
     /// Whether the fate of a batch in flight is known no longer, and none is in flight any more.
-    pub(crate) const fn is_quiet(&self) -> bool {
+    pub(super) const fn is_quiet(&self) -> bool {
         self.in_flight == 0
     }
 

@@ -1,4 +1,5 @@
-//! Writing with a delivery contract: begin, send, offsets, commit.
+//! Writers with a delivery contract: begin, send, offsets, commit. It may use `reader` and
+//! `network`.
 
 mod accumulator;
 mod ack_order;

@@ -13,11 +13,11 @@ use highwater_protocol::{
 };
 use tokio::task::JoinSet;
 
-use super::batch_queue::{Producer, Queue};
-use super::shared_state::{Deliveries, State};
+use super::batch_queue::{BatchQueue, Producer};
+use super::shared_state::{SharedState, State};
 use super::transaction_coordinator::{NotAdded, TransactionCoordinator};
 use crate::KafkaError;
-use crate::network::cluster::{Cluster, Failure, Leader, refused};
+use crate::network::cluster::{Cluster, Failure, Leader, check};
 use crate::network::connection::{CallError, Connection};
 use crate::reader::fetch;
 
@@ -27,7 +27,7 @@ const BROKER_TIMEOUT_MS: i32 = 25_000;
 
 /// A topic that the cluster does not know is waited for, since one just made is told to one broker
 /// after the other; but not for long, or a deleted one would go unnoticed.
-pub(crate) const PROPAGATION: Duration = Duration::from_secs(5);
+pub(super) const PROPAGATION: Duration = Duration::from_secs(5);
 
 /// How often what is overdue is looked for, when nothing else happens.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -69,13 +69,13 @@ enum Verdict {
 }
 
 /// See the module's text.
-pub(crate) struct Sender {
-    pub(crate) deliveries: Arc<Deliveries>,
-    pub(crate) cluster: Arc<Cluster>,
+pub(super) struct Sender {
+    pub(super) shared: Arc<SharedState>,
+    pub(super) cluster: Arc<Cluster>,
     /// Whom a transactional producer asks; none without transactions.
     transactions: Option<Arc<TransactionCoordinator>>,
-    pub(crate) linger: Duration,
-    pub(crate) delivery_timeout: Duration,
+    pub(super) linger: Duration,
+    pub(super) delivery_timeout: Duration,
     producer: Option<Producer>,
     routes: Vec<(Route, Backoff)>,
     introduction: Backoff,
@@ -90,15 +90,15 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    pub(crate) fn new(
-        deliveries: Arc<Deliveries>,
+    pub(super) fn new(
+        shared: Arc<SharedState>,
         cluster: Arc<Cluster>,
         transactions: Option<Arc<TransactionCoordinator>>,
         linger: Duration,
         delivery_timeout: Duration,
     ) -> Self {
         Self {
-            deliveries,
+            shared,
             cluster,
             transactions,
             linger,
@@ -116,14 +116,14 @@ impl Sender {
 
     /// Sends until the writer breaks. What is in flight then is forgotten: nothing follows a record
     /// that failed.
-    pub(crate) async fn run(mut self) {
-        let deliveries = Arc::clone(&self.deliveries);
+    pub(super) async fn run(mut self) {
+        let shared = Arc::clone(&self.shared);
         self.introduce(Duration::ZERO);
         loop {
             let wake = self.send_what_is_due();
             let Some(wake) = wake else { break };
             tokio::select! {
-                () = deliveries.work.notified() => {}
+                () = shared.work.notified() => {}
                 Some(event) = self.events.join_next() => match event {
                     Ok(event) => self.take(event),
                     Err(error) => self.fail(None, None, &error.to_string()),
@@ -131,16 +131,16 @@ impl Sender {
                 () = tokio::time::sleep_until(wake.into()) => {}
             }
         }
-        deliveries.progress.notify_one();
+        shared.progress.notify_one();
     }
 
     /// Sends all that may be sent, and says when to look again; `None` once the writer is broken.
     fn send_what_is_due(&mut self) -> Option<Instant> {
         let now = Instant::now();
-        let deliveries = Arc::clone(&self.deliveries);
+        let shared = Arc::clone(&self.shared);
         let mut wake = now + Duration::from_secs(1);
         let queues = {
-            let mut state = deliveries.state();
+            let mut state = shared.state();
             state.expire(now, self.delivery_timeout);
             state.check().ok()?;
             state.queues.len()
@@ -151,12 +151,12 @@ impl Sender {
         for queue in (first..queues).chain(0..first) {
             wake = wake.min(self.advance(queue, now).unwrap_or(wake));
         }
-        deliveries.state().check().ok().map(|()| wake)
+        shared.state().check().ok().map(|()| wake)
     }
 
     /// Moves one queue on; says when it wants to be looked at again.
     fn advance(&mut self, queue: usize, now: Instant) -> Option<Instant> {
-        let deliveries = Arc::clone(&self.deliveries);
+        let shared = Arc::clone(&self.shared);
         let producer = self.producer?;
         loop {
             let connection = match self.routes.get(queue).map(|(route, _)| route) {
@@ -164,7 +164,7 @@ impl Sender {
                 Some(Route::Unknown) => None,
                 _ => return Some(now + LOOK_AGAIN),
             };
-            let mut state = deliveries.state();
+            let mut state = shared.state();
             let its = state.queues.get_mut(queue).filter(|queue| queue.is_busy())?;
             let Some(connection) = connection else {
                 let (topic, partition) = (Arc::clone(&its.topic), its.partition);
@@ -213,7 +213,7 @@ impl Sender {
                 });
             }
             Ok(None) => {
-                if let Some(its) = self.deliveries.state().queues.get_mut(queue) {
+                if let Some(its) = self.shared.state().queues.get_mut(queue) {
                     its.unsent(sequence);
                 }
                 self.passed_over.get_or_insert(queue);
@@ -228,10 +228,10 @@ impl Sender {
         match event {
             Event::Introduced(Ok(producer)) => {
                 self.producer = Some(producer);
-                let mut state = self.deliveries.state();
+                let mut state = self.shared.state();
                 (state.producer, state.trouble) = (Some(producer), None);
                 drop(state);
-                self.deliveries.progress.notify_one();
+                self.shared.progress.notify_one();
             }
             Event::Introduced(Err(failure)) => {
                 let pause = self.introduction.next_delay();
@@ -262,8 +262,8 @@ impl Sender {
         answer: Result<ProduceResponse, CallError>,
     ) {
         let judge =
-            |its: &Queue| verdict(answer, &its.topic, its.partition, its.is_behind(sequence));
-        let verdict = self.deliveries.state().queues.get(queue).map(judge);
+            |its: &BatchQueue| verdict(answer, &its.topic, its.partition, its.is_behind(sequence));
+        let verdict = self.shared.state().queues.get(queue).map(judge);
         if let Some(verdict) = verdict {
             self.follow(queue, sequence, verdict);
         }
@@ -271,7 +271,7 @@ impl Sender {
 
     /// Looks for a batch in the log, while it stays in flight. Apache Kafka's snapshot of a producer holds its
     /// last batch alone: after a restart it calls the repeat of an earlier one out of order.
-    fn look_for(&mut self, queue: usize, its: &Queue, sequence: i32, otherwise: Verdict) {
+    fn look_for(&mut self, queue: usize, its: &BatchQueue, sequence: i32, otherwise: Verdict) {
         let (cluster, known) = (Arc::clone(&self.cluster), self.producer.zip(its.landmark));
         let (topic, partition) = (Arc::clone(&its.topic), its.partition);
         let search = async move {
@@ -290,8 +290,8 @@ impl Sender {
     }
 
     fn follow(&mut self, queue: usize, sequence: i32, verdict: Verdict) {
-        let deliveries = Arc::clone(&self.deliveries);
-        let mut state = deliveries.state();
+        let shared = Arc::clone(&self.shared);
+        let mut state = shared.state();
         let Some(its) = state.queues.get_mut(queue) else { return };
         let topic = Arc::clone(&its.topic);
         match verdict {
@@ -323,12 +323,12 @@ impl Sender {
                 state.fail(&topic, code.map(|code| code.0), detail);
             }
         }
-        let quiet = state.queues.get(queue).is_some_and(Queue::is_quiet);
+        let quiet = state.queues.get(queue).is_some_and(BatchQueue::is_quiet);
         drop(state);
         if quiet && matches!(self.routes.get(queue), Some((Route::Wrong, _))) {
             self.rest(queue);
         }
-        deliveries.progress.notify_one();
+        shared.progress.notify_one();
     }
 
     /// Asks who we are to the brokers, after a pause.
@@ -348,14 +348,14 @@ impl Sender {
         let (Some(transactions), Some(producer)) = (&self.transactions, self.producer) else {
             return;
         };
-        let state = self.deliveries.state();
+        let state = self.shared.state();
         let waits = state.queues.iter().any(|queue| queue.is_busy() && !queue.enlisted);
         if self.enlisting || !waits {
             return;
         }
         let joining = state.queues.iter().enumerate().filter(|(_, queue)| queue.is_to_enlist());
         let partition =
-            |queue: &Queue| TopicPartition::new(Arc::clone(&queue.topic), queue.partition);
+            |queue: &BatchQueue| TopicPartition::new(Arc::clone(&queue.topic), queue.partition);
         let (queues, partitions): (Vec<usize>, Vec<TopicPartition>) =
             joining.map(|(at, queue)| (at, partition(queue))).unzip();
         drop(state);
@@ -372,7 +372,7 @@ impl Sender {
         match answer {
             Ok(()) => {
                 self.enlistment.reset();
-                let mut state = self.deliveries.state();
+                let mut state = self.shared.state();
                 for at in queues {
                     if let Some(queue) = state.queues.get_mut(*at) {
                         queue.enlisted = true;
@@ -442,7 +442,7 @@ impl Sender {
             self.fail(queue, error.code(), &error.to_string());
             return false;
         }
-        let mut state = self.deliveries.state();
+        let mut state = self.shared.state();
         let its = queue.and_then(|queue| state.queues.get_mut(queue)).map(|its| &mut its.trouble);
         match its {
             Some(trouble) => *trouble = Some(error.to_string()),
@@ -452,7 +452,7 @@ impl Sender {
     }
 
     fn fail(&self, queue: Option<usize>, code: Option<i16>, what: &str) {
-        let mut state = self.deliveries.state();
+        let mut state = self.shared.state();
         let topic = queue.and_then(|queue| topic_of(&state, queue));
         state.fail(topic.as_deref().unwrap_or("all topics"), code, what.to_owned());
     }
@@ -465,13 +465,8 @@ fn topic_of(state: &State, queue: usize) -> Option<Arc<str>> {
 async fn introduced(cluster: &Cluster) -> Result<Producer, Failure> {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let answer = cluster.ask_any(&request).await?;
-    let code = answer.error_code;
-    if code.is_ok() {
-        let (id, epoch) = (answer.producer_id, answer.producer_epoch);
-        return Ok(Producer { id, epoch, transactional: false });
-    }
-    let error = refused("get a producer id".to_owned(), code, None);
-    Err(if code.is_retriable() { Failure::Transient(error) } else { Failure::Final(error) })
+    check(answer.error_code, None, || "get a producer id".to_owned())?;
+    Ok(Producer { id: answer.producer_id, epoch: answer.producer_epoch, transactional: false })
 }
 
 fn request(

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::ack_order::{Bounds, Ledger, StoredAt};
-use super::batch_queue::{Producer, Queue, Run};
+use super::ack_order::{AckOrder, Bounds, StoredAt};
+use super::batch_queue::{BatchQueue, Producer, Run};
 use crate::{KafkaError, Lease, OutgoingRecord};
 
 /// Which of a writer's two ledgers a record stands in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Book {
+pub(super) enum Book {
     /// What was given to `send`, reported by its sequence.
     Records,
     /// What was given to `offsets`, waited for there.
@@ -22,18 +22,18 @@ pub(crate) enum Book {
 
 /// The two ledgers, the queues behind them, and what broke the writer.
 #[derive(Debug)]
-pub(crate) struct State {
-    records: Ledger,
-    offsets: Ledger,
-    pub(crate) queues: Vec<Queue>,
+pub(super) struct State {
+    records: AckOrder,
+    offsets: AckOrder,
+    pub(super) queues: Vec<BatchQueue>,
     places: HashMap<(Arc<str>, i32), usize>,
     /// The queue of the record before: mostly the next one's too.
     last: usize,
     batch_limit: usize,
     /// Who we are, once the cluster has said it.
-    pub(crate) producer: Option<Producer>,
+    pub(super) producer: Option<Producer>,
     /// What keeps the writer from being known to its cluster, as far as that passes.
-    pub(crate) trouble: Option<String>,
+    pub(super) trouble: Option<String>,
     /// While it holds, records are sent; none: always.
     lease: Option<Lease>,
     /// The first failure. Once it is set nothing that still waits will ever be called safe.
@@ -41,7 +41,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) const fn ledger(&mut self, book: Book) -> &mut Ledger {
+    pub(super) const fn ack_order(&mut self, book: Book) -> &mut AckOrder {
         match book {
             Book::Records => &mut self.records,
             Book::Offsets => &mut self.offsets,
@@ -49,12 +49,12 @@ impl State {
     }
 
     /// The failure, if the writer is broken.
-    pub(crate) fn check(&self) -> Result<(), KafkaError> {
+    pub(super) fn check(&self) -> Result<(), KafkaError> {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
     /// Breaks the writer when a record has waited for longer than `patience`, or its lease has ended.
-    pub(crate) fn expire(&mut self, now: Instant, patience: Duration) {
+    pub(super) fn expire(&mut self, now: Instant, patience: Duration) {
         if self.lease.as_ref().is_some_and(|lease| !lease.holds()) {
             self.failure.get_or_insert(KafkaError::LeaseEnded);
         }
@@ -71,7 +71,7 @@ impl State {
     }
 
     /// Breaks the writer; `code` is what the cluster refused with.
-    pub(crate) fn fail(&mut self, topic: &str, code: Option<i16>, detail: String) {
+    pub(super) fn fail(&mut self, topic: &str, code: Option<i16>, detail: String) {
         if self.failure.is_none() {
             tracing::warn!(topic, detail, "the writer is broken");
             let topic = topic.to_owned();
@@ -80,25 +80,25 @@ impl State {
     }
 
     /// Takes a record; `None` while the bounds are reached. Says whether the sender has to look.
-    pub(crate) fn enter(
+    pub(super) fn enter(
         &mut self,
         book: Book,
         record: &OutgoingRecord,
         partition: i32,
         now: Instant,
     ) -> Option<(u64, bool)> {
-        let sequence = self.ledger(book).enter(&record.topic, record.size(), now)?;
+        let sequence = self.ack_order(book).enter(&record.topic, record.size(), now)?;
         let at = self.queue_of(&record.topic, partition);
         let queue = self.queues.get_mut(at)?;
         Some((sequence, queue.push(record, book, sequence, now)))
     }
 
     fn queue_of(&mut self, topic: &Arc<str>, partition: i32) -> usize {
-        let is_last = |last: &Queue| last.partition == partition && last.topic == *topic;
+        let is_last = |last: &BatchQueue| last.partition == partition && last.topic == *topic;
         if !self.queues.get(self.last).is_some_and(is_last) {
             let Self { queues, places, batch_limit, .. } = self;
             self.last = *places.entry((Arc::clone(topic), partition)).or_insert_with(|| {
-                queues.push(Queue::new(Arc::clone(topic), partition, *batch_limit));
+                queues.push(BatchQueue::new(Arc::clone(topic), partition, *batch_limit));
                 queues.len() - 1
             });
         }
@@ -107,33 +107,33 @@ impl State {
 
     /// Notes where records are stored. After a failure nothing counts any more: a record that
     /// arrives at the log then is delivered again by the writer's successor.
-    pub(crate) fn settle(&mut self, runs: &[Run], partition: i32, base_offset: i64) {
+    pub(super) fn settle(&mut self, runs: &[Run], partition: i32, base_offset: i64) {
         if self.failure.is_some() {
             return;
         }
         let mut offset = base_offset;
         for run in runs {
             for sequence in run.first..run.first + run.count {
-                self.ledger(run.book).store(sequence, StoredAt { partition, offset });
+                self.ack_order(run.book).store(sequence, StoredAt { partition, offset });
                 offset += 1;
             }
         }
     }
 
     /// Whether the transaction that is open has anything.
-    pub(crate) fn has_transaction(&self) -> bool {
+    pub(super) fn has_transaction(&self) -> bool {
         self.queues.iter().any(|queue| queue.enlisted)
     }
 
     /// The transaction is committed: what comes next belongs to another.
-    pub(crate) fn end_transaction(&mut self) {
+    pub(super) fn end_transaction(&mut self) {
         for queue in &mut self.queues {
             queue.enlisted = false;
         }
     }
 
     /// Everything goes out without waiting to grow.
-    pub(crate) fn hurry(&mut self) {
+    pub(super) fn hurry(&mut self) {
         for queue in &mut self.queues {
             queue.hurry();
         }
@@ -142,19 +142,19 @@ impl State {
 
 /// See the module's text.
 #[derive(Debug)]
-pub(crate) struct Deliveries {
+pub(super) struct SharedState {
     state: Mutex<State>,
     /// Wakes the writer.
-    pub(crate) progress: Notify,
+    pub(super) progress: Notify,
     /// Wakes the sender.
-    pub(crate) work: Notify,
+    pub(super) work: Notify,
 }
 
-impl Deliveries {
-    pub(crate) fn new(bounds: Bounds, batch_limit: usize, lease: Option<Lease>) -> Self {
+impl SharedState {
+    pub(super) fn new(bounds: Bounds, batch_limit: usize, lease: Option<Lease>) -> Self {
         let state = State {
-            records: Ledger::new(bounds),
-            offsets: Ledger::new(bounds),
+            records: AckOrder::new(bounds),
+            offsets: AckOrder::new(bounds),
             queues: Vec::new(),
             places: HashMap::new(),
             last: 0,
@@ -167,12 +167,12 @@ impl Deliveries {
         Self { state: Mutex::new(state), progress: Notify::new(), work: Notify::new() }
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
     /// Waits for news since the last call, but no longer than `at_most`.
-    pub(crate) async fn progress(&self, at_most: Duration) {
+    pub(super) async fn progress(&self, at_most: Duration) {
         // Running out of time is no error: the caller looks at the state in any case.
         let _ = tokio::time::timeout(at_most, self.progress.notified()).await;
     }
@@ -182,18 +182,18 @@ impl Deliveries {
 mod tests {
     use super::*;
 
-    fn deliveries() -> Deliveries {
-        Deliveries::new(Bounds { records: 10, bytes: 1000 }, 1000, None)
+    fn shared() -> SharedState {
+        SharedState::new(Bounds { records: 10, bytes: 1000 }, 1000, None)
     }
 
     fn send(state: &mut State, book: Book) -> u64 {
-        state.ledger(book).enter(&Arc::from("trail"), 1, Instant::now()).unwrap()
+        state.ack_order(book).enter(&Arc::from("trail"), 1, Instant::now()).unwrap()
     }
 
     #[test]
     fn nothing_after_a_failure_is_reported() {
-        let deliveries = deliveries();
-        let mut state = deliveries.state();
+        let shared = shared();
+        let mut state = shared.state();
         for _ in 0..3 {
             send(&mut state, Book::Records);
         }
@@ -208,8 +208,8 @@ mod tests {
 
     #[test]
     fn the_first_failure_is_kept() {
-        let deliveries = deliveries();
-        let mut state = deliveries.state();
+        let shared = shared();
+        let mut state = shared.state();
         state.fail("trail", None, "first".to_owned());
         state.fail("trail", None, "second".to_owned());
         assert!(state.check().unwrap_err().to_string().contains("first"));
@@ -217,8 +217,8 @@ mod tests {
 
     #[test]
     fn an_overdue_offset_record_breaks_the_writer_and_says_what_was_in_the_way() {
-        let deliveries = deliveries();
-        let mut state = deliveries.state();
+        let shared = shared();
+        let mut state = shared.state();
         send(&mut state, Book::Offsets);
         state.trouble = Some("no leader".to_owned());
         state.expire(Instant::now() + Duration::from_secs(2), Duration::from_secs(5));
@@ -229,8 +229,8 @@ mod tests {
 
     #[test]
     fn an_overdue_record_is_not_laid_to_a_trouble_that_is_over_or_another_topics() {
-        let deliveries = deliveries();
-        let mut state = deliveries.state();
+        let shared = shared();
+        let mut state = shared.state();
         let now = Instant::now();
         for topic in ["trail", "other"] {
             let record = OutgoingRecord {
@@ -254,8 +254,8 @@ mod tests {
 
     #[test]
     fn offsets_of_a_batch_count_up_over_both_books() {
-        let deliveries = deliveries();
-        let mut state = deliveries.state();
+        let shared = shared();
+        let mut state = shared.state();
         send(&mut state, Book::Records);
         send(&mut state, Book::Offsets);
         send(&mut state, Book::Records);

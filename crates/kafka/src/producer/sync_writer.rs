@@ -7,18 +7,18 @@ use crate::{KafkaError, OutgoingRecord, Writer};
 type Make = Box<dyn Fn() -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
 
 /// The writer behind configurations, statuses, streams and edited offsets. One write at a time.
-pub struct Journal {
+pub struct SyncWriter {
     make: Make,
     writer: Mutex<Option<Box<dyn Writer>>>,
 }
 
-impl std::fmt::Debug for Journal {
+impl std::fmt::Debug for SyncWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Journal").finish_non_exhaustive()
     }
 }
 
-impl Journal {
+impl SyncWriter {
     /// A journal whose writer is made by `make` when first needed, and again after an error.
     pub fn new(
         make: impl Fn() -> Result<Box<dyn Writer>, KafkaError> + Send + Sync + 'static,

@@ -29,7 +29,7 @@ enum Phase {
 }
 
 /// See the module's text.
-pub(crate) struct Transactional {
+pub(super) struct Transactional {
     transactions: TransactionSettings,
     delivery_timeout: Duration,
     coordinator: Arc<TransactionCoordinator>,
@@ -38,7 +38,7 @@ pub(crate) struct Transactional {
 }
 
 impl Transactional {
-    pub(crate) fn start(settings: &WriterSettings, transactions: &TransactionSettings) -> Self {
+    pub(super) fn start(settings: &WriterSettings, transactions: &TransactionSettings) -> Self {
         let cluster = accumulator::cluster(settings);
         let TransactionSettings { id, timeout } = transactions;
         let coordinator = TransactionCoordinator::new(Arc::clone(&cluster), id, *timeout);

@@ -35,7 +35,7 @@ type Partition = (String, i32);
 
 /// The partitions that are watched.
 #[derive(Debug)]
-pub(crate) struct Watches {
+pub(super) struct Watches {
     cluster: Arc<Cluster>,
     state: Mutex<State>,
 }
@@ -55,12 +55,12 @@ struct Watched {
 }
 
 impl Watches {
-    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
+    pub(super) fn new(cluster: Arc<Cluster>) -> Self {
         Self { cluster, state: Mutex::default() }
     }
 
     /// A receiver of a partition's edges.
-    pub(crate) async fn watch(
+    pub(super) async fn watch(
         self: &Arc<Self>,
         topic: &str,
         partition: i32,

@@ -12,10 +12,10 @@ use crate::network::cluster::{Cluster, Failure};
 use crate::reader::{EpochEnd, ListedOffset, OffsetSpec};
 
 /// Reads up to the last stable offset only (rule L8).
-pub(crate) const READ_COMMITTED: i8 = 1;
+pub(super) const READ_COMMITTED: i8 = 1;
 
 /// A consumer that is no replica.
-pub(crate) const CONSUMER: i32 = -1;
+pub(super) const CONSUMER: i32 = -1;
 
 impl OffsetSpec {
     /// The timestamp that asks for it.
@@ -49,7 +49,7 @@ impl OffsetSpec {
 }
 
 /// Looks up an offset, once.
-pub(crate) async fn list(
+pub(super) async fn list(
     cluster: &Cluster,
     topic: &str,
     partition: i32,
@@ -111,7 +111,7 @@ fn listed(
 }
 
 /// Asks where an epoch ended, once.
-pub(crate) async fn epoch_end(
+pub(super) async fn epoch_end(
     cluster: &Cluster,
     topic: &str,
     partition: i32,

@@ -1,4 +1,4 @@
-//! Reading partitions: many readers over few connections.
+//! Reads partitions, with many readers sharing few connections. It may use `network`.
 
 mod end_watch;
 pub(crate) mod fetch;

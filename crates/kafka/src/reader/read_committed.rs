@@ -11,14 +11,14 @@ use highwater_protocol::records::Marker;
 /// and first offset. From that offset on the producer's batches are aborted, until its abort
 /// marker: then it may write a transaction that is committed.
 #[derive(Debug)]
-pub(crate) struct Transactions {
+pub(super) struct Transactions {
     /// Aborted transactions not reached yet, by falling first offset.
     ahead: Vec<AbortedTransaction>,
     aborted: HashSet<i64>,
 }
 
 impl Transactions {
-    pub(crate) fn new(mut listed: Vec<AbortedTransaction>) -> Self {
+    pub(super) fn new(mut listed: Vec<AbortedTransaction>) -> Self {
         listed.sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
         Self { ahead: listed, aborted: HashSet::new() }
     }
@@ -31,13 +31,13 @@ impl Transactions {
     }
 
     /// Whether a transactional data batch is aborted.
-    pub(crate) fn is_aborted(&mut self, producer_id: i64, last_offset: i64) -> bool {
+    pub(super) fn is_aborted(&mut self, producer_id: i64, last_offset: i64) -> bool {
         self.reach(last_offset);
         self.aborted.contains(&producer_id)
     }
 
     /// Passes a control batch. An abort marker ends the aborted transaction of its producer.
-    pub(crate) fn mark(&mut self, producer_id: i64, last_offset: i64, marker: Option<Marker>) {
+    pub(super) fn mark(&mut self, producer_id: i64, last_offset: i64, marker: Option<Marker>) {
         self.reach(last_offset);
         if marker == Some(Marker::Abort) {
             self.aborted.remove(&producer_id);

@@ -1,9 +1,7 @@
-//! How a cluster is spoken to: in the clear or over TLS, and as whom.
+//! Security settings, the JAAS parser and SCRAM messages. It does no I/O and uses no other folder.
 
 pub(crate) mod jaas;
-pub(crate) mod sasl;
 pub(crate) mod scram;
-pub(crate) mod tls;
 
 use std::fmt;
 

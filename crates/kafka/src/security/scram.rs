@@ -145,6 +145,7 @@ fn read_first(message: &str) -> Result<(&str, Vec<u8>, NonZeroU32), ScramError> 
 }
 
 /// How many rounds a broker's first message asks for, where it can be read.
+#[cfg(any(test, feature = "fuzz"))]
 pub(crate) fn rounds(message: &str) -> Option<u32> {
     read_first(message).ok().map(|(_, _, rounds)| rounds.get())
 }

@@ -20,19 +20,19 @@ fn record(value: u64) -> OutgoingRecord {
 }
 
 /// A queue whose batches hold two records or three.
-fn queue() -> Queue {
+fn queue() -> BatchQueue {
     /// Room for a batch's header, two records as they are encoded, and a third as it is measured.
     const LIMIT: usize = 160;
-    Queue::new(Arc::from("trail"), 0, LIMIT)
+    BatchQueue::new(Arc::from("trail"), 0, LIMIT)
 }
 
-fn push(queue: &mut Queue, values: std::ops::RangeInclusive<u64>) {
+fn push(queue: &mut BatchQueue, values: std::ops::RangeInclusive<u64>) {
     for value in values {
         queue.push(&record(value), Book::Records, value, Instant::now());
     }
 }
 
-fn next(queue: &mut Queue) -> Option<(i32, Bytes)> {
+fn next(queue: &mut BatchQueue) -> Option<(i32, Bytes)> {
     queue.next(PRODUCER, Instant::now(), Duration::ZERO).unwrap()
 }
 
@@ -104,7 +104,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// A queue, its broker and the wire between them.
 struct World {
-    queue: Queue,
+    queue: BatchQueue,
     broker: Broker,
     wire: VecDeque<(i32, Bytes)>,
     pushed: u64,

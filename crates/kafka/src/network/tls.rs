@@ -1,6 +1,5 @@
 //! The TLS handshake with a broker, and the explanation of its failures.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use highwater_net::tls::rustls::pki_types::ServerName;
@@ -8,31 +7,11 @@ use highwater_net::tls::rustls::{AlertDescription, CertificateError, Error};
 use highwater_net::tls::{self, TlsConnector, TlsStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::network::connection::CallError;
-use crate::security::{Pem, Tls};
-
-/// A certificate with its chain, and its key.
-pub(crate) type Identity = (Pem, Pem);
-
-/// The commands that convert a store of Java.
-pub(crate) fn conversion(is_trust: bool, kind: &str, file: &str) -> String {
-    let stem = Path::new(file).with_extension("").display().to_string();
-    if is_trust {
-        return format!("keytool -list -rfc -keystore {file} > {stem}.pem");
-    }
-    let pkcs12 = if kind == "JKS" { format!("{stem}.p12") } else { file.to_owned() };
-    let to_pem = format!("openssl pkcs12 -in {pkcs12} -nodes -out {stem}.pem");
-    if kind == "JKS" {
-        return format!(
-            "keytool -importkeystore -srckeystore {file} -destkeystore {pkcs12} -deststoretype \
-             PKCS12, then {to_pem}"
-        );
-    }
-    to_pem
-}
+use super::connection::CallError;
+use crate::security::Tls;
 
 /// Encrypts a connection to `address`.
-pub(crate) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
+pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     tls: &Tls,
     address: &str,
     tcp: S,
@@ -61,7 +40,7 @@ pub async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// What the failure of a handshake, or of a read behind it, means.
-pub(crate) fn failure(address: &str, error: &std::io::Error) -> CallError {
+pub(super) fn failure(address: &str, error: &std::io::Error) -> CallError {
     let lasting = match tls::cause(error) {
         Some(Error::InvalidCertificate(why)) => certificate(why),
         Some(Error::AlertReceived(alert)) if tls::rejects_client(*alert) => format!(

@@ -3,7 +3,7 @@
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
-use crate::network::connection::{CallError, Connection};
+use super::connection::{CallError, Connection};
 
 const CONNECTIONS: &str = "highwater_kafka_client_connections";
 const CONNECTS: &str = "highwater_kafka_client_connects_total";
@@ -31,7 +31,7 @@ pub fn describe_metrics() {
 }
 
 /// How an attempt to connect went.
-pub(crate) fn connect(outcome: &Result<Connection, CallError>) {
+pub(super) fn connect(outcome: &Result<Connection, CallError>) {
     let outcome = match outcome {
         Ok(_) => "done",
         Err(CallError::Denied(_)) => "denied",
@@ -41,15 +41,15 @@ pub(crate) fn connect(outcome: &Result<Connection, CallError>) {
 }
 
 /// A request had no answer in time.
-pub(crate) fn unanswered() {
+pub(super) fn unanswered() {
     counter!(UNANSWERED).increment(1);
 }
 
 /// A connection that is counted as open until dropped.
-pub(crate) struct OpenConnection(());
+pub(super) struct OpenConnection(());
 
 impl OpenConnection {
-    pub(crate) fn count() -> Self {
+    pub(super) fn count() -> Self {
         gauge!(CONNECTIONS).increment(1);
         Self(())
     }

@@ -9,17 +9,16 @@ use highwater_protocol::{
     ErrorCode, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, Secret,
 };
 
-use super::scram;
+use super::connection::{CallError, Connection};
 use crate::error::told;
-use crate::network::connection::{CallError, Connection};
-use crate::{Mechanism, Sasl};
+use crate::security::{Mechanism, Sasl, scram};
 
 /// Bytes of a nonce: as many as nobody guesses.
 const NONCE: usize = 24;
 
 /// Logs in over a connection on which nothing else is asked meanwhile. Returns how long it lasts,
 /// where it ends.
-pub(crate) async fn log_in(
+pub(super) async fn log_in(
     connection: &Connection,
     sasl: &Sasl,
 ) -> Result<Option<Duration>, CallError> {
