@@ -15,8 +15,8 @@ use crate::config::{BrokerConfig, Endpoint, Reach};
 use crate::counters;
 use crate::error::BrokerError;
 use crate::network::listener;
-use crate::network::memory_pool::Budget;
-use crate::state::{HASHED_AT_ONCE, Node};
+use crate::node::{HASHED_AT_ONCE, Node};
+use crate::wire::memory_pool::MemoryPool;
 
 /// A running broker. Dropping it stops it without waiting.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Broker {
             log,
             coordinator,
             advertised: advertised(&config, local_addr),
-            memory: Budget::new(config.limits.memory_bytes),
+            memory: MemoryPool::new(config.limits.memory_bytes),
             hashing: Semaphore::new(HASHED_AT_ONCE),
             config,
             stopping,

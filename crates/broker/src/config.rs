@@ -4,11 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_access::{Access, SubjectRules};
+use highwater_access::{Access, Mechanism, SubjectRules};
 use highwater_log::Overrides;
 use highwater_net::tls::ServerTls;
-
-use crate::auth::sasl::SaslSettings;
 
 /// Settings of a broker. [`BrokerConfig::local`] has the defaults.
 #[derive(Clone, Debug)]
@@ -62,6 +60,31 @@ impl BrokerConfig {
     /// The defaults, on a free port of the loopback address.
     pub fn local() -> Self {
         Self::new(SocketAddr::from(([127, 0, 0, 1], 0)))
+    }
+}
+
+/// How clients log in at a listener.
+#[derive(Clone, Debug)]
+pub struct SaslSettings {
+    /// The mechanisms that are offered.
+    pub mechanisms: Vec<Mechanism>,
+    /// Whether PLAIN, which shows the password to whoever listens in, is offered without TLS to
+    /// peers beyond loopback, too.
+    pub plain_in_clear: bool,
+    /// After which time a client has to log in again. Kafka's `connections.max.reauth.ms`.
+    pub lifetime: Option<Duration>,
+    /// How long a refusal waits. Kafka's `connection.failed.authentication.delay.ms`.
+    pub failure_delay: Duration,
+}
+
+impl Default for SaslSettings {
+    fn default() -> Self {
+        Self {
+            mechanisms: Mechanism::ALL.to_vec(),
+            plain_in_clear: false,
+            lifetime: None,
+            failure_delay: Duration::from_millis(100),
+        }
     }
 }
 

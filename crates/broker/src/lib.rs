@@ -6,6 +6,9 @@
 //! else up. Whatever a stranger sends, memory and time stay within [`Limits`], and the worst that
 //! happens is that this one connection is closed.
 //!
+//! A request passes from `network` (connections and logins) through `auth` (the access filter) to
+//! its handler in `api`. All three share the `node` state, and `wire` moves the bytes.
+//!
 //! ```no_run
 //! use std::{path::Path, sync::Arc};
 //!
@@ -23,22 +26,23 @@
 //! ```
 
 mod api;
+mod api_error;
 mod auth;
 mod broker;
-mod broker_settings;
 mod config;
 mod counters;
+mod dedup_names;
 mod error;
 mod network;
-mod state;
+mod node;
+mod wire;
 
 pub use broker::Broker;
-pub use config::{AutoCreate, BrokerConfig, Endpoint, Limits, Reach};
+pub use config::{AutoCreate, BrokerConfig, Endpoint, Limits, Reach, SaslSettings};
 pub use highwater_coordinator::{
     Coordinator, CoordinatorConfig, GroupSettings, TransactionsConfig,
 };
 
-pub use auth::sasl::SaslSettings;
 pub use counters::describe_metrics;
 pub use error::BrokerError;
 pub use highwater_net::tls::{ClientCertificates, ServerTls as Tls, TlsError, TlsFiles};

@@ -1,11 +1,12 @@
-pub(crate) mod api_error;
+//! Routes requests to handlers, one file per Kafka API. It may use `auth` and `wire`. Handlers may
+//! use `call`, `delayed` and `error_counts`, but not `dispatch`.
+
+pub(super) mod call;
 mod cluster;
-pub(crate) mod dedup_names;
 mod delayed;
-pub(crate) mod dispatch;
+pub(super) mod dispatch;
 mod error_counts;
 mod groups;
 mod records;
-pub(crate) mod reply;
-pub(crate) mod topics;
+mod topics;
 mod transactions;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use highwater_access::{Kind, Operation, Principal, Resource};
 
 use super::session::{Origin, Session};
-use crate::state::Node;
+use crate::node::Node;
 
 /// Stands between a session and the node.
 #[derive(Clone)]
-pub(crate) struct Gate {
+pub(crate) struct Authorizer {
     pub(crate) node: Arc<Node>,
     pub(crate) session: Arc<Session>,
 }
 
-impl Gate {
+impl Authorizer {
     /// Whether who logged in has been removed since.
     pub(crate) fn is_gone(&self) -> bool {
         let Session { origin, principal, .. } = &*self.session;

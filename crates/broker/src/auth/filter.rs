@@ -1,17 +1,17 @@
 //! What may not be done is taken out of a request before its handler sees it, and answered for
 //! beside it: one place for every API.
 //!
-//! [`Authorized`] says of a request what of it is refused. What is asked of whom is Kafka's
+//! [`AccessFilter`] says of a request what of it is refused. What is asked of whom is Kafka's
 //! (KIP-11, KIP-430, KIP-679); the table stands in `docs/reference/access.md`.
 
 use highwater_protocol::Request;
 
-use super::authorizer::Gate;
+use super::authorizer::Authorizer;
 
 /// A request that is asked about before it is done.
-pub(crate) trait Authorized: Request {
+pub(crate) trait AccessFilter: Request {
     /// What is left of it.
-    fn authorize(self, gate: &Gate) -> Verdict<Self>;
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self>;
 }
 
 /// What is left of a request.

@@ -14,9 +14,9 @@ use highwater_protocol::{
     OffsetFetchResponsePartition, OffsetFetchResponseTopic, SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::authorizer::Gate;
-use super::filter::{Authorized, Verdict, take};
-use crate::api::dedup_names::once;
+use super::authorizer::Authorizer;
+use super::filter::{AccessFilter, Verdict, take};
+use crate::dedup_names::once;
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
@@ -24,9 +24,9 @@ const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 /// Taking part in a group takes Read on it, and is one thing.
 macro_rules! members {
     ($($request:ident => $response:ident;)*) => { $(
-        impl Authorized for $request {
-            fn authorize(self, gate: &Gate) -> Verdict<Self> {
-                let allowed = gate.may_group(Operation::Read, &self.group_id);
+        impl AccessFilter for $request {
+            fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+                let allowed = auth.may_group(Operation::Read, &self.group_id);
                 Verdict::whole(self, allowed, |_| $response {
                     error_code: GROUP,
                     ..Default::default()
@@ -43,13 +43,13 @@ members! {
     LeaveGroupRequest => LeaveGroupResponse;
 }
 
-impl Authorized for FindCoordinatorRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+impl AccessFilter for FindCoordinatorRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         const OF_TRANSACTIONS: i8 = 1;
         let kind = self.key_type;
         let may = |key: &String| match kind {
-            OF_TRANSACTIONS => gate.may_transact(Operation::Describe, key),
-            _ => gate.may_group(Operation::Describe, key),
+            OF_TRANSACTIONS => auth.may_transact(Operation::Describe, key),
+            _ => auth.may_group(Operation::Describe, key),
         };
         let error_code = match kind {
             OF_TRANSACTIONS => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -80,20 +80,21 @@ impl Authorized for FindCoordinatorRequest {
     }
 }
 
-impl Authorized for OffsetCommitRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
-        if !gate.may_group(Operation::Read, &self.group_id) {
+impl AccessFilter for OffsetCommitRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+        if !auth.may_group(Operation::Read, &self.group_id) {
             let topics = self.topics.into_iter().map(|topic| not_committed(topic, GROUP));
             let topics = topics.collect();
             return Verdict::No(OffsetCommitResponse { topics, ..Default::default() });
         }
-        let refused = take(&mut self.topics, |topic| gate.may_topic(Operation::Read, &topic.name));
+        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
         let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC));
         Verdict::beside(self, answers, |all| &mut all.topics)
     }
 }
 
-fn not_committed(
+/// Answers every partition of an OffsetCommit topic with one error.
+pub(crate) fn not_committed(
     topic: OffsetCommitRequestTopic,
     error_code: ErrorCode,
 ) -> OffsetCommitResponseTopic {
@@ -102,15 +103,15 @@ fn not_committed(
     OffsetCommitResponseTopic { partitions: partitions.collect(), name: topic.name }
 }
 
-impl Authorized for OffsetFetchRequest {
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
-        if self.groups.is_empty() { of_one_group(self, gate) } else { of_groups(self, gate) }
+impl AccessFilter for OffsetFetchRequest {
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+        if self.groups.is_empty() { of_one_group(self, auth) } else { of_groups(self, auth) }
     }
 }
 
 /// Versions up to 7 ask about one group.
-fn of_one_group(mut asked: OffsetFetchRequest, gate: &Gate) -> Verdict<OffsetFetchRequest> {
-    if !gate.may_group(Operation::Describe, &asked.group_id) {
+fn of_one_group(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<OffsetFetchRequest> {
+    if !auth.may_group(Operation::Describe, &asked.group_id) {
         let topics = asked.topics.into_iter().flatten();
         return Verdict::No(OffsetFetchResponse {
             topics: topics.map(|topic| not_fetched(topic, GROUP)).collect(),
@@ -118,15 +119,15 @@ fn of_one_group(mut asked: OffsetFetchRequest, gate: &Gate) -> Verdict<OffsetFet
             ..Default::default()
         });
     }
-    let refused = asked.topics.as_mut().map(|topics| without_refused(topics, gate));
-    let gate = gate.clone();
-    Verdict::rest(asked, move |answer| show(&mut answer.topics, refused, &gate))
+    let refused = asked.topics.as_mut().map(|topics| without_refused(topics, auth));
+    let auth = auth.clone();
+    Verdict::rest(asked, move |answer| show(&mut answer.topics, refused, &auth))
 }
 
-fn of_groups(mut asked: OffsetFetchRequest, gate: &Gate) -> Verdict<OffsetFetchRequest> {
+fn of_groups(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<OffsetFetchRequest> {
     once(&mut asked.groups, |group| group.group_id.clone());
     let refused =
-        take(&mut asked.groups, |group| gate.may_group(Operation::Describe, &group.group_id));
+        take(&mut asked.groups, |group| auth.may_group(Operation::Describe, &group.group_id));
     let mut answers: Vec<_> = refused
         .into_iter()
         .map(|group| OffsetFetchResponseGroup {
@@ -143,15 +144,15 @@ fn of_groups(mut asked: OffsetFetchRequest, gate: &Gate) -> Verdict<OffsetFetchR
         .groups
         .iter_mut()
         .map(|group| {
-            let refused = group.topics.as_mut().map(|topics| without_refused(topics, gate));
+            let refused = group.topics.as_mut().map(|topics| without_refused(topics, auth));
             (group.group_id.clone(), refused)
         })
         .collect();
-    let gate = gate.clone();
+    let auth = auth.clone();
     Verdict::rest(asked, move |answer| {
         for group in &mut answer.groups {
             let refused = of_group.remove(&group.group_id).flatten();
-            show(&mut group.topics, refused, &gate);
+            show(&mut group.topics, refused, &auth);
         }
         answer.groups.append(&mut answers);
     })
@@ -160,9 +161,9 @@ fn of_groups(mut asked: OffsetFetchRequest, gate: &Gate) -> Verdict<OffsetFetchR
 /// Takes out the topics that may not be seen, and answers for them.
 fn without_refused(
     topics: &mut Vec<OffsetFetchRequestTopic>,
-    gate: &Gate,
+    auth: &Authorizer,
 ) -> Vec<OffsetFetchResponseTopic> {
-    let refused = take(topics, |topic| gate.may_topic(Operation::Describe, &topic.name));
+    let refused = take(topics, |topic| auth.may_topic(Operation::Describe, &topic.name));
     refused.into_iter().map(|topic| not_fetched(topic, TOPIC)).collect()
 }
 
@@ -170,13 +171,17 @@ fn without_refused(
 fn show(
     topics: &mut Vec<OffsetFetchResponseTopic>,
     refused: Option<Vec<OffsetFetchResponseTopic>>,
-    gate: &Gate,
+    auth: &Authorizer,
 ) {
-    topics.retain(|topic| gate.may_topic(Operation::Describe, &topic.name));
+    topics.retain(|topic| auth.may_topic(Operation::Describe, &topic.name));
     topics.extend(refused.into_iter().flatten());
 }
 
-fn not_fetched(topic: OffsetFetchRequestTopic, error_code: ErrorCode) -> OffsetFetchResponseTopic {
+/// Answers every partition of an OffsetFetch topic with one error.
+pub(crate) fn not_fetched(
+    topic: OffsetFetchRequestTopic,
+    error_code: ErrorCode,
+) -> OffsetFetchResponseTopic {
     let partition = |partition_index| OffsetFetchResponsePartition {
         partition_index,
         committed_offset: -1,
@@ -188,44 +193,44 @@ fn not_fetched(topic: OffsetFetchRequestTopic, error_code: ErrorCode) -> OffsetF
     OffsetFetchResponseTopic { name: topic.name, partitions }
 }
 
-impl Authorized for DescribeGroupsRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
-        let refused = take(&mut self.groups, |group| gate.may_group(Operation::Describe, group));
+impl AccessFilter for DescribeGroupsRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+        let refused = take(&mut self.groups, |group| auth.may_group(Operation::Describe, group));
         let refused = refused.into_iter().map(|group_id| DescribedGroup {
             error_code: GROUP,
             group_id,
             ..Default::default()
         });
         let mut refused: Vec<_> = refused.collect();
-        let (operations, gate) = (self.include_authorized_operations, gate.clone());
+        let (operations, auth) = (self.include_authorized_operations, auth.clone());
         Verdict::rest(self, move |answer| {
             // Of a group that is not there (from version 6 on an error) nothing is said.
             let there = answer.groups.iter_mut().filter(|group| group.error_code.is_ok());
             for group in there.filter(|_| operations) {
-                group.authorized_operations = gate.group_operations(&group.group_id);
+                group.authorized_operations = auth.group_operations(&group.group_id);
             }
             answer.groups.append(&mut refused);
         })
     }
 }
 
-impl Authorized for ListGroupsRequest {
+impl AccessFilter for ListGroupsRequest {
     /// Who may describe the cluster sees all groups, others those that they may describe.
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
-        if gate.may(Operation::Describe, Resource::Cluster) {
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+        if auth.may(Operation::Describe, Resource::Cluster) {
             return Verdict::all(self);
         }
-        let gate = gate.clone();
+        let auth = auth.clone();
         Verdict::rest(self, move |answer| {
-            answer.groups.retain(|group| gate.may_group(Operation::Describe, &group.group_id));
+            answer.groups.retain(|group| auth.may_group(Operation::Describe, &group.group_id));
         })
     }
 }
 
-impl Authorized for DeleteGroupsRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+impl AccessFilter for DeleteGroupsRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let refused =
-            take(&mut self.groups_names, |group| gate.may_group(Operation::Delete, group));
+            take(&mut self.groups_names, |group| auth.may_group(Operation::Delete, group));
         let answers = refused
             .into_iter()
             .map(|group_id| DeletableGroupResult { group_id, error_code: GROUP });
@@ -233,12 +238,12 @@ impl Authorized for DeleteGroupsRequest {
     }
 }
 
-impl Authorized for OffsetDeleteRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
-        if !gate.may_group(Operation::Delete, &self.group_id) {
+impl AccessFilter for OffsetDeleteRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+        if !auth.may_group(Operation::Delete, &self.group_id) {
             return Verdict::No(OffsetDeleteResponse { error_code: GROUP, ..Default::default() });
         }
-        let refused = take(&mut self.topics, |topic| gate.may_topic(Operation::Read, &topic.name));
+        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
         let partition =
             |partition_index| OffsetDeleteResponsePartition { partition_index, error_code: TOPIC };
         let answers = refused.into_iter().map(|topic| OffsetDeleteResponseTopic {

@@ -1,8 +1,9 @@
-pub(crate) mod authorizer;
-pub(crate) mod filter;
-mod groups;
+//! Sessions, and the filter that removes unauthorized parts of a request. It uses no other folder.
+
+pub(super) mod authorizer;
+pub(super) mod filter;
+pub(super) mod groups;
 mod records;
-pub(crate) mod sasl;
-pub(crate) mod session;
-mod topics;
-mod transactions;
+pub(super) mod session;
+pub(super) mod topics;
+pub(super) mod transactions;

@@ -9,19 +9,19 @@ use highwater_protocol::{
     PartitionProduceResponse, ProduceRequest, Records, TopicProduceData, TopicProduceResponse,
 };
 
-use super::authorizer::Gate;
-use super::filter::{Authorized, Verdict, take};
+use super::authorizer::Authorizer;
+use super::filter::{AccessFilter, Verdict, take};
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
-impl Authorized for ProduceRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+impl AccessFilter for ProduceRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let may_transact =
-            self.transactional_id.as_ref().is_none_or(|id| gate.may_transact(Operation::Write, id));
+            self.transactional_id.as_ref().is_none_or(|id| auth.may_transact(Operation::Write, id));
         let code =
             if may_transact { TOPIC } else { ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
         let refused = take(&mut self.topic_data, |topic| {
-            may_transact && gate.may_topic(Operation::Write, &topic.name)
+            may_transact && auth.may_topic(Operation::Write, &topic.name)
         });
         let answer = |topic: TopicProduceData| {
             let partition = |index| PartitionProduceResponse {
@@ -37,9 +37,9 @@ impl Authorized for ProduceRequest {
     }
 }
 
-impl Authorized for FetchRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
-        let refused = take(&mut self.topics, |topic| gate.may_topic(Operation::Read, &topic.topic));
+impl AccessFilter for FetchRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.topic));
         if !refused.is_empty() {
             // Who is told of an error is told at once.
             self.max_wait_ms = 0;
@@ -59,10 +59,10 @@ impl Authorized for FetchRequest {
     }
 }
 
-impl Authorized for ListOffsetsRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+impl AccessFilter for ListOffsetsRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let refused =
-            take(&mut self.topics, |topic| gate.may_topic(Operation::Describe, &topic.name));
+            take(&mut self.topics, |topic| auth.may_topic(Operation::Describe, &topic.name));
         let partition = |partition_index| ListOffsetsPartitionResponse {
             partition_index,
             error_code: TOPIC,
@@ -76,10 +76,10 @@ impl Authorized for ListOffsetsRequest {
     }
 }
 
-impl Authorized for OffsetForLeaderEpochRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+impl AccessFilter for OffsetForLeaderEpochRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let refused =
-            take(&mut self.topics, |topic| gate.may_topic(Operation::Describe, &topic.topic));
+            take(&mut self.topics, |topic| auth.may_topic(Operation::Describe, &topic.topic));
         let partition =
             |partition| EpochEndOffset { error_code: TOPIC, partition, ..Default::default() };
         let answers = refused.into_iter().map(|topic| OffsetForLeaderTopicResult {
@@ -90,10 +90,10 @@ impl Authorized for OffsetForLeaderEpochRequest {
     }
 }
 
-impl Authorized for DeleteRecordsRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+impl AccessFilter for DeleteRecordsRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let refused =
-            take(&mut self.topics, |topic| gate.may_topic(Operation::Delete, &topic.name));
+            take(&mut self.topics, |topic| auth.may_topic(Operation::Delete, &topic.name));
         let partition = |partition_index| DeleteRecordsPartitionResult {
             partition_index,
             low_watermark: -1,
@@ -107,17 +107,17 @@ impl Authorized for DeleteRecordsRequest {
     }
 }
 
-impl Authorized for InitProducerIdRequest {
+impl AccessFilter for InitProducerIdRequest {
     /// Who may write to any topic may have a producer id (KIP-679).
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
         let (allowed, error_code) = match &self.transactional_id {
             Some(id) => (
-                gate.may_transact(Operation::Write, id),
+                auth.may_transact(Operation::Write, id),
                 ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
             ),
             None => (
-                gate.may(Operation::IdempotentWrite, Resource::Cluster)
-                    || gate.may_somewhere(Operation::Write, Kind::Topic),
+                auth.may(Operation::IdempotentWrite, Resource::Cluster)
+                    || auth.may_somewhere(Operation::Write, Kind::Topic),
                 ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ),
         };

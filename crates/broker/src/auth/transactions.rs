@@ -3,57 +3,62 @@
 use highwater_access::{Operation, Resource};
 use highwater_protocol::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnPartitionResult,
-    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopicResult,
-    DescribeProducersRequest, DescribeTransactionsRequest, DescribedProducersPartition,
-    DescribedProducersTopic, DescribedTransaction, EndTxnRequest, EndTxnResponse, ErrorCode,
-    ListTransactionsRequest, TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic,
-    TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
-    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
+    AddPartitionsToTxnTopicResult, DescribeProducersRequest, DescribeTransactionsRequest,
+    DescribedProducersPartition, DescribedProducersTopic, DescribedTransaction, EndTxnRequest,
+    EndTxnResponse, ErrorCode, ListTransactionsRequest, TxnOffsetCommitRequest,
+    TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+    WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
-use super::authorizer::Gate;
-use super::filter::{Authorized, Verdict, take};
+use super::authorizer::Authorizer;
+use super::filter::{AccessFilter, Verdict, take};
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 const TRANSACTIONAL_ID: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
 
-impl Authorized for AddPartitionsToTxnRequest {
+impl AccessFilter for AddPartitionsToTxnRequest {
     /// All partitions become part of the transaction, or none.
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
-        let may_write = |topic: &str| gate.may_topic(Operation::Write, topic);
-        let transacts = gate.may_transact(Operation::Write, &self.v3_and_below_transactional_id);
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+        let may_write = |topic: &str| auth.may_topic(Operation::Write, topic);
+        let transacts = auth.may_transact(Operation::Write, &self.v3_and_below_transactional_id);
         let topics = &self.v3_and_below_topics;
         let allowed = transacts && topics.iter().all(|topic| may_write(&topic.name));
         Verdict::whole(self, allowed, |asked| {
-            let results = asked.v3_and_below_topics.iter().map(|topic| {
-                let code = match (transacts, may_write(&topic.name)) {
-                    (false, _) => TRANSACTIONAL_ID,
-                    (true, false) => TOPIC,
-                    (true, true) => ErrorCode::OPERATION_NOT_ATTEMPTED,
-                };
-                let partition = |index: &i32| AddPartitionsToTxnPartitionResult {
-                    partition_index: *index,
-                    partition_error_code: code,
-                };
-                AddPartitionsToTxnTopicResult {
-                    name: topic.name.clone(),
-                    results_by_partition: topic.partitions.iter().map(partition).collect(),
-                }
-            });
-            AddPartitionsToTxnResponse {
-                results_by_topic_v3_and_below: results.collect(),
-                ..Default::default()
-            }
+            partition_results(&asked.v3_and_below_topics, |topic, _| match transacts {
+                false => TRANSACTIONAL_ID,
+                true if may_write(topic) => ErrorCode::OPERATION_NOT_ATTEMPTED,
+                true => TOPIC,
+            })
         })
     }
 }
 
-impl Authorized for AddOffsetsToTxnRequest {
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
-        let transacts = gate.may_transact(Operation::Write, &self.transactional_id);
-        let allowed = transacts && gate.may_group(Operation::Read, &self.group_id);
+/// Builds an AddPartitionsToTxn response with the given code for each partition.
+pub(crate) fn partition_results(
+    topics: &[AddPartitionsToTxnTopic],
+    error: impl Fn(&str, i32) -> ErrorCode,
+) -> AddPartitionsToTxnResponse {
+    let of_topic = |topic: &AddPartitionsToTxnTopic| {
+        let of_partition = |index: &i32| AddPartitionsToTxnPartitionResult {
+            partition_index: *index,
+            partition_error_code: error(&topic.name, *index),
+        };
+        AddPartitionsToTxnTopicResult {
+            name: topic.name.clone(),
+            results_by_partition: topic.partitions.iter().map(of_partition).collect(),
+        }
+    };
+    let results_by_topic_v3_and_below = topics.iter().map(of_topic).collect();
+    AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() }
+}
+
+impl AccessFilter for AddOffsetsToTxnRequest {
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+        let transacts = auth.may_transact(Operation::Write, &self.transactional_id);
+        let allowed = transacts && auth.may_group(Operation::Read, &self.group_id);
         Verdict::whole(self, allowed, |_| AddOffsetsToTxnResponse {
             error_code: if transacts { GROUP } else { TRANSACTIONAL_ID },
             ..Default::default()
@@ -61,9 +66,9 @@ impl Authorized for AddOffsetsToTxnRequest {
     }
 }
 
-impl Authorized for EndTxnRequest {
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
-        let allowed = gate.may_transact(Operation::Write, &self.transactional_id);
+impl AccessFilter for EndTxnRequest {
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+        let allowed = auth.may_transact(Operation::Write, &self.transactional_id);
         Verdict::whole(self, allowed, |_| EndTxnResponse {
             error_code: TRANSACTIONAL_ID,
             ..Default::default()
@@ -71,11 +76,11 @@ impl Authorized for EndTxnRequest {
     }
 }
 
-impl Authorized for TxnOffsetCommitRequest {
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
-        let whole = if !gate.may_transact(Operation::Write, &self.transactional_id) {
+impl AccessFilter for TxnOffsetCommitRequest {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+        let whole = if !auth.may_transact(Operation::Write, &self.transactional_id) {
             Some(TRANSACTIONAL_ID)
-        } else if !gate.may_group(Operation::Read, &self.group_id) {
+        } else if !auth.may_group(Operation::Read, &self.group_id) {
             Some(GROUP)
         } else {
             None
@@ -84,7 +89,7 @@ impl Authorized for TxnOffsetCommitRequest {
             let topics = self.topics.into_iter().map(|topic| not_committed(topic, code)).collect();
             return Verdict::No(TxnOffsetCommitResponse { topics, ..Default::default() });
         }
-        let refused = take(&mut self.topics, |topic| gate.may_topic(Operation::Read, &topic.name));
+        let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
         let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC));
         Verdict::beside(self, answers, |all| &mut all.topics)
     }
@@ -100,13 +105,13 @@ fn not_committed(
     TxnOffsetCommitResponseTopic { partitions: partitions.collect(), name: topic.name }
 }
 
-impl Authorized for DescribeProducersRequest {
+impl AccessFilter for DescribeProducersRequest {
     /// Kafka asks for the right to read. No record is shown, so of the server's own topics, of which some
     /// cannot be read at all, the right to see them is enough: `kafka-transactions find-hanging` asks of all.
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let may = |name: &str| {
             let own = highwater_access::is_internal(name);
-            gate.may_topic(if own { Operation::Describe } else { Operation::Read }, name)
+            auth.may_topic(if own { Operation::Describe } else { Operation::Read }, name)
         };
         let refused = take(&mut self.topics, |topic| may(&topic.name));
         let partition = |partition_index| DescribedProducersPartition {
@@ -122,44 +127,44 @@ impl Authorized for DescribeProducersRequest {
     }
 }
 
-impl Authorized for DescribeTransactionsRequest {
+impl AccessFilter for DescribeTransactionsRequest {
     /// Topics in a transaction are shown to who may describe them.
-    fn authorize(mut self, gate: &Gate) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let refused =
-            take(&mut self.transactional_ids, |id| gate.may_transact(Operation::Describe, id));
+            take(&mut self.transactional_ids, |id| auth.may_transact(Operation::Describe, id));
         let refused = refused.into_iter().map(|transactional_id| DescribedTransaction {
             error_code: TRANSACTIONAL_ID,
             transactional_id,
             ..Default::default()
         });
         let mut refused: Vec<_> = refused.collect();
-        let gate = gate.clone();
+        let auth = auth.clone();
         Verdict::rest(self, move |answer| {
             for transaction in &mut answer.transaction_states {
                 transaction
                     .topics
-                    .retain(|topic| gate.may_topic(Operation::Describe, &topic.topic));
+                    .retain(|topic| auth.may_topic(Operation::Describe, &topic.topic));
             }
             answer.transaction_states.append(&mut refused);
         })
     }
 }
 
-impl Authorized for ListTransactionsRequest {
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
-        let gate = gate.clone();
+impl AccessFilter for ListTransactionsRequest {
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+        let auth = auth.clone();
         Verdict::rest(self, move |answer| {
             answer.transaction_states.retain(|transaction| {
-                gate.may_transact(Operation::Describe, &transaction.transactional_id)
+                auth.may_transact(Operation::Describe, &transaction.transactional_id)
             });
         })
     }
 }
 
-impl Authorized for WriteTxnMarkersRequest {
-    fn authorize(self, gate: &Gate) -> Verdict<Self> {
-        let allowed = gate.may(Operation::Alter, Resource::Cluster)
-            || gate.may(Operation::ClusterAction, Resource::Cluster);
+impl AccessFilter for WriteTxnMarkersRequest {
+    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+        let allowed = auth.may(Operation::Alter, Resource::Cluster)
+            || auth.may(Operation::ClusterAction, Resource::Cluster);
         Verdict::whole(self, allowed, unmarked)
     }
 }

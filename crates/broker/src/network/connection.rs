@@ -10,20 +10,21 @@ use highwater_coordinator::blocking;
 use highwater_net::{ConnectionSlot, Eviction};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::frame::{Frame, FrameError, FramePolicy, FrameReader};
-use super::min_rate::{Pace, TooSlow};
-use super::sendfile_writer::Outlet;
-use super::stream::{Channel, Sink, Source};
-use crate::api::dispatch::{self, Refused};
-use crate::api::reply::{Answer, Part, Reply};
-use crate::auth::authorizer::Gate;
-use crate::auth::sasl::{Entrance, LoginError, Taken};
+use super::sasl::{Entrance, LoginError, Taken};
+use crate::api::call::{Refused, Reply};
+use crate::api::dispatch;
+use crate::auth::authorizer::Authorizer;
 use crate::auth::session::{Origin, Session};
 use crate::counters;
-use crate::state::Node;
+use crate::node::Node;
+use crate::wire::answer::{Answer, Part};
+use crate::wire::frame::{Frame, FrameError, FramePolicy, FrameReader};
+use crate::wire::min_rate::{MinRate, TooSlow};
+use crate::wire::sendfile_writer::SendfileWriter;
+use crate::wire::stream::{Channel, Sink, Source};
 
 /// Bytes of a slice that are read at once, to be sent under TLS.
 const PIECE: u64 = 64 << 10;
@@ -33,7 +34,7 @@ const PARTING: Duration = Duration::from_secs(1);
 
 /// Why a connection ends before its peer ended it.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectionError {
+pub(super) enum ConnectionError {
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -67,7 +68,7 @@ enum Ended {
 }
 
 /// Serves a connection until its peer, an error or the shutdown ends it.
-pub(crate) async fn serve(
+pub(super) async fn serve(
     node: Arc<Node>,
     stream: TcpStream,
     peer: SocketAddr,
@@ -87,7 +88,7 @@ pub(crate) async fn serve(
 /// A connection whose session is known, with its first request.
 struct Entered {
     entrance: Entrance,
-    gate: Gate,
+    auth: Authorizer,
     first: Frame,
     frames: FrameReader<Source>,
     policy: FramePolicy,
@@ -102,18 +103,18 @@ async fn enter(
 ) -> Result<Option<Entered>, ConnectionError> {
     let within = node.config.limits.login;
     let identified = timeout(within, identify(&node, stream, peer)).await;
-    let Some((mut frames, sink, gate, is_tls)) =
+    let Some((mut frames, sink, auth, is_tls)) =
         identified.map_err(|_| ConnectionError::LoginTooSlow(within))??
     else {
         return Ok(None);
     };
     let policy = policy(&node);
     let Some(first) = next(&node, &mut frames, &policy).await? else { return Ok(None) };
-    let entrance = Entrance::new(gate.clone(), is_tls);
-    Ok(Some(Entered { entrance, gate, first, frames, policy, sink }))
+    let entrance = Entrance::new(auth.clone(), is_tls);
+    Ok(Some(Entered { entrance, auth, first, frames, policy, sink }))
 }
 
-type Identified = (FrameReader<Source>, Sink, Gate, bool);
+type Identified = (FrameReader<Source>, Sink, Authorizer, bool);
 
 /// Finds out who it is.
 async fn identify(
@@ -131,17 +132,17 @@ async fn identify(
     };
     let Channel { source, mut sink, is_tls, certificate } = channel;
     let mut frames = FrameReader::new(source, node.memory.clone());
-    let gate = |session| Gate { session: Arc::new(session), node: Arc::clone(node) };
+    let auth = |session| Authorizer { session: Arc::new(session), node: Arc::clone(node) };
     let session = match (node.config.access.everybody(), certificate) {
         (Some(everybody), _) => Some(Session::new(everybody, peer, Origin::Unlocked)),
         (None, Some(certificate)) => Some(certified(node, &certificate.subject, peer)?),
         (None, None) => {
-            let stranger = gate(Session::new(Principal::Anonymous, peer, Origin::Unlocked));
+            let stranger = auth(Session::new(Principal::Anonymous, peer, Origin::Unlocked));
             let login = log_in(Entrance::new(stranger, is_tls), node, &mut frames, &mut sink);
             Box::pin(login).await?
         }
     };
-    Ok(session.map(|session| (frames, sink, gate(session), is_tls)))
+    Ok(session.map(|session| (frames, sink, auth(session), is_tls)))
 }
 
 /// Who has a certificate with this subject.
@@ -161,7 +162,6 @@ async fn log_in(
 ) -> Result<Option<Session>, ConnectionError> {
     let longest = node.config.limits.unknown_frame_bytes;
     let policy = FramePolicy { limit: Box::new(move |_, _| longest), ..policy(node) };
-    let mut stopping = node.stopping.clone();
     loop {
         let next = async {
             match entrance.takes_raw() {
@@ -171,21 +171,21 @@ async fn log_in(
         };
         let frame = tokio::select! {
             biased;
-            () = stopped(&mut stopping) => None,
+            () = node.stopped() => None,
             frame = next => frame?,
         };
         let Some(frame) = frame else { return Ok(None) };
         counters::received(frame.bytes.len());
         match entrance.take(frame.bytes).await? {
-            Taken::Answered(answer) => write(answer, sink, policy.pace.begin()).await?,
+            Taken::Answered(answer) => write(answer, sink, policy.rate.begin()).await?,
             Taken::LoggedIn(answer, session) => {
-                write(answer, sink, policy.pace.begin()).await?;
+                write(answer, sink, policy.rate.begin()).await?;
                 return Ok(Some(session));
             }
             Taken::Failed(answer, error) => {
                 sleep(node.config.sasl.failure_delay).await;
                 if let Some(answer) = answer {
-                    write(answer, sink, policy.pace.begin()).await?;
+                    write(answer, sink, policy.rate.begin()).await?;
                     part(sink).await;
                 }
                 return Err(error.into());
@@ -205,19 +205,18 @@ async fn next(
     frames: &mut FrameReader<Source>,
     policy: &FramePolicy,
 ) -> Result<Option<Frame>, ConnectionError> {
-    let mut stopping = node.stopping.clone();
     tokio::select! {
         biased;
-        () = stopped(&mut stopping) => Ok(None),
+        () = node.stopped() => Ok(None),
         frame = frames.next(policy) => Ok(frame?),
     }
 }
 
 async fn answer_requests(entered: Entered) -> Result<(), ConnectionError> {
-    let Entered { entrance, gate, first, frames, policy, sink } = entered;
-    let (begun, due) = mpsc::channel(gate.node.config.limits.in_flight.max(1));
-    let mut writing = std::pin::pin!(write_answers(due, sink, policy.pace));
-    let requests = Requests { entrance, gate, frames, policy, begun };
+    let Entered { entrance, auth, first, frames, policy, sink } = entered;
+    let (begun, due) = mpsc::channel(auth.node.config.limits.in_flight.max(1));
+    let mut writing = std::pin::pin!(write_answers(due, sink, policy.rate));
+    let requests = Requests { entrance, auth, frames, policy, begun };
     tokio::select! {
         ended = requests.read(first) => match ended? {
             Ended::PeerGone => Ok(()),
@@ -234,7 +233,7 @@ async fn answer_requests(entered: Entered) -> Result<(), ConnectionError> {
 /// The reading side of a connection.
 struct Requests {
     entrance: Entrance,
-    gate: Gate,
+    auth: Authorizer,
     frames: FrameReader<Source>,
     policy: FramePolicy,
     begun: mpsc::Sender<Reply>,
@@ -242,7 +241,7 @@ struct Requests {
 
 impl Requests {
     async fn read(mut self, first: Frame) -> Result<Ended, ConnectionError> {
-        let node = Arc::clone(&self.gate.node);
+        let node = Arc::clone(&self.auth.node);
         let mut frame = first;
         loop {
             counters::received(frame.bytes.len());
@@ -272,23 +271,23 @@ impl Requests {
         &mut self,
         frame: Bytes,
     ) -> Result<(Reply, Option<LoginError>), ConnectionError> {
-        if !self.entrance.takes_again(&self.gate.session, &frame) {
-            if self.gate.session.is_over() {
+        if !self.entrance.takes_again(&self.auth.session, &frame) {
+            if self.auth.session.is_over() {
                 return Err(Refused::LoginOver.into());
             }
-            if self.gate.is_gone() {
+            if self.auth.is_gone() {
                 return Err(Refused::Removed.into());
             }
-            return Ok((dispatch::begin(&self.gate, frame).await?, None));
+            return Ok((dispatch::begin(&self.auth, frame).await?, None));
         }
         match self.entrance.take(frame).await? {
             Taken::Answered(answer) => Ok((Reply::Ready(answer), None)),
             Taken::LoggedIn(answer, session) => {
-                self.gate.session = Arc::new(session);
+                self.auth.session = Arc::new(session);
                 Ok((Reply::Ready(answer), None))
             }
             Taken::Failed(answer, error) => {
-                let delay = self.gate.node.config.sasl.failure_delay;
+                let delay = self.auth.node.config.sasl.failure_delay;
                 let late = |answer| async move {
                     sleep(delay).await;
                     answer
@@ -313,91 +312,85 @@ fn policy(node: &Arc<Node>) -> FramePolicy {
     let limits = node.config.limits.clone();
     FramePolicy {
         idle: limits.idle,
-        pace: Pace::new(limits.stall, limits.bytes_per_second),
+        rate: MinRate::new(limits.stall, limits.bytes_per_second),
         limit: Box::new(move |key, version| dispatch::frame_limit(key, version, &limits)),
     }
-}
-
-/// Waits for the shutdown.
-pub(crate) async fn stopped(stopping: &mut watch::Receiver<bool>) {
-    // A dropped sender is a dropped broker.
-    let _ = stopping.wait_for(|stop| *stop).await;
 }
 
 async fn write_answers(
     mut due: mpsc::Receiver<Reply>,
     mut sink: Sink,
-    pace: Pace,
+    rate: MinRate,
 ) -> Result<(), ConnectionError> {
     while let Some(reply) = due.recv().await {
         let answer = match reply {
             Reply::Ready(answer) => answer,
             Reply::Later(answer) => answer.await,
-            Reply::Fetch(fetching) => Box::pin(fetching.answer(sink.outlet())).await?,
+            Reply::Fetch(fetch) => fetch(sink.writer()).await?,
             Reply::Silent => continue,
         };
-        write(answer, &mut sink, pace.begin()).await?;
+        write(answer, &mut sink, rate.begin()).await?;
     }
     part(&mut sink).await;
     Ok(())
 }
 
-async fn write(answer: Answer, sink: &mut Sink, mut pace: Pace) -> Result<(), ConnectionError> {
-    pace.allow(answer.len());
+async fn write(answer: Answer, sink: &mut Sink, mut rate: MinRate) -> Result<(), ConnectionError> {
+    rate.allow(answer.len());
     match sink {
-        Sink::Plain(outlet) => write_plain(answer, outlet, pace).await,
+        Sink::Plain(writer) => write_plain(answer, writer, rate).await,
         // Apart: who only connects or logs in has no room for it.
-        Sink::Tls(stream) => Box::pin(write_encrypted(answer, stream, pace)).await,
+        Sink::Tls(stream) => Box::pin(write_encrypted(answer, stream, rate)).await,
     }
 }
 
 /// Sends an answer as the connection takes it, each time as much as it takes.
 async fn write_plain(
     mut answer: Answer,
-    outlet: &Outlet,
-    pace: Pace,
+    writer: &SendfileWriter,
+    rate: MinRate,
 ) -> Result<(), ConnectionError> {
     loop {
         if answer.has_slices() {
-            answer = Box::pin(send_slices(answer, outlet)).await?;
+            answer = Box::pin(send_slices(answer, writer)).await?;
         } else {
-            outlet.send(&mut answer)?;
+            writer.send(&mut answer)?;
         }
         if answer.is_sent() {
             return Ok(());
         }
-        pace.keep(outlet.writable()).await??;
+        rate.keep(writer.writable()).await??;
     }
 }
 
 /// On a thread that may wait for the disk: once for all that the connection takes now, however many slices.
-async fn send_slices(mut answer: Answer, outlet: &Outlet) -> std::io::Result<Answer> {
-    let outlet = outlet.clone();
-    blocking(move || outlet.send(&mut answer).map(|()| answer)).await
+async fn send_slices(mut answer: Answer, writer: &SendfileWriter) -> std::io::Result<Answer> {
+    let writer = writer.clone();
+    blocking(move || writer.send(&mut answer).map(|()| answer)).await
 }
 
 /// What is to be encrypted has to be read.
 async fn write_encrypted<S: AsyncWrite + Unpin>(
     answer: Answer,
     stream: &mut S,
-    pace: Pace,
+    rate: MinRate,
 ) -> Result<(), ConnectionError> {
     let Answer { parts, share } = answer;
     for part in parts {
         match part {
-            Part::Bytes(bytes) => write_bytes(bytes, stream, pace).await?,
+            Part::Bytes(bytes) => write_bytes(bytes, stream, rate).await?,
             Part::Slice(mut slice) => {
                 while !slice.is_empty() {
                     let taken = move || slice.take(PIECE).map(|piece| (piece, slice));
                     let (piece, rest) = blocking(taken).await.map_err(std::io::Error::other)?;
-                    write_bytes(piece, stream, pace).await?;
+                    write_bytes(piece, stream, rate).await?;
                     slice = rest;
                 }
             }
         }
     }
     // A part may wait for its record to be full.
-    pace.keep(stream.flush()).await??;
+    rate.keep(stream.flush()).await??;
     drop(share);
     Ok(())
 }
@@ -405,11 +398,11 @@ async fn write_encrypted<S: AsyncWrite + Unpin>(
 async fn write_bytes<S: AsyncWrite + Unpin>(
     mut bytes: Bytes,
     stream: &mut S,
-    pace: Pace,
+    rate: MinRate,
 ) -> Result<(), ConnectionError> {
     counters::sent(bytes.len());
     while !bytes.is_empty() {
-        if pace.keep(stream.write_buf(&mut bytes)).await?? == 0 {
+        if rate.keep(stream.write_buf(&mut bytes)).await?? == 0 {
             return Err(std::io::Error::from(std::io::ErrorKind::WriteZero).into());
         }
     }

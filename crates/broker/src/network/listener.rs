@@ -7,14 +7,13 @@ use highwater_net::{ConnectionLimiter, ConnectionSlot, Eviction};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::connection::{self, ConnectionError, stopped};
+use super::connection::{self, ConnectionError};
 use crate::counters::{self, OpenConnection};
-use crate::state::Node;
+use crate::node::Node;
 
 /// Accepts until the broker stops, then waits for the connections to end.
 pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
     let mut connections = JoinSet::new();
-    let mut stopping = node.stopping.clone();
     let limits = &node.config.limits;
     let (limit, per_address) = (limits.connections, limits.connections_per_address);
     let mut limiter = ConnectionLimiter::with_places_per_address(
@@ -26,7 +25,7 @@ pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
     loop {
         tokio::select! {
             biased;
-            () = stopped(&mut stopping) => break,
+            () = node.stopped() => break,
             Some(ended) = connections.join_next() => report_panic(ended),
             accepted = listener.accept() => {
                 if let Some((stream, peer, slot)) = limiter.admit(accepted).await {

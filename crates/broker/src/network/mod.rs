@@ -1,7 +1,6 @@
-pub(crate) mod connection;
-mod frame;
-pub(crate) mod listener;
-pub(crate) mod memory_pool;
-mod min_rate;
-pub(crate) mod sendfile_writer;
-mod stream;
+//! Accepts connections, runs their logins and orders their requests. It may use `api`, `auth` and
+//! `wire`.
+
+mod connection;
+pub(super) mod listener;
+mod sasl;

@@ -4,7 +4,7 @@ use highwater_protocol::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, ErrorCode,
 };
 
-use crate::state::Node;
+use crate::node::Node;
 
 /// The kinds of endpoints: we are a broker.
 const BROKERS: i8 = 1;

@@ -10,7 +10,7 @@ use highwater_protocol::{
     DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Arc<Node>,

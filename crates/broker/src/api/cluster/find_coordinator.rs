@@ -2,8 +2,8 @@
 
 use highwater_protocol::{Coordinator, ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse};
 
-use crate::api::dedup_names::once;
-use crate::state::Node;
+use crate::dedup_names::once;
+use crate::node::Node;
 
 /// The first version that asks for several keys at once.
 const BATCHED_SINCE: i16 = 4;

@@ -9,12 +9,12 @@ use highwater_protocol::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use crate::api::api_error::Fault;
-use crate::api::dedup_names::once;
 use crate::api::topics::creation;
 use crate::api::topics::internal_topic::is_internal;
+use crate::api_error::ApiError;
 use crate::config::AutoCreate;
-use crate::state::Node;
+use crate::dedup_names::once;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Arc<Node>,
@@ -87,10 +87,10 @@ async fn found(
 async fn created(node: &Arc<Node>, name: &str) -> Result<TopicInfo, ErrorCode> {
     let (node, name) = (Arc::clone(node), name.to_owned());
     blocking(move || match creation::auto_create(&node, &name) {
-        Err(Fault { code: ErrorCode::TOPIC_ALREADY_EXISTS, .. }) => {
+        Err(ApiError { code: ErrorCode::TOPIC_ALREADY_EXISTS, .. }) => {
             node.log.topic(&name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         }
-        made => made.map_err(|fault| fault.code),
+        made => made.map_err(|error| error.code),
     })
     .await
 }

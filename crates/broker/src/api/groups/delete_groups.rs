@@ -6,7 +6,7 @@ use highwater_protocol::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, ErrorCode,
 };
 
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) fn begin(
     node: &Arc<Node>,

@@ -2,8 +2,8 @@
 
 use highwater_protocol::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-use crate::api::dedup_names::once;
-use crate::state::Node;
+use crate::dedup_names::once;
+use crate::node::Node;
 
 pub(crate) fn answer(
     node: &Node,

@@ -2,7 +2,7 @@
 
 use highwater_protocol::{HeartbeatRequest, HeartbeatResponse};
 
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) fn answer(node: &Node, request: &HeartbeatRequest) -> HeartbeatResponse {
     node.coordinator.groups().heartbeat(request)

@@ -6,7 +6,7 @@ use highwater_coordinator::Caller;
 use highwater_protocol::{ErrorCode, JoinGroupRequest, JoinGroupResponse};
 
 use crate::api::delayed::awaited;
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) fn begin(
     node: &Arc<Node>,

@@ -2,7 +2,7 @@
 
 use highwater_protocol::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 
-use crate::state::Node;
+use crate::node::Node;
 
 /// The first version that names several members.
 const BATCHED_SINCE: i16 = 3;

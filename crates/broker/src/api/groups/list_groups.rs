@@ -2,7 +2,7 @@
 
 use highwater_protocol::{ListGroupsRequest, ListGroupsResponse};
 
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) fn answer(node: &Node, request: &ListGroupsRequest) -> ListGroupsResponse {
     match node.coordinator.groups().list(request) {

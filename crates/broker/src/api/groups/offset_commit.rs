@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use highwater_protocol::{
     ErrorCode, OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse,
-    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 
-use crate::state::Node;
+use crate::auth::groups::not_committed;
+use crate::node::Node;
 
 pub(crate) fn begin(
     node: &Arc<Node>,
@@ -21,16 +21,6 @@ pub(crate) fn begin(
 
 fn stopped(topics: Vec<OffsetCommitRequestTopic>) -> OffsetCommitResponse {
     let error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let topic = |topic: OffsetCommitRequestTopic| OffsetCommitResponseTopic {
-        name: topic.name,
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|partition| OffsetCommitResponsePartition {
-                partition_index: partition.partition_index,
-                error_code,
-            })
-            .collect(),
-    };
-    OffsetCommitResponse { topics: topics.into_iter().map(topic).collect(), ..Default::default() }
+    let topics = topics.into_iter().map(|topic| not_committed(topic, error_code)).collect();
+    OffsetCommitResponse { topics, ..Default::default() }
 }

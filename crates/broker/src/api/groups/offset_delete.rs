@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_protocol::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
 
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) fn begin(
     node: &Arc<Node>,

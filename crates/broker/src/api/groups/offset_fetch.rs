@@ -1,11 +1,9 @@
 //! OffsetFetch: of one group up to version 7, of several from version 8.
 
-use highwater_protocol::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchResponse,
-    OffsetFetchResponsePartition, OffsetFetchResponseTopic,
-};
+use highwater_protocol::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 
-use crate::state::Node;
+use crate::auth::groups::not_fetched;
+use crate::node::Node;
 
 /// The first version that asks for several groups.
 const BATCHED_SINCE: i16 = 8;
@@ -31,22 +29,7 @@ pub(crate) fn answer(
         found.topics
     } else {
         let topics = asked.topics.into_iter().flatten();
-        topics.map(|topic| failed(topic, error_code)).collect()
+        topics.map(|topic| not_fetched(topic, error_code)).collect()
     };
     OffsetFetchResponse { topics, error_code, ..Default::default() }
-}
-
-fn failed(
-    topic: OffsetFetchRequestTopic,
-    error_code: highwater_protocol::ErrorCode,
-) -> OffsetFetchResponseTopic {
-    let partition = |partition_index| OffsetFetchResponsePartition {
-        partition_index,
-        committed_offset: -1,
-        metadata: Some(String::new()),
-        error_code,
-        ..Default::default()
-    };
-    let partitions = topic.partition_indexes.into_iter().map(partition).collect();
-    OffsetFetchResponseTopic { name: topic.name, partitions }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_protocol::{ErrorCode, SyncGroupRequest, SyncGroupResponse};
 
 use crate::api::delayed::awaited;
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) fn begin(
     node: &Arc<Node>,

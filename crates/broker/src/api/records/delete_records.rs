@@ -8,9 +8,9 @@ use highwater_protocol::{
     DeleteRecordsResponse, DeleteRecordsTopic, DeleteRecordsTopicResult, ErrorCode,
 };
 
-use crate::api::api_error::Fault;
 use crate::api::topics::internal_topic::check_not_internal;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Arc<Node>,
@@ -28,22 +28,22 @@ fn of_topic(node: &Node, asked: DeleteRecordsTopic) -> DeleteRecordsTopicResult 
         DeleteRecordsPartitionResult {
             partition_index: partition.partition_index,
             low_watermark: *deleted.as_ref().unwrap_or(&-1),
-            error_code: deleted.err().map_or(ErrorCode::NONE, |fault| fault.code),
+            error_code: deleted.err().map_or(ErrorCode::NONE, |error| error.code),
         }
     });
     DeleteRecordsTopicResult { partitions: partitions.collect(), name: asked.name }
 }
 
-fn of_partition(node: &Node, topic: &str, asked: &DeleteRecordsPartition) -> Result<i64, Fault> {
+fn of_partition(node: &Node, topic: &str, asked: &DeleteRecordsPartition) -> Result<i64, ApiError> {
     let partition = node.partition(topic, asked.partition_index)?;
     check_not_internal(topic)?;
     if !partition.config().cleanup.delete {
         let text = "nothing is deleted from the front of a topic that is only compacted";
-        return Err(Fault::new(ErrorCode::POLICY_VIOLATION, text));
+        return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, text));
     }
     if asked.offset < -1 {
         let text = format!("{} is no offset", asked.offset);
-        return Err(Fault::new(ErrorCode::OFFSET_OUT_OF_RANGE, text));
+        return Err(ApiError::new(ErrorCode::OFFSET_OUT_OF_RANGE, text));
     }
     Ok(partition.delete_records(asked.offset)?)
 }

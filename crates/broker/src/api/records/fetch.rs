@@ -11,21 +11,12 @@ use highwater_log::{Slice, Visible};
 use highwater_protocol::{ErrorCode, FetchRequest, FetchResponse, FetchableTopicResponse};
 use tokio::time::{Instant, sleep_until};
 
-use super::fetch_partition::{Reading, Terms};
-use crate::api::dispatch::Call;
-use crate::api::reply::{Answer, Reply};
+use super::fetch_partition::{PartitionFetch, Terms};
+use crate::api::call::{Call, Reply};
 use crate::auth::filter::Refused;
-use crate::network::connection::stopped;
-use crate::network::sendfile_writer::Outlet;
-use crate::state::Node;
-
-/// A Fetch whose turn to be answered comes.
-pub(crate) struct Fetching {
-    node: Arc<Node>,
-    call: Call,
-    request: FetchRequest,
-    refused: Refused<FetchResponse>,
-}
+use crate::node::Node;
+use crate::wire::answer::Answer;
+use crate::wire::sendfile_writer::SendfileWriter;
 
 pub(crate) fn begin(
     node: Arc<Node>,
@@ -33,41 +24,40 @@ pub(crate) fn begin(
     request: FetchRequest,
     refused: Refused<FetchResponse>,
 ) -> Reply {
-    Reply::Fetch(Box::new(Fetching { node, call, request, refused }))
+    Reply::Fetch(Box::new(move |writer| Box::pin(answer(node, call, request, refused, writer))))
 }
 
-impl Fetching {
-    /// The answer, as far as it was not sent yet: the thread that looks for records on the disk sends through
-    /// `outlet` what it has found.
-    ///
-    /// # Errors
-    /// Of sending.
-    pub(crate) async fn answer(self, outlet: Option<Outlet>) -> io::Result<Answer> {
-        let Self { node, call, request, refused } = self;
-        // We give every session the id 0, which is none (KIP-227): there is none to go on with. A request
-        // that begins one (epoch 0) or wants none (-1) names all its partitions.
-        if !matches!(request.session_epoch, 0 | -1) {
-            let error_code = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
-            let mut response = FetchResponse { error_code, ..Default::default() };
-            refused.add_to(&mut response);
-            return Ok(call.answer(&response));
-        }
-        let deadline = Instant::now() + patience(&node, request.max_wait_ms);
-        let mut stopping = node.stopping.clone();
-        let mut query = Query::begin(&node, &request, (call, refused));
-        loop {
-            query = match query.advance(outlet.clone()).await? {
-                Advanced::Answered(answer) => return Ok(answer),
-                Advanced::TooLittle(query) => query,
-            };
-            tokio::select! {
-                () = stopped(&mut stopping) => break,
-                () = sleep_until(deadline) => break,
-                () = query.moved() => {}
-            }
-        }
-        Ok(query.into_answer())
+/// Returns the unsent part of the answer. The thread that finds records on disk sends them through
+/// `writer`.
+async fn answer(
+    node: Arc<Node>,
+    call: Call,
+    request: FetchRequest,
+    refused: Refused<FetchResponse>,
+    writer: Option<SendfileWriter>,
+) -> io::Result<Answer> {
+    // We give every session the id 0, which is none (KIP-227): there is none to go on with. A request
+    // that begins one (epoch 0) or wants none (-1) names all its partitions.
+    if !matches!(request.session_epoch, 0 | -1) {
+        let error_code = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
+        let mut response = FetchResponse { error_code, ..Default::default() };
+        refused.add_to(&mut response);
+        return Ok(call.answer(&response));
     }
+    let deadline = Instant::now() + patience(&node, request.max_wait_ms);
+    let mut query = Query::begin(&node, &request, (call, refused));
+    loop {
+        query = match query.advance(writer.clone()).await? {
+            Advanced::Answered(answer) => return Ok(answer),
+            Advanced::TooLittle(query) => query,
+        };
+        tokio::select! {
+            () = node.stopped() => break,
+            () = sleep_until(deadline) => break,
+            () = query.moved() => {}
+        }
+    }
+    Ok(query.into_answer())
 }
 
 fn patience(node: &Node, max_wait_ms: i32) -> Duration {
@@ -82,7 +72,7 @@ struct Query {
     least: usize,
     /// Bytes that all partitions together may take.
     most: usize,
-    topics: Vec<(String, Vec<Reading>)>,
+    topics: Vec<(String, Vec<PartitionFetch>)>,
     /// What was asked, and what of it is refused.
     asked: (Call, Refused<FetchResponse>),
 }
@@ -96,7 +86,7 @@ enum Advanced {
 impl Query {
     fn begin(node: &Node, request: &FetchRequest, asked: (Call, Refused<FetchResponse>)) -> Self {
         let of_topic = |topic: &highwater_protocol::FetchTopic| {
-            let begin = |partition| Reading::begin(node, &topic.topic, partition);
+            let begin = |partition| PartitionFetch::begin(node, &topic.topic, partition);
             (topic.topic.clone(), topic.partitions.iter().map(begin).collect())
         };
         Self {
@@ -113,36 +103,36 @@ impl Query {
         }
     }
 
-    fn readings(&self) -> impl Iterator<Item = &Reading> {
-        self.topics.iter().flat_map(|(_, readings)| readings)
+    fn fetches(&self) -> impl Iterator<Item = &PartitionFetch> {
+        self.topics.iter().flat_map(|(_, fetches)| fetches)
     }
 
     fn bytes(&self) -> usize {
-        self.readings().map(Reading::bytes).sum()
+        self.fetches().map(PartitionFetch::bytes).sum()
     }
 
     fn is_behind(&self) -> bool {
-        self.readings().any(|reading| reading.is_behind(self.visible))
+        self.fetches().any(|fetch| fetch.is_behind(self.visible))
     }
 
-    async fn advance(self, outlet: Option<Outlet>) -> io::Result<Advanced> {
+    async fn advance(self, writer: Option<SendfileWriter>) -> io::Result<Advanced> {
         if !self.is_behind() {
             return self.find_and_send(None);
         }
-        blocking(move || self.find_and_send(outlet)).await
+        blocking(move || self.find_and_send(writer)).await
     }
 
-    /// Sends the answer as far as the outlet takes it, once there is enough. Blocks on the disk if it [is
+    /// Sends the answer as far as the writer takes it, once there is enough. Blocks on the disk if it [is
     /// behind](Self::is_behind).
-    fn find_and_send(mut self, outlet: Option<Outlet>) -> io::Result<Advanced> {
+    fn find_and_send(mut self, writer: Option<SendfileWriter>) -> io::Result<Advanced> {
         // A slice ends at the end of a segment.
         while self.find() > 0 && !self.is_answered() && self.is_behind() {}
         if !self.is_answered() {
             return Ok(Advanced::TooLittle(self));
         }
         let mut answer = self.into_answer();
-        if let Some(outlet) = outlet {
-            outlet.send(&mut answer)?;
+        if let Some(writer) = writer {
+            writer.send(&mut answer)?;
         }
         Ok(Advanced::Answered(answer))
     }
@@ -152,9 +142,9 @@ impl Query {
         let before = self.bytes();
         let mut taken = before;
         let (visible, most) = (self.visible, self.most);
-        for reading in self.topics.iter_mut().flat_map(|(_, readings)| readings) {
+        for fetch in self.topics.iter_mut().flat_map(|(_, fetches)| fetches) {
             let terms = Terms { visible, room: most.saturating_sub(taken), first: taken == 0 };
-            taken += reading.advance(terms);
+            taken += fetch.advance(terms);
         }
         taken - before
     }
@@ -163,26 +153,26 @@ impl Query {
     fn is_answered(&self) -> bool {
         let bytes = self.bytes();
         bytes >= self.least.min(self.most)
-            || self.readings().next().is_none()
-            || self.readings().any(Reading::has_failed)
+            || self.fetches().next().is_none()
+            || self.fetches().any(PartitionFetch::has_failed)
     }
 
     /// Waits until any partition has moved.
     async fn moved(&mut self) {
-        let readings = self.topics.iter_mut().flat_map(|(_, readings)| readings);
-        select_all(readings.map(|reading| Box::pin(reading.moved()))).await;
+        let fetches = self.topics.iter_mut().flat_map(|(_, fetches)| fetches);
+        select_all(fetches.map(|fetch| Box::pin(fetch.moved()))).await;
     }
 
     fn into_answer(self) -> Answer {
         let mut slices = Vec::new();
-        let mut of_partition = |reading: Reading| {
-            let (data, found) = reading.into_response(self.visible);
+        let mut of_partition = |fetch: PartitionFetch| {
+            let (data, found) = fetch.into_response(self.visible);
             slices.extend(Some(found).filter(|found: &Vec<Slice>| !found.is_empty()));
             data
         };
-        let of_topic = |(topic, readings): (String, Vec<Reading>)| FetchableTopicResponse {
+        let of_topic = |(topic, fetches): (String, Vec<PartitionFetch>)| FetchableTopicResponse {
             topic,
-            partitions: readings.into_iter().map(&mut of_partition).collect(),
+            partitions: fetches.into_iter().map(&mut of_partition).collect(),
         };
         let responses = self.topics.into_iter().map(of_topic).collect();
         let mut response = FetchResponse { responses, ..Default::default() };

@@ -6,23 +6,23 @@ use highwater_log::{Aborted, LogError, Partition, PartitionState, Slice, Visible
 use highwater_protocol::{AbortedTransaction, ErrorCode, FetchPartition, PartitionData, Records};
 use tokio::sync::watch;
 
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 /// What holds for all partitions of a Fetch.
 #[derive(Clone, Copy)]
-pub(crate) struct Terms {
-    pub(crate) visible: Visible,
+pub(super) struct Terms {
+    pub(super) visible: Visible,
     /// Bytes that all partitions together may still take.
-    pub(crate) room: usize,
+    pub(super) room: usize,
     /// Whether a batch may be larger than the room: nothing was found so far.
-    pub(crate) first: bool,
+    pub(super) first: bool,
 }
 
 /// One partition of a Fetch.
-pub(crate) struct Reading {
+pub(super) struct PartitionFetch {
     index: i32,
-    source: Result<Source, Fault>,
+    source: Result<Source, ApiError>,
 }
 
 struct Source {
@@ -39,8 +39,8 @@ struct Source {
     aborted: Vec<Aborted>,
 }
 
-impl Reading {
-    pub(crate) fn begin(node: &Node, topic: &str, asked: &FetchPartition) -> Self {
+impl PartitionFetch {
+    pub(super) fn begin(node: &Node, topic: &str, asked: &FetchPartition) -> Self {
         let source = node.partition(topic, asked.partition).map(|partition| Source {
             watermarks: partition.watermarks(),
             partition,
@@ -54,36 +54,36 @@ impl Reading {
     }
 
     /// Whether reading on would find something, or an error.
-    pub(crate) fn is_behind(&self, visible: Visible) -> bool {
+    pub(super) fn is_behind(&self, visible: Visible) -> bool {
         self.source
             .as_ref()
             .is_ok_and(|source| source.next < source.watermarks.borrow().end(visible))
     }
 
-    pub(crate) fn has_failed(&self) -> bool {
+    pub(super) fn has_failed(&self) -> bool {
         self.source.is_err()
     }
 
     /// Bytes found so far.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.source.as_ref().map_or(0, |source| bytes(&source.found))
     }
 
     /// Looks for more and says how many bytes that brought. Blocks on the disk if it [is
     /// behind](Self::is_behind).
-    pub(crate) fn advance(&mut self, terms: Terms) -> usize {
+    pub(super) fn advance(&mut self, terms: Terms) -> usize {
         let Ok(source) = &mut self.source else { return 0 };
         match source.advance(terms) {
             Ok(bytes) => bytes,
-            Err(fault) => {
-                self.source = Err(fault);
+            Err(error) => {
+                self.source = Err(error);
                 0
             }
         }
     }
 
     /// Waits until the partition's watermarks have moved since it was last read.
-    pub(crate) async fn moved(&mut self) {
+    pub(super) async fn moved(&mut self) {
         match &mut self.source {
             // The sender lives as long as the partition, which is held here.
             Ok(source) => drop(source.watermarks.changed().await),
@@ -92,13 +92,13 @@ impl Reading {
     }
 
     /// The answer, and what was found for it.
-    pub(crate) fn into_response(self, visible: Visible) -> (PartitionData, Vec<Slice>) {
+    pub(super) fn into_response(self, visible: Visible) -> (PartitionData, Vec<Slice>) {
         match self.source {
             Ok(source) => source.into_response(self.index, visible),
-            Err(fault) => {
+            Err(error) => {
                 let data = PartitionData {
                     partition_index: self.index,
-                    error_code: fault.code,
+                    error_code: error.code,
                     high_watermark: -1,
                     records: Some(Records::default()),
                     ..Default::default()
@@ -110,7 +110,7 @@ impl Reading {
 }
 
 impl Source {
-    fn advance(&mut self, terms: Terms) -> Result<usize, Fault> {
+    fn advance(&mut self, terms: Terms) -> Result<usize, ApiError> {
         let watermarks = *self.watermarks.borrow_and_update();
         self.check(watermarks)?;
         let room = self.room.min(terms.room);
@@ -141,19 +141,19 @@ impl Source {
     }
 
     /// The order of the checks is Kafka's: epoch, then offset.
-    fn check(&self, watermarks: Watermarks) -> Result<(), Fault> {
+    fn check(&self, watermarks: Watermarks) -> Result<(), ApiError> {
         self.partition.check_leader_epoch(self.epoch)?;
         let Watermarks { log_start, log_end, state, .. } = watermarks;
         match state {
             PartitionState::Online | PartitionState::Poisoned => {}
             PartitionState::Offline => {
                 let text = "the partition is offline";
-                return Err(Fault::new(ErrorCode::KAFKA_STORAGE_ERROR, text));
+                return Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, text));
             }
             // The client's next look at the metadata shows whether the topic is gone or the broker.
             PartitionState::Gone => {
                 let text = "the partition is not here any more";
-                return Err(Fault::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, text));
+                return Err(ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, text));
             }
         }
         if (log_start..=log_end).contains(&self.next) {

@@ -10,8 +10,8 @@ use highwater_protocol::{
     ListOffsetsResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
 
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 /// The first version that knows OFFSET_NOT_AVAILABLE.
 const NOT_AVAILABLE_SINCE: i16 = 5;
@@ -80,7 +80,7 @@ impl<'a> Question<'a> {
     ) -> Result<Option<FoundOffset>, ErrorCode> {
         let index = asked.partition_index;
         let spec = spec(asked.timestamp, self.version).ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
-        let partition = self.node.partition(topic, index).map_err(|fault| fault.code)?;
+        let partition = self.node.partition(topic, index).map_err(|error| error.code)?;
         let found =
             partition.check_leader_epoch(asked.current_leader_epoch).and_then(|()| {
                 match (self.asker, spec) {
@@ -123,7 +123,7 @@ fn refusal(error: LogError, version: i16) -> ErrorCode {
             ErrorCode::LEADER_NOT_AVAILABLE
         }
         LogError::Poisoned { .. } => ErrorCode::OFFSET_NOT_AVAILABLE,
-        error => Fault::from(error).code,
+        error => ApiError::from(error).code,
     }
 }
 

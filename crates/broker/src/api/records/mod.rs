@@ -1,9 +1,11 @@
-pub(crate) mod delete_records;
-pub(crate) mod fetch;
+//! Handlers that write, read and delete records. They may use `topics`.
+
+pub(super) mod delete_records;
+pub(super) mod fetch;
 mod fetch_partition;
-pub(crate) mod list_offsets;
-pub(crate) mod offset_for_leader_epoch;
-pub(crate) mod old_produce;
-pub(crate) mod produce;
+pub(super) mod list_offsets;
+pub(super) mod offset_for_leader_epoch;
+pub(super) mod old_produce;
+pub(super) mod produce;
 mod produce_checks;
 mod verification;

@@ -7,8 +7,8 @@ use highwater_protocol::{
     OffsetForLeaderPartition, OffsetForLeaderTopic, OffsetForLeaderTopicResult,
 };
 
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Arc<Node>,
@@ -28,8 +28,8 @@ fn of_topic(node: &Node, asked: OffsetForLeaderTopic) -> OffsetForLeaderTopicRes
                 leader_epoch,
                 end_offset,
             },
-            Err(fault) => {
-                EpochEndOffset { error_code: fault.code, partition: index, ..Default::default() }
+            Err(error) => {
+                EpochEndOffset { error_code: error.code, partition: index, ..Default::default() }
             }
         }
     });
@@ -40,7 +40,7 @@ fn of_partition(
     node: &Node,
     topic: &str,
     asked: &OffsetForLeaderPartition,
-) -> Result<(i32, i64), Fault> {
+) -> Result<(i32, i64), ApiError> {
     let partition = node.partition(topic, asked.partition)?;
     partition.check_leader_epoch(asked.current_leader_epoch)?;
     Ok(partition.epoch_end(asked.leader_epoch))

@@ -3,8 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_protocol::{ErrorCode, Message, ProduceRequest, Reader, RequestHeader};
 
-use crate::api::dispatch::{Call, Refused};
-use crate::api::reply::Reply;
+use crate::api::call::{Call, Refused, Reply};
 
 /// The version that differs from these only by a transactional id in front.
 const READ_AS: i16 = 3;

@@ -14,12 +14,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::produce_checks;
 use super::verification::{self, Claim};
-use crate::api::api_error::Fault;
-use crate::api::dispatch::{Call, Refused};
-use crate::api::error_counts::Outcome;
-use crate::api::reply::Reply;
+use crate::api::call::{Call, Refused, Reply};
+use crate::api::error_counts::ErrorCounts;
 use crate::api::topics::internal_topic::check_not_internal;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 /// When the sender wants an answer.
 #[derive(Clone, Copy)]
@@ -42,7 +41,7 @@ struct Sender<'a> {
 /// What became of the data for a partition.
 struct Entry {
     index: i32,
-    outcome: Result<(Arc<Partition>, Appended), Fault>,
+    outcome: Result<(Arc<Partition>, Appended), ApiError>,
 }
 
 /// All of a request's partitions, by topic.
@@ -95,7 +94,7 @@ fn append(node: &Node, version: i16, acks_are_valid: bool, request: ProduceReque
     let of_partition = |topic: &str, data: PartitionProduceData| Entry {
         index: data.index,
         outcome: match &refusal {
-            Some(fault) => Err(fault.clone()),
+            Some(error) => Err(error.clone()),
             None => append_one(node, sender, topic, data),
         },
     };
@@ -108,11 +107,11 @@ fn append(node: &Node, version: i16, acks_are_valid: bool, request: ProduceReque
 }
 
 /// What is wrong with a request as a whole.
-fn refusal(request: &ProduceRequest) -> Option<Fault> {
+fn refusal(request: &ProduceRequest) -> Option<ApiError> {
     let mut data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     if request.transactional_id.is_none() && data.any(is_transactional) {
         let text = "a transactional batch in a request without a transactional id";
-        return Some(Fault::new(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, text));
+        return Some(ApiError::new(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, text));
     }
     None
 }
@@ -128,14 +127,14 @@ fn append_one(
     sender: Sender<'_>,
     topic: &str,
     data: PartitionProduceData,
-) -> Result<(Arc<Partition>, Appended), Fault> {
+) -> Result<(Arc<Partition>, Appended), ApiError> {
     check_not_internal(topic)?;
     let partition = node.partition(topic, data.index)?;
     let batches = data.records.unwrap_or_default();
     produce_checks::check(sender.version, &batches)?;
     if !sender.acks_are_valid {
         let text = "acks is none of -1, 0 and 1";
-        return Err(Fault::new(ErrorCode::INVALID_REQUIRED_ACKS, text));
+        return Err(ApiError::new(ErrorCode::INVALID_REQUIRED_ACKS, text));
     }
     let Sender { version, transactional_id, .. } = sender;
     let claim = Claim { version, transactional_id, topic, index: data.index };
@@ -145,26 +144,26 @@ fn append_one(
     Ok((partition, appended))
 }
 
-fn refused(partition: &Partition, error: LogError) -> Fault {
+fn refused(partition: &Partition, error: LogError) -> ApiError {
     let tells = produce_checks::tells_log_start(&error);
     let log_start_offset = if tells { partition.watermarks_now().log_start } else { -1 };
     let records = error.records().to_vec();
-    Fault { log_start_offset, records, ..error.into() }
+    ApiError { log_start_offset, records, ..error.into() }
 }
 
 /// Waits until every append is safe, or is known to be lost, or time is up.
 async fn settle(entries: &mut Entries, deadline: Instant) {
     for entry in entries.iter_mut().flat_map(|(_, entries)| entries) {
         let Ok((partition, appended)) = &entry.outcome else { continue };
-        let fault = match timeout_at(deadline, partition.durable(appended)).await {
+        let error = match timeout_at(deadline, partition.durable(appended)).await {
             Ok(Ok(())) => continue,
-            Ok(Err(error)) => Fault::from(error),
-            Err(_) => Fault::new(
+            Ok(Err(error)) => ApiError::from(error),
+            Err(_) => ApiError::new(
                 ErrorCode::REQUEST_TIMED_OUT,
                 "the records are written, but were not safe on disk in time",
             ),
         };
-        entry.outcome = Err(fault);
+        entry.outcome = Err(error);
     }
 }
 
@@ -198,13 +197,13 @@ fn partition_response(entry: Entry) -> PartitionProduceResponse {
             log_start_offset: appended.log_start_offset,
             ..Default::default()
         },
-        Err(fault) => PartitionProduceResponse {
+        Err(error) => PartitionProduceResponse {
             index: entry.index,
-            error_code: fault.code,
+            error_code: error.code,
             base_offset: -1,
-            log_start_offset: fault.log_start_offset,
-            record_errors: fault.records.into_iter().map(blamed).collect(),
-            error_message: Some(fault.text),
+            log_start_offset: error.log_start_offset,
+            record_errors: error.records.into_iter().map(blamed).collect(),
+            error_message: Some(error.text),
             ..Default::default()
         },
     }

@@ -6,12 +6,12 @@ use highwater_log::LogError;
 use highwater_protocol::ErrorCode;
 use highwater_protocol::records::{BatchError, Compression, batches};
 
-use crate::api::api_error::Fault;
+use crate::api_error::ApiError;
 
 /// The first version at which a batch may be compressed with zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 
-pub(crate) fn check(version: i16, records: &Bytes) -> Result<(), Fault> {
+pub(super) fn check(version: i16, records: &Bytes) -> Result<(), ApiError> {
     let mut walk = batches(records.clone());
     let header = match walk.next() {
         Some(Ok(batch)) => batch.header,
@@ -24,7 +24,7 @@ pub(crate) fn check(version: i16, records: &Bytes) -> Result<(), Fault> {
     };
     if header.compression() == Ok(Compression::Zstd) && version < ZSTD_SINCE {
         let text = format!("zstd needs Produce version {ZSTD_SINCE}, this is {version}");
-        return Err(Fault::new(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, text));
+        return Err(ApiError::new(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, text));
     }
     if walk.next().is_some() {
         return refused("a partition takes one batch of a request");
@@ -32,13 +32,13 @@ pub(crate) fn check(version: i16, records: &Bytes) -> Result<(), Fault> {
     Ok(())
 }
 
-fn refused<T>(text: &str) -> Result<T, Fault> {
-    Err(Fault::new(ErrorCode::INVALID_RECORD, text))
+fn refused<T>(text: &str) -> Result<T, ApiError> {
+    Err(ApiError::new(ErrorCode::INVALID_RECORD, text))
 }
 
 /// Whether an answer tells the log start beside a refusal. Apache Kafka does so where the batch was looked
 /// into, and not where the partition could not take it.
-pub(crate) fn tells_log_start(error: &LogError) -> bool {
+pub(super) fn tells_log_start(error: &LogError) -> bool {
     !matches!(
         error.kafka_code(),
         ErrorCode::CORRUPT_MESSAGE

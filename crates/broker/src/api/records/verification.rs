@@ -9,28 +9,28 @@ use highwater_log::{AppendOptions, Partition, now_ms};
 use highwater_protocol::ErrorCode;
 use highwater_protocol::records::BatchHeader;
 
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 /// The first version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_SINCE: i16 = 11;
 
 /// Where a batch is to go, and in whose name it came.
 #[derive(Clone, Copy)]
-pub(crate) struct Claim<'a> {
-    pub(crate) version: i16,
-    pub(crate) transactional_id: Option<&'a str>,
-    pub(crate) topic: &'a str,
-    pub(crate) index: i32,
+pub(super) struct Claim<'a> {
+    pub(super) version: i16,
+    pub(super) transactional_id: Option<&'a str>,
+    pub(super) topic: &'a str,
+    pub(super) index: i32,
 }
 
 /// How the batches are to be appended.
-pub(crate) fn options(
+pub(super) fn options(
     node: &Node,
     claim: Claim<'_>,
     partition: &Partition,
     batches: &Bytes,
-) -> Result<AppendOptions, Fault> {
+) -> Result<AppendOptions, ApiError> {
     // What is no batch, the log refuses.
     let header = BatchHeader::parse(batches).ok().filter(BatchHeader::is_transactional);
     let Some(header) = header else { return Ok(AppendOptions::client(now_ms())) };
@@ -44,23 +44,23 @@ pub(crate) fn options(
 }
 
 /// In codes that producers know how to go on from, as Apache Kafka chooses them.
-fn refusal(version: i16, error: ErrorCode) -> Fault {
+fn refusal(version: i16, error: ErrorCode) -> ApiError {
     match error {
         ErrorCode::TRANSACTION_ABORTABLE => {
             let code = if version < ABORTABLE_SINCE { ErrorCode::INVALID_TXN_STATE } else { error };
-            Fault::new(code, "the partition was not added to the transaction")
+            ApiError::new(code, "the partition was not added to the transaction")
         }
         ErrorCode::PRODUCER_FENCED => {
             let text = "a newer producer has the transactional id";
-            Fault::new(ErrorCode::INVALID_PRODUCER_EPOCH, text)
+            ApiError::new(ErrorCode::INVALID_PRODUCER_EPOCH, text)
         }
         // Old clients give up on these; this one they try again after, and ask nobody for metadata.
         ErrorCode::CONCURRENT_TRANSACTIONS
         | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
             let text = format!("whether the transaction is open cannot be said now: {error}");
-            Fault::new(ErrorCode::NOT_ENOUGH_REPLICAS, text)
+            ApiError::new(ErrorCode::NOT_ENOUGH_REPLICAS, text)
         }
-        other => Fault::new(other, "the transactional id is not this producer's"),
+        other => ApiError::new(other, "the transactional id is not this producer's"),
     }
 }

@@ -9,10 +9,11 @@ use highwater_protocol::{
     ReplacedConfigsResourceResponse,
 };
 
-use super::describe_configs::{TOPIC, unknown_topic};
+use super::describe_configs::unknown_topic;
 use super::internal_topic::check_settings;
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::auth::topics::TOPIC_RESOURCE;
+use crate::node::Node;
 
 pub(crate) async fn answer(node: &Arc<Node>, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let node = Arc::clone(node);
@@ -28,16 +29,16 @@ fn altered(
     asked: ReplacedConfigsResource,
     only_check: bool,
 ) -> ReplacedConfigsResourceResponse {
-    let fault = alter(node, &asked, only_check).err();
+    let error = alter(node, &asked, only_check).err();
     ReplacedConfigsResourceResponse {
-        error_code: fault.as_ref().map_or(ErrorCode::NONE, |fault| fault.code),
-        error_message: fault.map(|fault| fault.text),
+        error_code: error.as_ref().map_or(ErrorCode::NONE, |error| error.code),
+        error_message: error.map(|error| error.text),
         resource_type: asked.resource_type,
         resource_name: asked.resource_name,
     }
 }
 
-fn alter(node: &Node, asked: &ReplacedConfigsResource, only_check: bool) -> Result<(), Fault> {
+fn alter(node: &Node, asked: &ReplacedConfigsResource, only_check: bool) -> Result<(), ApiError> {
     check_type(asked.resource_type)?;
     let mut overrides = Overrides::new();
     for entry in &asked.configs {
@@ -53,25 +54,26 @@ fn alter(node: &Node, asked: &ReplacedConfigsResource, only_check: bool) -> Resu
 }
 
 /// Settings of topics change while the broker runs, and no others.
-pub(crate) fn check_type(kind: i8) -> Result<(), Fault> {
-    if kind == TOPIC {
+pub(crate) fn check_type(kind: i8) -> Result<(), ApiError> {
+    if kind == TOPIC_RESOURCE {
         return Ok(());
     }
     let text = "only the settings of topics can be changed while the broker runs";
-    Err(Fault::new(ErrorCode::INVALID_REQUEST, text))
+    Err(ApiError::new(ErrorCode::INVALID_REQUEST, text))
 }
 
 /// Brokers have settings for all of their kind, topics have not.
-pub(crate) fn check_given(topic: &str) -> Result<(), Fault> {
+pub(crate) fn check_given(topic: &str) -> Result<(), ApiError> {
     if topic.is_empty() {
-        return Err(Fault::new(ErrorCode::INVALID_REQUEST, "no topic is named"));
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, "no topic is named"));
     }
     Ok(())
 }
 
 /// The value that a request has to have for a setting.
-pub(crate) fn value(name: &str, value: Option<&String>) -> Result<String, Fault> {
-    let missing = || Fault::new(ErrorCode::INVALID_REQUEST, format!("setting {name} has no value"));
+pub(crate) fn value(name: &str, value: Option<&String>) -> Result<String, ApiError> {
+    let missing =
+        || ApiError::new(ErrorCode::INVALID_REQUEST, format!("setting {name} has no value"));
     value.cloned().ok_or_else(missing)
 }
 
@@ -79,9 +81,9 @@ pub(crate) fn value(name: &str, value: Option<&String>) -> Result<String, Fault>
 pub(crate) fn set(
     node: &Node,
     topic: &TopicInfo,
-    change: impl FnOnce(&TopicConfig) -> Result<Overrides, Fault>,
+    change: impl FnOnce(&TopicConfig) -> Result<Overrides, ApiError>,
     only_check: bool,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     if only_check {
         node.log.check_config(&topic.name, change(&topic.config)?)?;
     } else {
@@ -91,7 +93,7 @@ pub(crate) fn set(
 }
 
 /// Who replaces Kafka's settings need not know ours: holds, owners and flush policies stay.
-fn replaced(name: &str, current: &TopicConfig, mut new: Overrides) -> Result<Overrides, Fault> {
+fn replaced(name: &str, current: &TopicConfig, mut new: Overrides) -> Result<Overrides, ApiError> {
     let own = current.overrides().iter().filter(|(name, _)| name.starts_with("highwater."));
     for (name, value) in own {
         new.entry(name.clone()).or_insert_with(|| value.clone());

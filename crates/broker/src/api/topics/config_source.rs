@@ -3,12 +3,12 @@
 use highwater_log::ConfigEntry;
 
 /// Set for the topic.
-pub(crate) const TOPIC: i8 = 1;
+pub(super) const TOPIC: i8 = 1;
 /// Set when the broker was started.
-pub(crate) const BROKER: i8 = 4;
+pub(super) const BROKER: i8 = 4;
 /// Nobody set it.
-pub(crate) const DEFAULT: i8 = 5;
+pub(super) const DEFAULT: i8 = 5;
 
-pub(crate) fn of_topic(entry: &ConfigEntry) -> i8 {
+pub(super) fn of_topic(entry: &ConfigEntry) -> i8 {
     if entry.overridden { TOPIC } else { DEFAULT }
 }

@@ -12,8 +12,8 @@ use highwater_protocol::{
 
 use super::creation::check_together;
 use super::internal_topic::check_not_internal;
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Arc<Node>,
@@ -46,30 +46,26 @@ fn result(
     node: &Node,
     name: String,
     asked: Option<CreatePartitionsTopic>,
-    together: &Result<(), Fault>,
+    together: &Result<(), ApiError>,
     only_check: bool,
 ) -> CreatePartitionsTopicResult {
-    let twice = || Fault::new(ErrorCode::INVALID_REQUEST, "the request names this topic twice");
+    let twice = || ApiError::new(ErrorCode::INVALID_REQUEST, "the request names this topic twice");
     let asked = together.clone().and_then(|()| asked.ok_or_else(twice));
-    let fault = asked.and_then(|asked| raise(node, &asked, only_check)).err();
+    let error = asked.and_then(|asked| raise(node, &asked, only_check)).err();
     CreatePartitionsTopicResult {
         name,
-        error_code: fault.as_ref().map_or(ErrorCode::NONE, |fault| fault.code),
-        error_message: fault.map(|fault| fault.text),
+        error_code: error.as_ref().map_or(ErrorCode::NONE, |error| error.code),
+        error_message: error.map(|error| error.text),
     }
 }
 
-fn raise(node: &Node, asked: &CreatePartitionsTopic, only_check: bool) -> Result<(), Fault> {
-    let unknown = || {
-        let text = format!("there is no topic {}", asked.name);
-        Fault::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, text)
-    };
-    let topic = node.log.topic(&asked.name).ok_or_else(unknown)?;
+fn raise(node: &Node, asked: &CreatePartitionsTopic, only_check: bool) -> Result<(), ApiError> {
+    let topic = node.log.topic(&asked.name).ok_or_else(|| ApiError::unknown_topic(&asked.name))?;
     check_not_internal(&asked.name)?;
     let most = node.config.limits.partitions_per_topic;
     if asked.count <= topic.partitions {
         let text = format!("the topic has {} partitions, and none is taken away", topic.partitions);
-        return Err(Fault::new(ErrorCode::INVALID_PARTITIONS, text));
+        return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, text));
     }
     if asked.count > most {
         return Err(LogError::InvalidPartitions { asked: asked.count, most }.into());
@@ -88,8 +84,8 @@ fn check_assignments(
     node: &Node,
     assignments: &[CreatePartitionsAssignment],
     new: i32,
-) -> Result<(), Fault> {
-    let refused = |text: &str| Err(Fault::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text));
+) -> Result<(), ApiError> {
+    let refused = |text: &str| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text));
     if i32::try_from(assignments.len()) != Ok(new) {
         return refused("there is not one assignment for each new partition");
     }

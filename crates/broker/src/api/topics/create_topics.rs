@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use super::config_source;
 use super::creation::{self, check_together};
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 pub(crate) async fn answer(node: &Arc<Node>, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let node = Arc::clone(node);
@@ -24,7 +24,7 @@ pub(crate) async fn answer(node: &Arc<Node>, request: CreateTopicsRequest) -> Cr
             check_together(&node, topics.iter().map(|(topic, _)| partitions(&node, topic)));
         let create = |(topic, twice): &(_, _)| match &together {
             Ok(()) => create(&node, topic, request.validate_only, *twice),
-            Err(fault) => refused(topic, fault.clone()),
+            Err(error) => refused(topic, error.clone()),
         };
         topics.iter().map(create).collect()
     });
@@ -54,18 +54,18 @@ fn create(
     twice: bool,
 ) -> CreatableTopicResult {
     let made = if twice {
-        Err(Fault::new(ErrorCode::INVALID_REQUEST, "the request names this topic twice"))
+        Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the request names this topic twice"))
     } else {
         made(node, asked, validate_only)
     };
-    made.unwrap_or_else(|fault| refused(asked, fault))
+    made.unwrap_or_else(|error| refused(asked, error))
 }
 
-fn refused(asked: &CreatableTopic, fault: Fault) -> CreatableTopicResult {
+fn refused(asked: &CreatableTopic, error: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: asked.name.clone(),
-        error_code: fault.code,
-        error_message: Some(fault.text),
+        error_code: error.code,
+        error_message: Some(error.text),
         ..Default::default()
     }
 }
@@ -83,7 +83,7 @@ fn made(
     node: &Node,
     asked: &CreatableTopic,
     validate_only: bool,
-) -> Result<CreatableTopicResult, Fault> {
+) -> Result<CreatableTopicResult, ApiError> {
     let plan = creation::plan(node, asked)?;
     let (partitions, configs) = (plan.partitions, configs(&plan.config));
     // Kafka shows an id also where nothing is made.

@@ -4,8 +4,8 @@ use highwater_log::{LogError, Overrides, TopicConfig, TopicInfo, check_name};
 use highwater_protocol::{CreatableTopic, ErrorCode};
 
 use super::internal_topic::check_not_internal;
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 /// A topic that may be made.
 pub(crate) struct Plan {
@@ -16,13 +16,13 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Makes the topic. Blocks on the disk.
-    pub(crate) fn carry_out(self, node: &Node) -> Result<TopicInfo, Fault> {
+    pub(crate) fn carry_out(self, node: &Node) -> Result<TopicInfo, ApiError> {
         Ok(node.log.create_topic(&self.name, self.partitions, self.config)?)
     }
 }
 
 /// Makes a topic by the broker's defaults. Blocks on the disk.
-pub(crate) fn auto_create(node: &Node, name: &str) -> Result<TopicInfo, Fault> {
+pub(crate) fn auto_create(node: &Node, name: &str) -> Result<TopicInfo, ApiError> {
     let asked = CreatableTopic {
         name: name.to_owned(),
         num_partitions: -1,
@@ -33,7 +33,7 @@ pub(crate) fn auto_create(node: &Node, name: &str) -> Result<TopicInfo, Fault> {
 }
 
 /// What making a topic as asked would come to.
-pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, Fault> {
+pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, ApiError> {
     check_name(&asked.name)?;
     check_not_internal(&asked.name)?;
     if node.log.topic(&asked.name).is_some() {
@@ -47,18 +47,21 @@ pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, Fault> {
 
 /// Refuses a request that is to make more partitions than one topic may have, as Apache Kafka does. A number
 /// that is refused by itself does not count.
-pub(crate) fn check_together(node: &Node, counts: impl Iterator<Item = i32>) -> Result<(), Fault> {
+pub(crate) fn check_together(
+    node: &Node,
+    counts: impl Iterator<Item = i32>,
+) -> Result<(), ApiError> {
     let most = node.config.limits.partitions_per_topic;
     let all: i64 = counts.filter(|count| (1..=most).contains(count)).map(i64::from).sum();
     if all <= most.into() {
         return Ok(());
     }
     let text = format!("a request makes at most {most} partitions, not {all}");
-    Err(Fault::new(ErrorCode::POLICY_VIOLATION, text))
+    Err(ApiError::new(ErrorCode::POLICY_VIOLATION, text))
 }
 
 /// A dot and an underscore are one in the names of Kafka's metrics: no two topics may differ by it alone.
-fn check_collision(node: &Node, name: &str) -> Result<(), Fault> {
+fn check_collision(node: &Node, name: &str) -> Result<(), ApiError> {
     if !name.contains(['.', '_']) {
         return Ok(());
     }
@@ -68,17 +71,17 @@ fn check_collision(node: &Node, name: &str) -> Result<(), Fault> {
     other.map_or(Ok(()), |other| {
         let text =
             format!("{name} differs from topic {} by a dot or an underscore alone", other.name);
-        Err(Fault::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
+        Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
     })
 }
 
-fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, Fault> {
+fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
     if !asked.assignments.is_empty() {
         return assigned(node, asked);
     }
     if !matches!(asked.replication_factor, 1 | -1) {
         let text = format!("there is one broker, not {}", asked.replication_factor);
-        return Err(Fault::new(ErrorCode::INVALID_REPLICATION_FACTOR, text));
+        return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, text));
     }
     let most = node.config.limits.partitions_per_topic;
     match asked.num_partitions {
@@ -89,11 +92,11 @@ fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, Fault> {
 }
 
 /// An assignment by hand has to name this broker for the partitions from 0 on, each once.
-fn assigned(node: &Node, asked: &CreatableTopic) -> Result<i32, Fault> {
-    let refused = |text: &str| Err(Fault::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text));
+fn assigned(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
+    let refused = |text: &str| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text));
     if asked.num_partitions != -1 || asked.replication_factor != -1 {
         let text = "assignments stand in place of partition count and replication factor";
-        return Err(Fault::new(ErrorCode::INVALID_REQUEST, text));
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, text));
     }
     if asked.assignments.iter().any(|replica| replica.broker_ids != [node.config.node_id]) {
         return refused("every partition has the one broker as its one replica");
@@ -111,12 +114,12 @@ fn assigned(node: &Node, asked: &CreatableTopic) -> Result<i32, Fault> {
     Ok(count)
 }
 
-fn config(node: &Node, asked: &CreatableTopic) -> Result<TopicConfig, Fault> {
+fn config(node: &Node, asked: &CreatableTopic) -> Result<TopicConfig, ApiError> {
     let mut overrides: Overrides = node.config.topic_defaults.clone();
     for entry in &asked.configs {
         let value = entry.value.clone().ok_or_else(|| {
             let text = format!("setting {} has no value", entry.name);
-            Fault::new(ErrorCode::INVALID_CONFIG, text)
+            ApiError::new(ErrorCode::INVALID_CONFIG, text)
         })?;
         overrides.insert(entry.name.clone(), value);
     }

@@ -8,8 +8,8 @@ use highwater_protocol::{
 };
 
 use super::internal_topic::check_not_internal;
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 pub(crate) async fn answer(node: &Arc<Node>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let (coordinator, node) = (node.coordinator.clone(), Arc::clone(node));
@@ -28,21 +28,21 @@ pub(crate) async fn answer(node: &Arc<Node>, request: DeleteTopicsRequest) -> De
 fn delete(node: &Node, state: DeleteTopicState) -> DeletableTopicResult {
     match deleted(node, &state) {
         Ok(deleted) => deleted,
-        Err(fault) => DeletableTopicResult {
+        Err(error) => DeletableTopicResult {
             name: state.name,
             topic_id: state.topic_id,
-            error_code: fault.code,
-            error_message: Some(fault.text),
+            error_code: error.code,
+            error_message: Some(error.text),
         },
     }
 }
 
-fn deleted(node: &Node, state: &DeleteTopicState) -> Result<DeletableTopicResult, Fault> {
+fn deleted(node: &Node, state: &DeleteTopicState) -> Result<DeletableTopicResult, ApiError> {
     let topic = match (&state.name, state.topic_id.is_nil()) {
         (Some(name), true) => node.log.topic(name),
         (None, false) => node.log.topic_by_id(state.topic_id),
         _ => {
-            return Err(Fault::new(
+            return Err(ApiError::new(
                 ErrorCode::INVALID_REQUEST,
                 "name a topic or its id: one of them",
             ));
@@ -54,12 +54,10 @@ fn deleted(node: &Node, state: &DeleteTopicState) -> Result<DeletableTopicResult
     Ok(DeletableTopicResult { name: Some(topic.name), topic_id: topic.id, ..Default::default() })
 }
 
-fn unknown(state: &DeleteTopicState) -> Fault {
+fn unknown(state: &DeleteTopicState) -> ApiError {
     match &state.name {
-        Some(name) => {
-            Fault::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic {name}"))
-        }
-        None => Fault::new(
+        Some(name) => ApiError::unknown_topic(name),
+        None => ApiError::new(
             ErrorCode::UNKNOWN_TOPIC_ID,
             format!("there is no topic with the id {}", state.topic_id),
         ),

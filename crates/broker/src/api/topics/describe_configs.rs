@@ -8,14 +8,12 @@ use highwater_protocol::{
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym, ErrorCode,
 };
 
-use super::config_source;
-use crate::api::api_error::Fault;
-use crate::api::dedup_names::once;
-use crate::broker_settings;
-use crate::state::Node;
+use super::{broker_settings, config_source};
+use crate::api_error::ApiError;
+use crate::auth::topics::TOPIC_RESOURCE;
+use crate::dedup_names::once;
+use crate::node::Node;
 
-/// Kafka's number for a topic.
-pub(crate) const TOPIC: i8 = 2;
 /// Kafka's number for a broker.
 pub(crate) const BROKER: i8 = 4;
 
@@ -33,7 +31,7 @@ pub(crate) fn answer(node: &Arc<Node>, request: DescribeConfigsRequest) -> Descr
 fn described(node: &Node, asked: DescribeConfigsResource, synonyms: bool) -> DescribeConfigsResult {
     let (error_code, error_message, mut configs) = match settings(node, &asked) {
         Ok(settings) => (ErrorCode::NONE, None, settings),
-        Err(fault) => (fault.code, Some(fault.text), Vec::new()),
+        Err(error) => (error.code, Some(error.text), Vec::new()),
     };
     if let Some(keys) = &asked.configuration_keys {
         configs.retain(|setting| keys.contains(&setting.name));
@@ -53,9 +51,9 @@ fn described(node: &Node, asked: DescribeConfigsResource, synonyms: bool) -> Des
 fn settings(
     node: &Node,
     asked: &DescribeConfigsResource,
-) -> Result<Vec<DescribeConfigsResourceResult>, Fault> {
+) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     match asked.resource_type {
-        TOPIC => {
+        TOPIC_RESOURCE => {
             let name = &asked.resource_name;
             let topic = node.log.topic(name).ok_or_else(|| unknown_topic(name))?;
             Ok(topic.config.entries().into_iter().map(of_topic).collect())
@@ -66,25 +64,23 @@ fn settings(
         }
         other => {
             let text = format!("resources of type {other} have no settings here");
-            Err(Fault::new(ErrorCode::INVALID_REQUEST, text))
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, text))
         }
     }
 }
 
 /// The name is looked at first, as Kafka does where settings are asked for or changed.
-pub(crate) fn unknown_topic(name: &str) -> Fault {
-    let text = || format!("there is no topic {name}");
-    let unknown = || Fault::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, text());
-    check_name(name).map_or_else(Fault::from, |()| unknown())
+pub(crate) fn unknown_topic(name: &str) -> ApiError {
+    check_name(name).map_or_else(ApiError::from, |()| ApiError::unknown_topic(name))
 }
 
 /// An empty name means the defaults of all brokers, which are those of the one.
-fn check_broker(node: &Node, name: &str) -> Result<(), Fault> {
+fn check_broker(node: &Node, name: &str) -> Result<(), ApiError> {
     if name.is_empty() || name == node.config.node_id.to_string() {
         return Ok(());
     }
     let text = format!("there is no broker {name}, only broker {}", node.config.node_id);
-    Err(Fault::new(ErrorCode::INVALID_REQUEST, text))
+    Err(ApiError::new(ErrorCode::INVALID_REQUEST, text))
 }
 
 fn of_topic(entry: ConfigEntry) -> DescribeConfigsResourceResult {

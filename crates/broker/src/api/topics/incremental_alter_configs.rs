@@ -13,8 +13,8 @@ use highwater_protocol::{
 use super::alter_configs::{check_given, check_type, set, value};
 use super::describe_configs::unknown_topic;
 use super::internal_topic::check_settings;
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Arc<Node>,
@@ -33,22 +33,22 @@ fn altered(
     asked: AlterConfigsResource,
     only_check: bool,
 ) -> AlterConfigsResourceResponse {
-    let fault = alter(node, &asked, only_check).err();
+    let error = alter(node, &asked, only_check).err();
     AlterConfigsResourceResponse {
-        error_code: fault.as_ref().map_or(ErrorCode::NONE, |fault| fault.code),
-        error_message: fault.map(|fault| fault.text),
+        error_code: error.as_ref().map_or(ErrorCode::NONE, |error| error.code),
+        error_message: error.map(|error| error.text),
         resource_type: asked.resource_type,
         resource_name: asked.resource_name,
     }
 }
 
-fn alter(node: &Node, asked: &AlterConfigsResource, only_check: bool) -> Result<(), Fault> {
+fn alter(node: &Node, asked: &AlterConfigsResource, only_check: bool) -> Result<(), ApiError> {
     check_type(asked.resource_type)?;
     let name = &asked.resource_name;
     let mut named = HashSet::new();
     if let Some(twice) = asked.configs.iter().find(|change| !named.insert(&change.name)) {
         let text = format!("setting {} is named twice", twice.name);
-        return Err(Fault::new(ErrorCode::INVALID_REQUEST, text));
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, text));
     }
     // Kafka looks at the operations, then at the name, then at the settings, then for the topic.
     asked.configs.iter().try_for_each(check_operation)?;
@@ -61,7 +61,7 @@ fn alter(node: &Node, asked: &AlterConfigsResource, only_check: bool) -> Result<
 }
 
 /// The settings after all changes.
-fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overrides, Fault> {
+fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overrides, ApiError> {
     let mut overrides = current.overrides().clone();
     for change in &asked.configs {
         apply(change, &mut overrides, current)?;
@@ -77,7 +77,7 @@ fn apply(
     change: &AlterableConfig,
     overrides: &mut Overrides,
     current: &TopicConfig,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let name = &change.name;
     let value = || value(name, change.value.as_ref());
     match change.config_operation {
@@ -106,7 +106,7 @@ fn apply(
 }
 
 /// Only to a list something can be added, or taken from it.
-fn check_operation(change: &AlterableConfig) -> Result<(), Fault> {
+fn check_operation(change: &AlterableConfig) -> Result<(), ApiError> {
     let AlterableConfig { name, value, config_operation } = change;
     let is_list = |entry: ConfigEntry| entry.name == *name && entry.kind == ConfigKind::List;
     let is_of_list = matches!(config_operation, 2 | 3) && value.is_some();
@@ -124,6 +124,6 @@ fn list(name: &str, overrides: &Overrides, current: &TopicConfig) -> Vec<String>
     items.map(|item| item.trim().to_owned()).filter(|item| !item.is_empty()).collect()
 }
 
-fn invalid(text: String) -> Fault {
-    Fault::new(ErrorCode::INVALID_CONFIG, text)
+fn invalid(text: String) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_CONFIG, text)
 }

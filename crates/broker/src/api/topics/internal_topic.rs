@@ -4,7 +4,7 @@ use highwater_coordinator::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use highwater_log::{Overrides, TopicConfig};
 use highwater_protocol::ErrorCode;
 
-use crate::api::api_error::Fault;
+use crate::api_error::ApiError;
 
 /// Whether a topic is one of theirs.
 pub(crate) fn is_internal(topic: &str) -> bool {
@@ -12,12 +12,12 @@ pub(crate) fn is_internal(topic: &str) -> bool {
 }
 
 /// Refuses what would break a coordinator's state.
-pub(crate) fn check_not_internal(topic: &str) -> Result<(), Fault> {
+pub(crate) fn check_not_internal(topic: &str) -> Result<(), ApiError> {
     if !is_internal(topic) {
         return Ok(());
     }
     let text = format!("{topic} holds the state of the coordinators, who alone make and write it");
-    Err(Fault::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
+    Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
 }
 
 /// Settings of theirs that an operator may choose: what size and how often, and not what is kept.
@@ -38,7 +38,7 @@ pub(crate) fn check_settings(
     topic: &str,
     current: &TopicConfig,
     new: &Overrides,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     if !is_internal(topic) {
         return Ok(());
     }
@@ -51,7 +51,7 @@ pub(crate) fn check_settings(
             let text = format!(
                 "{name} of {topic} is the coordinators' own to say: their state would not be kept otherwise"
             );
-            Err(Fault::new(ErrorCode::POLICY_VIOLATION, text))
+            Err(ApiError::new(ErrorCode::POLICY_VIOLATION, text))
         }
     }
 }

@@ -1,9 +1,12 @@
-pub(crate) mod alter_configs;
-pub(crate) mod config_source;
-pub(crate) mod create_partitions;
-pub(crate) mod create_topics;
-pub(crate) mod creation;
-pub(crate) mod delete_topics;
-pub(crate) mod describe_configs;
-pub(crate) mod incremental_alter_configs;
-pub(crate) mod internal_topic;
+//! Handlers for topics and configurations. They use no other handlers.
+
+pub(super) mod alter_configs;
+mod broker_settings;
+mod config_source;
+pub(super) mod create_partitions;
+pub(super) mod create_topics;
+pub(super) mod creation;
+pub(super) mod delete_topics;
+pub(super) mod describe_configs;
+pub(super) mod incremental_alter_configs;
+pub(super) mod internal_topic;

@@ -8,7 +8,7 @@ use highwater_protocol::{
 };
 
 use super::producer_fenced;
-use crate::state::Node;
+use crate::node::Node;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED_SINCE: i16 = 2;

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use highwater_coordinator::{CONSUMER_OFFSETS, Producer, TRANSACTION_STATE};
 use highwater_protocol::{
-    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
-    AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult, ErrorCode, TopicPartition,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic, ErrorCode,
+    TopicPartition,
 };
 
 use super::producer_fenced;
-use crate::state::Node;
+use crate::auth::transactions::partition_results;
+use crate::node::Node;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED_SINCE: i16 = 2;
@@ -32,7 +33,7 @@ pub(crate) async fn answer(
     let added = node.coordinator.transactions().add_partitions(&id, producer, partitions(&topics));
     let error = added.await.err().unwrap_or_default();
     let error = producer_fenced::as_known_to(version, FENCED_SINCE, error);
-    response(&topics, |_, _| error)
+    partition_results(&topics, |_, _| error)
 }
 
 /// One partition that cannot join keeps all others out, too.
@@ -41,7 +42,7 @@ fn refused(node: &Node, topics: &[AddPartitionsToTxnTopic]) -> Option<AddPartiti
         topic.partitions.iter().any(|index| !check(node, &topic.name, *index).is_ok())
     };
     topics.iter().any(fails).then(|| {
-        response(topics, |topic, index| match check(node, topic, index) {
+        partition_results(topics, |topic, index| match check(node, topic, index) {
             ErrorCode::NONE => ErrorCode::OPERATION_NOT_ATTEMPTED,
             error => error,
         })
@@ -53,7 +54,7 @@ fn check(node: &Node, topic: &str, index: i32) -> ErrorCode {
     if topic == CONSUMER_OFFSETS || topic == TRANSACTION_STATE {
         return ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     }
-    node.partition(topic, index).err().map_or(ErrorCode::NONE, |fault| fault.code)
+    node.partition(topic, index).err().map_or(ErrorCode::NONE, |error| error.code)
 }
 
 fn partitions(topics: &[AddPartitionsToTxnTopic]) -> BTreeSet<TopicPartition> {
@@ -63,22 +64,4 @@ fn partitions(topics: &[AddPartitionsToTxnTopic]) -> BTreeSet<TopicPartition> {
         topic.partitions.iter().map(partition).collect::<Vec<_>>()
     };
     topics.iter().flat_map(of_topic).collect()
-}
-
-fn response(
-    topics: &[AddPartitionsToTxnTopic],
-    error: impl Fn(&str, i32) -> ErrorCode,
-) -> AddPartitionsToTxnResponse {
-    let of_topic = |topic: &AddPartitionsToTxnTopic| {
-        let of_partition = |index: &i32| AddPartitionsToTxnPartitionResult {
-            partition_index: *index,
-            partition_error_code: error(&topic.name, *index),
-        };
-        AddPartitionsToTxnTopicResult {
-            name: topic.name.clone(),
-            results_by_partition: topic.partitions.iter().map(of_partition).collect(),
-        }
-    };
-    let results_by_topic_v3_and_below = topics.iter().map(of_topic).collect();
-    AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() }
 }

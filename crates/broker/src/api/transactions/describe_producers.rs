@@ -10,8 +10,8 @@ use highwater_protocol::{
     DescribedProducersPartition, DescribedProducersTopic,
 };
 
-use crate::api::api_error::Fault;
-use crate::state::Node;
+use crate::api_error::ApiError;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Arc<Node>,
@@ -35,10 +35,10 @@ fn of_topic(node: &Node, asked: DescribeProducersTopic) -> DescribedProducersTop
             active_producers,
             ..Default::default()
         },
-        Err(fault) => DescribedProducersPartition {
+        Err(error) => DescribedProducersPartition {
             partition_index: index,
-            error_code: fault.code,
-            error_message: Some(fault.text),
+            error_code: error.code,
+            error_message: Some(error.text),
             ..Default::default()
         },
     };
@@ -46,7 +46,7 @@ fn of_topic(node: &Node, asked: DescribeProducersTopic) -> DescribedProducersTop
     DescribedProducersTopic { name: asked.name, partitions }
 }
 
-fn producers(node: &Node, topic: &str, index: i32) -> Result<Vec<ActiveProducer>, Fault> {
+fn producers(node: &Node, topic: &str, index: i32) -> Result<Vec<ActiveProducer>, ApiError> {
     check_name(topic)?;
     let partition = node.partition(topic, index)?;
     if let Some(error) = partition.fault() {

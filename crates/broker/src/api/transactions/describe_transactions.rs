@@ -6,8 +6,8 @@ use highwater_protocol::{
     TransactionTopic,
 };
 
-use crate::api::dedup_names::once;
-use crate::state::Node;
+use crate::dedup_names::once;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Node,

@@ -4,7 +4,7 @@ use highwater_coordinator::Producer;
 use highwater_protocol::{ErrorCode, InitProducerIdRequest, InitProducerIdResponse};
 
 use super::producer_fenced;
-use crate::state::Node;
+use crate::node::Node;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED_SINCE: i16 = 4;

@@ -3,7 +3,7 @@
 use highwater_coordinator::{TransactionFilter, TransactionState};
 use highwater_protocol::{ListTransactionsRequest, ListTransactionsResponse, ListedTransaction};
 
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Node,

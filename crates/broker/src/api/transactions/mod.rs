@@ -1,10 +1,12 @@
-pub(crate) mod add_offsets_to_txn;
-pub(crate) mod add_partitions_to_txn;
-pub(crate) mod describe_producers;
-pub(crate) mod describe_transactions;
-pub(crate) mod end_txn;
-pub(crate) mod init_producer_id;
-pub(crate) mod list_transactions;
+//! Handlers for transactions. They delegate to the transaction coordinator.
+
+pub(super) mod add_offsets_to_txn;
+pub(super) mod add_partitions_to_txn;
+pub(super) mod describe_producers;
+pub(super) mod describe_transactions;
+pub(super) mod end_txn;
+pub(super) mod init_producer_id;
+pub(super) mod list_transactions;
 mod producer_fenced;
-pub(crate) mod txn_offset_commit;
-pub(crate) mod write_txn_markers;
+pub(super) mod txn_offset_commit;
+pub(super) mod write_txn_markers;

@@ -13,7 +13,7 @@ use highwater_protocol::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 
-use crate::state::Node;
+use crate::node::Node;
 
 /// What became of each offset, by topic and partition.
 type Codes = HashMap<(String, i32), ErrorCode>;

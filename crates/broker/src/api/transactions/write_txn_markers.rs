@@ -7,7 +7,7 @@ use highwater_protocol::{
     WriteTxnMarkersResponse,
 };
 
-use crate::state::Node;
+use crate::node::Node;
 
 pub(crate) async fn answer(
     node: &Node,

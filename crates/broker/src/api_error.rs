@@ -5,7 +5,7 @@ use highwater_protocol::ErrorCode;
 
 /// An error for a client: Kafka's code and a text, where the API carries one.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Fault {
+pub(crate) struct ApiError {
     pub(crate) code: ErrorCode,
     pub(crate) text: String,
     /// Where the log begins that refused an append, or -1.
@@ -14,9 +14,13 @@ pub(crate) struct Fault {
     pub(crate) records: Vec<i32>,
 }
 
-impl Fault {
+impl ApiError {
     pub(crate) fn new(code: ErrorCode, text: impl Into<String>) -> Self {
         Self { code, text: text.into(), log_start_offset: -1, records: Vec::new() }
+    }
+
+    pub(crate) fn unknown_topic(name: &str) -> Self {
+        Self::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic {name}"))
     }
 
     /// A topic or partition that does not exist.
@@ -26,7 +30,7 @@ impl Fault {
     }
 }
 
-impl From<LogError> for Fault {
+impl From<LogError> for ApiError {
     fn from(error: LogError) -> Self {
         Self::new(error.kafka_code(), format!("{}: {error}", error.code()))
     }

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio_rustls::server::TlsStream;
 
-use super::sendfile_writer::Outlet;
+use super::sendfile_writer::SendfileWriter;
 
 /// What comes from a peer.
 pub(crate) enum Source {
@@ -20,7 +20,7 @@ pub(crate) enum Source {
 
 /// What goes to a peer.
 pub(crate) enum Sink {
-    Plain(Outlet),
+    Plain(SendfileWriter),
     Tls(WriteHalf<TlsStream<TcpStream>>),
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Channel {
 impl Channel {
     pub(crate) fn plain(stream: TcpStream) -> Self {
         let (source, sink) = stream.into_split();
-        let (source, sink) = (Source::Plain(source), Sink::Plain(Outlet::new(sink)));
+        let (source, sink) = (Source::Plain(source), Sink::Plain(SendfileWriter::new(sink)));
         Self { source, sink, is_tls: false, certificate: None }
     }
 
@@ -50,9 +50,9 @@ impl Channel {
 
 impl Sink {
     /// What files can be sent through.
-    pub(crate) fn outlet(&self) -> Option<Outlet> {
+    pub(crate) fn writer(&self) -> Option<SendfileWriter> {
         match self {
-            Self::Plain(outlet) => Some(outlet.clone()),
+            Self::Plain(writer) => Some(writer.clone()),
             Self::Tls(_) => None,
         }
     }
@@ -63,7 +63,7 @@ impl Sink {
     /// Of the connection.
     pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
         match self {
-            Self::Plain(outlet) => outlet.shutdown(),
+            Self::Plain(writer) => writer.shutdown(),
             Self::Tls(stream) => stream.shutdown().await,
         }
     }

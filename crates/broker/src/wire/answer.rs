@@ -1,14 +1,12 @@
-//! What becomes of a request.
+//! An encoded response, made of bytes in memory and slices of log files.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
 
 use bytes::Bytes;
 use highwater_log::Slice;
 use highwater_protocol::Gap;
 
-use super::records::fetch::Fetching;
-use crate::network::memory_pool::Share;
+use super::memory_pool::Share;
 
 /// A response as it goes over the wire, its length in front.
 #[derive(Debug)]
@@ -26,19 +24,6 @@ pub(crate) enum Part {
     Bytes(Bytes),
     /// Batches that go from the file to the socket.
     Slice(Slice),
-}
-
-/// What a request leads to. Requests of a connection are begun in order, then answered in order:
-/// what changes the log happens at the beginning, what waits comes later.
-pub(crate) enum Reply {
-    /// The answer is here.
-    Ready(Answer),
-    /// The answer comes when the future is awaited.
-    Later(Pin<Box<dyn Future<Output = Answer> + Send>>),
-    /// The answer is looked for when its turn has come, and sent by who finds it.
-    Fetch(Box<Fetching>),
-    /// No answer is due (acks=0).
-    Silent,
 }
 
 impl Answer {

@@ -14,15 +14,15 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
 
-use crate::api::reply::{Answer, Part};
+use super::answer::{Answer, Part};
 use crate::counters;
 
 /// Shared with the thread that sends a part of an answer. One answer goes out at a time, and whoever sends has
 /// it: nobody else writes meanwhile.
 #[derive(Clone, Debug)]
-pub(crate) struct Outlet(Arc<OwnedWriteHalf>);
+pub(crate) struct SendfileWriter(Arc<OwnedWriteHalf>);
 
-impl Outlet {
+impl SendfileWriter {
     pub(crate) fn new(half: OwnedWriteHalf) -> Self {
         Self(Arc::new(half))
     }

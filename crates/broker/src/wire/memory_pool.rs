@@ -9,13 +9,13 @@ const UNIT: usize = 64 << 10;
 
 /// Memory that may be held, in bytes.
 #[derive(Clone, Debug)]
-pub(crate) struct Budget(Arc<Semaphore>);
+pub(crate) struct MemoryPool(Arc<Semaphore>);
 
-/// A part of a [`Budget`], given back when dropped.
+/// A part of a [`MemoryPool`], given back when dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Share(Option<OwnedSemaphorePermit>);
 
-impl Budget {
+impl MemoryPool {
     pub(crate) fn new(bytes: usize) -> Self {
         Self(Arc::new(Semaphore::new((bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS))))
     }
@@ -52,20 +52,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_share_is_given_back() {
-        let budget = Budget::new(4 * UNIT);
+        let pool = MemoryPool::new(4 * UNIT);
         let mut share = Share::default();
-        budget.cover(&mut share, UNIT).await;
-        budget.cover(&mut share, 3 * UNIT).await;
-        assert_eq!(budget.0.available_permits(), 1);
+        pool.cover(&mut share, UNIT).await;
+        pool.cover(&mut share, 3 * UNIT).await;
+        assert_eq!(pool.0.available_permits(), 1);
         drop(share);
-        assert_eq!(budget.0.available_permits(), 4);
+        assert_eq!(pool.0.available_permits(), 4);
     }
 
     #[tokio::test]
     async fn what_is_small_is_not_counted() {
-        let budget = Budget::new(UNIT);
+        let pool = MemoryPool::new(UNIT);
         let mut share = Share::default();
-        budget.cover(&mut share, UNIT - 1).await;
+        pool.cover(&mut share, UNIT - 1).await;
         assert_eq!(share.units(), 0);
     }
 }

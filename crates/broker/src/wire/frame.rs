@@ -6,8 +6,8 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::timeout;
 
-use super::memory_pool::{Budget, Share};
-use super::min_rate::{Pace, TooSlow};
+use super::memory_pool::{MemoryPool, Share};
+use super::min_rate::{MinRate, TooSlow};
 
 /// Length of the field that holds a frame's length.
 const LENGTH: usize = 4;
@@ -52,19 +52,19 @@ pub(crate) struct FramePolicy {
     /// Bytes that a frame with this API key and version may have.
     pub(crate) limit: Box<dyn Fn(i16, i16) -> usize + Send + Sync>,
     pub(crate) idle: Duration,
-    pub(crate) pace: Pace,
+    pub(crate) rate: MinRate,
 }
 
 /// Reads frames. Its buffer grows with the bytes that came, not with the length that was promised.
 pub(crate) struct FrameReader<R> {
     source: R,
     buffer: BytesMut,
-    budget: Budget,
+    pool: MemoryPool,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    pub(crate) fn new(source: R, budget: Budget) -> Self {
-        Self { source, buffer: BytesMut::new(), budget }
+    pub(crate) fn new(source: R, pool: MemoryPool) -> Self {
+        Self { source, buffer: BytesMut::new(), pool }
     }
 
     /// The next frame, or nothing when the peer has ended between two frames.
@@ -73,13 +73,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         }
         let mut share = Share::default();
-        let mut pace = policy.pace.begin();
-        self.fill(LENGTH, &mut share, pace).await?;
+        let mut rate = policy.rate.begin();
+        self.fill(LENGTH, &mut share, rate).await?;
         let length = promised_length(&self.buffer)?;
-        self.fill(LENGTH + SHORTEST, &mut share, pace).await?;
+        self.fill(LENGTH + SHORTEST, &mut share, rate).await?;
         check_length(length, &self.buffer, policy)?;
-        pace.allow(length);
-        self.fill(LENGTH + length, &mut share, pace).await?;
+        rate.allow(length);
+        self.fill(LENGTH + length, &mut share, rate).await?;
         let mut bytes = self.buffer.split_to(LENGTH + length).freeze();
         Ok(Some(Frame { bytes: bytes.split_off(LENGTH), share }))
     }
@@ -94,14 +94,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         }
         let mut share = Share::default();
-        let pace = policy.pace.begin();
-        self.fill(LENGTH, &mut share, pace).await?;
+        let rate = policy.rate.begin();
+        self.fill(LENGTH, &mut share, rate).await?;
         let promised = self.buffer.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
         let length = usize::try_from(promised)
             .ok()
             .filter(|length| *length <= limit)
             .ok_or(FrameError::Length(promised))?;
-        self.fill(LENGTH + length, &mut share, pace).await?;
+        self.fill(LENGTH + length, &mut share, rate).await?;
         let mut bytes = self.buffer.split_to(LENGTH + length).freeze();
         Ok(Some(Frame { bytes: bytes.split_off(LENGTH), share }))
     }
@@ -125,14 +125,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         &mut self,
         target: usize,
         share: &mut Share,
-        pace: Pace,
+        rate: MinRate,
     ) -> Result<(), FrameError> {
         while self.buffer.len() < target {
             let room = (target - self.buffer.len()).min(growth(self.buffer.len()));
-            timeout(pace.stall, self.budget.cover(share, self.buffer.len() + room))
+            timeout(rate.stall, self.pool.cover(share, self.buffer.len() + room))
                 .await
-                .map_err(|_| FrameError::NoMemory(pace.stall))?;
-            if pace.keep(self.read_some(room)).await?? == 0 {
+                .map_err(|_| FrameError::NoMemory(rate.stall))?;
+            if rate.keep(self.read_some(room)).await?? == 0 {
                 return Err(FrameError::Cut);
             }
         }
@@ -208,13 +208,13 @@ mod tests {
         FramePolicy {
             limit: Box::new(|_, _| 1 << 30),
             idle: Duration::from_millis(50),
-            pace: Pace::new(Duration::from_millis(50), 1 << 20),
+            rate: MinRate::new(Duration::from_millis(50), 1 << 20),
         }
     }
 
-    fn reader(budget: usize) -> (DuplexStream, FrameReader<DuplexStream>) {
+    fn reader(pool: usize) -> (DuplexStream, FrameReader<DuplexStream>) {
         let (near, far) = duplex(1 << 20);
-        (near, FrameReader::new(far, Budget::new(budget)))
+        (near, FrameReader::new(far, MemoryPool::new(pool)))
     }
 
     fn framed(body: &[u8]) -> Vec<u8> {
@@ -242,9 +242,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_that_ends_tls_without_a_word_has_ended() {
-        let mut between = FrameReader::new(Wordless(&[]), Budget::new(1 << 20));
+        let mut between = FrameReader::new(Wordless(&[]), MemoryPool::new(1 << 20));
         assert!(between.next(&policy()).await.unwrap().is_none());
-        let mut within = FrameReader::new(Wordless(&[0, 0]), Budget::new(1 << 20));
+        let mut within = FrameReader::new(Wordless(&[0, 0]), MemoryPool::new(1 << 20));
         assert!(matches!(within.next(&policy()).await, Err(FrameError::Cut)));
     }
 
@@ -309,7 +309,7 @@ mod tests {
     async fn a_request_that_drips_is_given_up() {
         let (mut near, mut frames) = reader(1 << 30);
         let time = Duration::from_millis(200);
-        let policy = FramePolicy { pace: Pace::new(time, 1_000), ..policy() };
+        let policy = FramePolicy { rate: MinRate::new(time, 1_000), ..policy() };
         near.write_all(&900_i32.to_be_bytes()).await.unwrap();
         let dripping = tokio::spawn(async move {
             while near.write_all(&[0]).await.is_ok() {

@@ -6,7 +6,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// What is asked of a peer, and until when it has to be done with what it does now.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct MinRate {
     /// How long there may be no progress at all.
     pub(crate) stall: Duration,
     bytes_per_second: usize,
@@ -22,7 +22,7 @@ pub(crate) enum TooSlow {
     Dripping { bytes_per_second: usize },
 }
 
-impl Pace {
+impl MinRate {
     pub(crate) const fn new(stall: Duration, bytes_per_second: usize) -> Self {
         Self { stall, bytes_per_second, deadline: None }
     }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use highwater_coordinator::CoordinatorConfig;
 
-use crate::api::topics::config_source::{BROKER, DEFAULT};
+use super::config_source::{BROKER, DEFAULT};
 use crate::config::AutoCreate;
-use crate::state::Node;
+use crate::node::Node;
 
 /// Name, value and source of every setting.
-pub(crate) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {
+pub(super) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {
     let config = &node.config;
     let limits = &config.limits;
     let auto_create = config.auto_create == AutoCreate::WhenAsked;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use highwater_access::{Login, Mechanism, Principal, Refusal, Step};
+use highwater_access::{Login, Mechanism, Principal, Step};
 use highwater_coordinator::blocking;
 use highwater_protocol::{
     ApiKey, ErrorCode, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
@@ -12,46 +12,22 @@ use highwater_protocol::{
 };
 use tokio::sync::SemaphorePermit;
 
-use super::authorizer::Gate;
-use super::session::{Origin, Session};
-use crate::api::dispatch::{self, Call, Refused};
-use crate::api::reply::{Answer, Reply};
+use crate::api::call::{Call, Refused, Reply};
+use crate::api::dispatch;
+use crate::auth::authorizer::Authorizer;
+use crate::auth::session::{Origin, Session};
 use crate::counters;
-use crate::state::Node;
-
-/// How clients log in at a listener.
-#[derive(Clone, Debug)]
-pub struct SaslSettings {
-    /// The mechanisms that are offered.
-    pub mechanisms: Vec<Mechanism>,
-    /// Whether PLAIN, which shows the password to whoever listens in, is offered without TLS to
-    /// peers beyond loopback, too.
-    pub plain_in_clear: bool,
-    /// After which time a client has to log in again. Kafka's `connections.max.reauth.ms`.
-    pub lifetime: Option<Duration>,
-    /// How long a refusal waits. Kafka's `connection.failed.authentication.delay.ms`.
-    pub failure_delay: Duration,
-}
-
-impl Default for SaslSettings {
-    fn default() -> Self {
-        Self {
-            mechanisms: Mechanism::ALL.to_vec(),
-            plain_in_clear: false,
-            lifetime: None,
-            failure_delay: Duration::from_millis(100),
-        }
-    }
-}
+use crate::node::Node;
+use crate::wire::answer::Answer;
 
 /// Letters of a mechanism's name that the log shows.
 const LONGEST_SHOWN: usize = 40;
 
 /// Why a login failed, for the log of the server.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum LoginError {
+pub(super) enum LoginError {
     #[error("a login with {0} failed: {1}")]
-    Refused(Mechanism, Refusal),
+    Refused(Mechanism, highwater_access::LoginError),
     #[error("the mechanism {0:?} is not offered")]
     Mechanism(String),
     #[error("a login again is for another user than before")]
@@ -61,7 +37,7 @@ pub(crate) enum LoginError {
 }
 
 /// What a message of a login led to.
-pub(crate) enum Taken {
+pub(super) enum Taken {
     /// The client is answered, and the login goes on.
     Answered(Answer),
     /// The client is answered, and this is who it is.
@@ -71,8 +47,8 @@ pub(crate) enum Taken {
 }
 
 /// The logins of one connection.
-pub(crate) struct Entrance {
-    gate: Gate,
+pub(super) struct Entrance {
+    auth: Authorizer,
     is_tls: bool,
     exchange: Option<Exchange>,
 }
@@ -85,17 +61,17 @@ struct Exchange {
 }
 
 impl Entrance {
-    pub(crate) const fn new(gate: Gate, is_tls: bool) -> Self {
-        Self { gate, is_tls, exchange: None }
+    pub(super) const fn new(auth: Authorizer, is_tls: bool) -> Self {
+        Self { auth, is_tls, exchange: None }
     }
 
     /// Whether the next frame is a bare message.
-    pub(crate) fn takes_raw(&self) -> bool {
+    pub(super) fn takes_raw(&self) -> bool {
         self.exchange.as_ref().is_some_and(|exchange| exchange.raw)
     }
 
     /// Whether a frame of a connection that is open already belongs to a login again.
-    pub(crate) fn takes_again(&self, session: &Session, frame: &[u8]) -> bool {
+    pub(super) fn takes_again(&self, session: &Session, frame: &[u8]) -> bool {
         let may = session.origin == Origin::Certificate || self.lifetime().is_some();
         may && session.origin != Origin::Unlocked
             && Call::read(frame).is_ok_and(|call| {
@@ -104,13 +80,13 @@ impl Entrance {
     }
 
     /// Takes a frame of a login; anything else ends the connection.
-    pub(crate) async fn take(&mut self, frame: Bytes) -> Result<Taken, Refused> {
+    pub(super) async fn take(&mut self, frame: Bytes) -> Result<Taken, Refused> {
         if self.takes_raw() {
             return Ok(self.message(None, frame).await);
         }
         let call = Call::read(&frame)?;
         match (call.api, self.exchange.is_some()) {
-            (ApiKey::ApiVersions, false) => match dispatch::begin(&self.gate, frame).await? {
+            (ApiKey::ApiVersions, false) => match dispatch::begin(&self.auth, frame).await? {
                 Reply::Ready(answer) => Ok(Taken::Answered(answer)),
                 Reply::Later(_) | Reply::Fetch(_) | Reply::Silent => {
                     Err(Refused::BeforeLogin(call.api))
@@ -129,7 +105,7 @@ impl Entrance {
         let request: SaslHandshakeRequest = call.request(frame)?;
         let offered = self.offered();
         let chosen = offered.iter().find(|mechanism| mechanism.name() == request.mechanism);
-        let again = self.gate.session.origin == Origin::Login;
+        let again = self.auth.session.origin == Origin::Login;
         let error_code = match chosen {
             None => ErrorCode::UNSUPPORTED_SASL_MECHANISM,
             // A login again needs the headers, among which it is told from others.
@@ -154,15 +130,15 @@ impl Entrance {
 
     /// PLAIN shows the password: without TLS it is for loopback alone, unless somebody said so.
     fn offered(&self) -> Vec<Mechanism> {
-        let sasl = &self.gate.node.config.sasl;
-        let safe = self.is_tls || sasl.plain_in_clear || self.gate.session.peer.ip().is_loopback();
+        let sasl = &self.auth.node.config.sasl;
+        let safe = self.is_tls || sasl.plain_in_clear || self.auth.session.peer.ip().is_loopback();
         let mut mechanisms = sasl.mechanisms.clone();
         mechanisms.retain(|mechanism| safe || *mechanism != Mechanism::Plain);
         mechanisms
     }
 
     fn lifetime(&self) -> Option<Duration> {
-        self.gate.node.config.sasl.lifetime
+        self.auth.node.config.sasl.lifetime
     }
 
     /// Takes a message of the mechanism; with a call where it came with a header.
@@ -170,11 +146,11 @@ impl Entrance {
         let Some(Exchange { mechanism, login, raw }) = self.exchange.take() else {
             return Taken::Failed(None, LoginError::TooMany);
         };
-        let node = Arc::clone(&self.gate.node);
+        let node = Arc::clone(&self.auth.node);
         // Looked at within the turn: who sends many passwords at once has them counted one by one.
         let _turn = turn(&node, &login).await;
         let attempts = node.config.access.attempts();
-        let peer = self.gate.session.peer.ip();
+        let peer = self.auth.session.peer.ip();
         if !attempts.may_try(peer, Instant::now()) {
             counters::login(mechanism.name(), "throttled");
             return Taken::Failed(None, LoginError::TooMany);
@@ -203,15 +179,15 @@ impl Entrance {
 
     /// A connection stays its user's (KIP-368); with a certificate the login decides.
     fn is_another(&self, principal: &Principal) -> bool {
-        let session = &self.gate.session;
+        let session = &self.auth.session;
         session.origin == Origin::Login && session.principal != *principal
     }
 
     fn let_in(&mut self, call: Option<Call>, principal: Principal, last: Vec<u8>) -> Taken {
         let lifetime = self.lifetime();
-        let mut session = Session::new(principal, self.gate.session.peer, Origin::Login);
+        let mut session = Session::new(principal, self.auth.session.peer, Origin::Login);
         session.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        self.gate.session = Arc::new(session.clone());
+        self.auth.session = Arc::new(session.clone());
         Taken::LoggedIn(said(call, last, lifetime.unwrap_or_default()), session)
     }
 }
@@ -230,7 +206,7 @@ async fn step(
     node: &Arc<Node>,
     mut login: Login,
     message: Bytes,
-) -> (Login, Result<Step, Refusal>) {
+) -> (Login, Result<Step, highwater_access::LoginError>) {
     if !login.is_slow() {
         let step = login.step(&node.config.access, &message);
         return (login, step);
@@ -269,18 +245,4 @@ fn refusal(call: Call, mechanism: Mechanism) -> Answer {
         )),
         ..Default::default()
     })
-}
-
-/// The answer to a login where none is under way.
-pub(crate) fn handshake_out_of_place() -> SaslHandshakeResponse {
-    SaslHandshakeResponse { error_code: ErrorCode::ILLEGAL_SASL_STATE, mechanisms: Vec::new() }
-}
-
-/// The same.
-pub(crate) fn authenticate_out_of_place() -> SaslAuthenticateResponse {
-    SaslAuthenticateResponse {
-        error_code: ErrorCode::ILLEGAL_SASL_STATE,
-        error_message: Some("there is no login under way".to_owned()),
-        ..Default::default()
-    }
 }

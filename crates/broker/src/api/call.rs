@@ -1,0 +1,120 @@
+//! A request's identity, and the ways in which it can be answered.
+
+use std::pin::Pin;
+use std::time::Instant;
+
+use bytes::{Bytes, BytesMut};
+use highwater_log::Slice;
+use highwater_protocol::{ApiKey, DecodeError, Message, Reader, Request, RequestHeader, frame};
+
+use super::error_counts::ErrorCounts;
+use crate::counters;
+use crate::wire::answer::Answer;
+use crate::wire::sendfile_writer::SendfileWriter;
+
+type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// The result of starting a request. A connection's requests are started in order and answered in
+/// order. Changes to the log happen at the start; waiting happens later.
+pub(crate) enum Reply {
+    /// The answer is ready.
+    Ready(Answer),
+    /// The future returns the answer.
+    Later(Pending<Answer>),
+    /// A Fetch, which starts when it is next to be answered. It may send records through the given
+    /// writer, and returns the part of the answer that is still unsent.
+    Fetch(Box<dyn FnOnce(Option<SendfileWriter>) -> Pending<std::io::Result<Answer>> + Send>),
+    /// No answer is due (acks=0).
+    Silent,
+}
+
+/// A request that gets no answer; its connection is closed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refused {
+    #[error("API key {0} is not offered")]
+    NotOffered(i16),
+    #[error("{api:?} is not offered at version {version}")]
+    Version { api: ApiKey, version: i16 },
+    #[error("a request cannot be read: {0}")]
+    Malformed(#[from] DecodeError),
+    #[error("{0:?} is asked before the login is done")]
+    BeforeLogin(ApiKey),
+    #[error("the login has run out, and another request than a login came")]
+    LoginOver,
+    #[error("the user who logged in has been removed")]
+    Removed,
+    #[error("a request with acks=0 failed, and closing is how its sender learns of it")]
+    Unanswered,
+}
+
+/// What an answer needs to know of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call {
+    pub(crate) api: ApiKey,
+    pub(crate) version: i16,
+    pub(crate) correlation_id: i32,
+    pub(super) began: Instant,
+}
+
+impl Call {
+    /// Reads what every request begins with, whatever its version.
+    pub(crate) fn read(frame: &[u8]) -> Result<Self, Refused> {
+        let [k0, k1, v0, v1, c0, c1, c2, c3, ..] = *frame else {
+            return Err(DecodeError::Truncated { needed: 8, left: frame.len() }.into());
+        };
+        let key = i16::from_be_bytes([k0, k1]);
+        Ok(Self {
+            api: ApiKey::try_from(key).map_err(|_| Refused::NotOffered(key))?,
+            version: i16::from_be_bytes([v0, v1]),
+            correlation_id: i32::from_be_bytes([c0, c1, c2, c3]),
+            began: Instant::now(),
+        })
+    }
+
+    /// The body of a frame, which was not begun otherwise.
+    pub(crate) fn request<R: Request>(self, mut frame: Bytes) -> Result<R, Refused> {
+        if !R::VERSIONS.contains(&self.version) {
+            return Err(Refused::Version { api: self.api, version: self.version });
+        }
+        RequestHeader::decode(&mut frame)?;
+        Ok(self.decode(frame)?)
+    }
+
+    /// Bytes behind the request are let pass, as Apache Kafka does: librdkafka 2.16 leaves three
+    /// behind a Metadata request for all topics.
+    pub(super) fn decode<R: Request>(self, body: Bytes) -> Result<R, DecodeError> {
+        R::decode(&mut Reader::new(body), self.version)
+    }
+
+    pub(super) fn ready<M: Message + ErrorCounts>(self, response: &M) -> Result<Reply, Refused> {
+        Ok(Reply::Ready(self.answer(response)))
+    }
+
+    /// Encodes and counts an answer.
+    pub(crate) fn answer<M: Message + ErrorCounts>(self, response: &M) -> Answer {
+        self.answer_around(response, Vec::new())
+    }
+
+    /// As [`Call::answer`], where the slices belong to what lies apart in the answer, in order.
+    pub(crate) fn answer_around<M: Message + ErrorCounts>(
+        self,
+        response: &M,
+        slices: Vec<Vec<Slice>>,
+    ) -> Answer {
+        let mut bytes = BytesMut::new();
+        let gaps = frame::encode_around(&mut bytes, self.version, self.correlation_id, response);
+        self.count(response);
+        Answer::around(bytes.freeze(), &gaps, slices)
+    }
+
+    /// Counts an answer, also one that is not sent.
+    pub(crate) fn count(self, response: &impl ErrorCounts) {
+        let api = self.api.name();
+        counters::answered(api, self.began);
+        response.each_error(&mut |error| {
+            if !error.is_ok() {
+                counters::failed(api, error.name().unwrap_or("OTHER"));
+            }
+        });
+    }
+}

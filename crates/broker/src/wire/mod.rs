@@ -1,0 +1,8 @@
+//! Reads frames and writes responses, within memory and rate limits. It uses no other folder.
+
+pub(super) mod answer;
+pub(super) mod frame;
+pub(super) mod memory_pool;
+pub(super) mod min_rate;
+pub(super) mod sendfile_writer;
+pub(super) mod stream;
