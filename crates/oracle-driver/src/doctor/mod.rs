@@ -1,4 +1,5 @@
-//! `highwater doctor` for Oracle: facts are gathered with one query a view, and judged by plain functions.
+//! `highwater doctor` for Oracle. It gathers facts with one query per view, and pure functions
+//! check them. It may use the modules at the crate root except `driver` and `session`.
 
 mod codes;
 mod container_rules;
