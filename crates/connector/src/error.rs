@@ -1,40 +1,40 @@
-//! The error of a connector: what happened, to what, what is kept, what to do (rule U3).
+//! Connector errors, which state what happened, what is safe and what to do (rule U3).
 
 use std::fmt;
 
-/// Who has to act.
+/// Where the cause of an error lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
     /// The configuration is wrong.
     Configuration,
-    /// The source refuses or cannot be reached.
+    /// The source rejected a request or is unreachable.
     Source,
-    /// The stored position and the source do not fit each other.
+    /// The stored position does not match the source.
     Position,
-    /// Something came that cannot be delivered (rule R5).
+    /// A change cannot be delivered (rule R5).
     Data,
-    /// The log refuses or cannot be reached.
+    /// The log rejected a request or is unreachable.
     Log,
-    /// What a sink writes to refuses or cannot be reached.
+    /// The sink's target system rejected a request or is unreachable.
     Sink,
 }
 
-/// Whether trying again by itself can help.
+/// Whether the worker retries after an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retry {
-    /// Restart with backoff.
+    /// Retry with backoff until `errors.retry.timeout`.
     Backoff,
-    /// Stop until a person has acted.
+    /// Fail the task until an operator restarts it.
     Never,
 }
 
-/// Stands for the connector's name in the remedies of a source, which does not know it.
+/// The placeholder for the connector's name in a remedy. The worker replaces it.
 pub const CONNECTOR_NAME: &str = "<connector>";
 
-/// What to do about an error that is tried again.
+/// The remedy of an error that is retried automatically.
 pub const BY_ITSELF: &str = "nothing yet: the task tries again by itself";
 
-/// An error of a connector, in the five parts of rule U3.
+/// An error with the parts that rule U3 requires.
 #[derive(Clone, Debug)]
 pub struct ConnectorError {
     /// Stable code, such as `PG_SLOT_MISSING`.
@@ -47,13 +47,12 @@ pub struct ConnectorError {
     pub what: String,
     /// What is safe.
     pub kept: String,
-    /// What to do: a command that works when pasted, where there is one. [`CONNECTOR_NAME`] in it
-    /// is replaced by [`ConnectorError::of`].
+    /// What to do, preferably as a command that can be pasted. It may contain [`CONNECTOR_NAME`].
     pub remedy: String,
 }
 
 impl ConnectorError {
-    /// An error that a person has to act on.
+    /// Creates an error that needs an operator ([`Retry::Never`]).
     pub fn stop(
         code: &'static str,
         kind: ErrorKind,
@@ -70,7 +69,7 @@ impl ConnectorError {
         }
     }
 
-    /// An error that trying again may cure.
+    /// Creates an error that is retried ([`Retry::Backoff`]).
     pub fn again(code: &'static str, kind: ErrorKind, what: impl Into<String>) -> Self {
         Self {
             code,
@@ -82,14 +81,14 @@ impl ConnectorError {
         }
     }
 
-    /// The same error as it concerns the connector of this name.
+    /// Replaces [`CONNECTOR_NAME`] in the remedy.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
         self.remedy = self.remedy.replace(CONNECTOR_NAME, connector);
         self
     }
 
-    /// The same error with another text of what is kept.
+    /// Replaces the description of what is safe.
     #[must_use]
     pub fn keeping(mut self, kept: impl Into<String>) -> Self {
         self.kept = kept.into();

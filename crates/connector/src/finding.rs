@@ -1,4 +1,4 @@
-//! What `highwater doctor` finds: something that is wrong, or will be.
+//! The current and foreseeable problems that `highwater doctor` reports.
 
 use std::borrow::Cow;
 
@@ -10,15 +10,15 @@ use crate::{CONNECTOR_NAME, ConnectorError};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Good to know.
+    /// For information only.
     Note,
-    /// It works, and may not for long or not for everybody.
+    /// It works now, but may fail later or for some users.
     Warning,
     /// It does not work.
     Error,
 }
 
-/// One finding, in the parts that an error has (rule U3), with the reason in place of what is kept.
+/// One finding. It has the parts of an error (rule U3), with a reason instead of what is safe.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
     /// Stable code, with a page in the documentation.
@@ -37,7 +37,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// A finding about what [`Finding::about`] says.
+    /// Creates a finding without a subject. [`Finding::about`] sets one.
     pub fn new(
         severity: Severity,
         code: impl Into<Cow<'static, str>>,
@@ -55,20 +55,20 @@ impl Finding {
         }
     }
 
-    /// What stops a connector, or would.
+    /// Converts an error that stops a connector, or would stop it.
     pub fn from_error(error: &ConnectorError) -> Self {
         let reason = format!("nothing is captured until it is mended; kept: {}", error.kept);
         Self::new(Severity::Error, error.code, error.what.as_str(), reason, error.remedy.as_str())
     }
 
-    /// The same finding, about `subject`.
+    /// Sets the subject.
     #[must_use]
     pub fn about(mut self, subject: impl Into<String>) -> Self {
         self.subject = subject.into();
         self
     }
 
-    /// The same finding about the connector of this name, whose name is put into the remedy.
+    /// Makes a connector the subject, and replaces [`CONNECTOR_NAME`] in the remedy.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
         self.remedy = self.remedy.replace(CONNECTOR_NAME, connector);

@@ -1,28 +1,28 @@
-//! What a connector keeps at its source, and what it does not share with another.
+//! Resources that a connector retains at its source or uses exclusively.
 
 use crate::CONNECTOR_NAME;
 
-/// A name and its value, as text whatever its type (rule U1).
+/// A named value in a status. The value is a string whatever its type (rule U1).
 pub type Fact = (&'static str, String);
 
-/// What a source keeps until a connector has read it, such as the log behind a replication slot.
-/// It grows while nobody reads.
+/// Data that a source retains until the connector has read it, such as the WAL of a replication
+/// slot. It grows while the connector is not reading.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hold {
-    /// One sentence: what, how much, and how much the source bears.
+    /// One sentence: what is retained, how much, and the source's limit.
     pub says: String,
-    /// What to do about it; [`CONNECTOR_NAME`] in it is replaced by [`Hold::of`].
+    /// What to do about it. It may contain [`CONNECTOR_NAME`].
     pub remedy: String,
-    /// What to do by hand once the connector is gone and nothing of ours speaks to its source.
+    /// How to free it manually after the connector was deleted.
     pub by_hand: String,
-    /// Whether the source, or what was not read yet, is in danger.
+    /// Whether the source or the unread data is at risk.
     pub pressing: bool,
-    /// The numbers of the sentence.
+    /// The figures in `says`, as named values.
     pub facts: Vec<Fact>,
 }
 
 impl Hold {
-    /// The same as it concerns the connector of this name.
+    /// Replaces [`CONNECTOR_NAME`] in the remedy.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
         self.remedy = self.remedy.replace(CONNECTOR_NAME, connector);
@@ -30,11 +30,11 @@ impl Hold {
     }
 }
 
-/// Something of which a connector is the only user.
+/// A resource that only one connector may use.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
-    /// The configuration key that leads to it.
+    /// The configuration key that selects the resource.
     pub key: &'static str,
-    /// What it is; two connectors with the same text would share it.
+    /// The resource's description. Two claims conflict if this text is equal.
     pub what: String,
 }

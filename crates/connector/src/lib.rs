@@ -1,11 +1,16 @@
-//! What a connector is: the records it yields, the `hw` header they carry, the offsets behind
-//! them, its configuration, its errors, and the traits that the worker drives.
+//! The traits that a connector implements, and the types that it exchanges with the worker.
 //!
-//! The one idea of the product lives here: every [`SourceRecord`] carries the [`Position`] that
-//! holds once that record is safe, and a position is stored only after its record was
-//! acknowledged. A source system is one crate that implements [`SourceConnector`] and
-//! [`SourceTask`] and nothing else; a sink system likewise [`SinkConnector`] and [`SinkTask`], whose
-//! offsets move up to what the sink calls durable, never to what it merely accepted.
+//! A source implements [`SourceConnector`] and [`SourceTask`]. Every record that it returns carries
+//! the [`Position`] from which a restart continues. The worker stores that position only after the
+//! log has acknowledged the record, and only then passes it to [`SourceTask::committed`].
+//!
+//! A sink implements [`SinkConnector`] and [`SinkTask`]. The worker commits the sink's offsets only
+//! as far as [`SinkTask::pre_commit`] reports them durable.
+//!
+//! A connector has no Kafka client: the worker creates topics, writes and reads records, and
+//! restarts failed tasks. Comments cite rules such as P4 from `docs/reference/invariants.md`.
+//!
+//! A change record carries its place in the source's history in the [`Hw`] header:
 //!
 //! ```
 //! use highwater_connector::{Generation, Hw, RecordId};

@@ -6,39 +6,39 @@ use highwater_config::nearest;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// Which part of a source an offset speaks of, such as `{"server": "shop"}`.
+/// The part of a source that an offset belongs to, such as `{"server": "shop"}`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SourcePartition(pub Map<String, Value>);
 
 impl SourcePartition {
-    /// That which one field names.
+    /// Creates a partition with one field.
     pub fn of(field: &str, value: &str) -> Self {
         Self(Map::from_iter([(field.to_owned(), Value::from(value))]))
     }
 }
 
-/// Where reading continues: a flat map of primitive values that the connector defines.
+/// The point at which reading resumes: a flat map of primitive values that the connector defines.
 ///
-/// Fields that a connector does not know are kept and written back.
+/// A connector keeps the fields that it does not know and writes them back.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SourceOffset(pub Map<String, Value>);
 
 impl SourceOffset {
-    /// The text under `key`.
+    /// Returns the string under `key`.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.0.get(key).and_then(Value::as_str)
     }
 
-    /// The whole number under `key`, also when it stands as text.
+    /// Returns the integer under `key`, which may be written as a string.
     pub fn number(&self, key: &str) -> Option<i64> {
         let value = self.0.get(key)?;
         value.as_i64().or_else(|| value.as_str()?.parse().ok())
     }
 
-    /// What is wrong with the first field that is neither among `known` nor in `stored`: nobody reads it, so an edit
-    /// with it would be answered as done, and move nothing.
+    /// Describes the first field that is in neither `known` nor `stored`. An edit that sets such a
+    /// field would appear to succeed and have no effect.
     pub fn stray_field(&self, known: &[&str], stored: Option<&Self>) -> Option<String> {
         let is_stored = |field: &str| stored.is_some_and(|stored| stored.0.contains_key(field));
         let is_stray = |field: &str| !known.contains(&field) && !is_stored(field);
@@ -51,7 +51,7 @@ impl SourceOffset {
     }
 }
 
-/// What is wrong with a field that is not among `known`, with what may be meant.
+/// Describes an unknown field, and suggests a similar known one.
 fn stray_field(field: &str, known: &[&str]) -> String {
     match nearest(field, known.iter().copied()) {
         Some(right) => format!("{field} is not known; did you mean {right}?"),
@@ -65,12 +65,12 @@ impl fmt::Display for SourceOffset {
     }
 }
 
-/// The offset that holds once a record is acknowledged, encoded only when it is stored.
+/// A resume point that is converted to a [`SourceOffset`] only when it is stored.
 ///
-/// A source makes one for every record, a worker encodes one a second, so making it must be
-/// cheap.
+/// A source creates one per record and the worker stores about one per second, so creating a
+/// position must be cheap.
 pub trait Position: Send + Sync + fmt::Debug {
-    /// The offset to store.
+    /// Returns the offset to store.
     fn offset(&self) -> SourceOffset;
 }
 

@@ -1,6 +1,6 @@
-//! What an operator asks of one kind of source alone: reports, which change nothing, and orders. The worker
-//! knows neither by name. It brings what is stored, and writes what the source says, so a source needs no way of
-//! its own to the log, and a command none to the source's secrets.
+//! Source-specific reports and operator actions. The worker supplies the stored state and performs
+//! the writes, so a source needs no Kafka client and the command line needs no database
+//! credentials.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -8,13 +8,13 @@ use serde_json::Value;
 
 use crate::{ConnectorError, OwnRecord, SourceOffset};
 
-/// The side topics of a connector, for a report.
+/// Read access to a connector's side topics while it builds a report.
 #[async_trait]
 pub trait SideTopics: Send + Sync {
-    /// Gives all records of one to `take`, in their order; none where it is not made so far.
+    /// Passes all records of a topic to `take` in order. A missing topic counts as empty.
     ///
     /// # Errors
-    /// When the log cannot be read.
+    /// If the log cannot be read.
     async fn read(
         &self,
         topic: &str,
@@ -22,27 +22,27 @@ pub trait SideTopics: Send + Sync {
     ) -> Result<(), ConnectorError>;
 }
 
-/// Something that an operator wants done.
+/// An action that an operator requests.
 #[derive(Clone, Debug)]
 pub struct Order {
-    /// Which, such as `resnapshot`.
+    /// The action's name, such as `resnapshot`.
     pub name: String,
-    /// What was given with it: a JSON object.
+    /// The arguments, as a JSON object.
     pub arguments: Value,
     /// The stored offset.
     pub offset: Option<SourceOffset>,
 }
 
-/// How an [`Order`] is carried out.
+/// The plan for an [`Order`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outcome {
-    /// What is written, each once the log has the one before it.
+    /// The writes. The worker waits for each acknowledgement before the next write.
     pub writes: Vec<OrderedWrite>,
-    /// What the operator is told then: a JSON object.
+    /// The response to the operator, as a JSON object.
     pub answer: Value,
 }
 
-/// A part of an [`Outcome`].
+/// One write of an [`Outcome`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OrderedWrite {
     /// A record in a side topic.
@@ -54,18 +54,18 @@ pub enum OrderedWrite {
         /// Value.
         value: Bytes,
     },
-    /// The connector's offset. The worker stops the connector for it, and gives the order once more with the
-    /// offset that is stored then: that second outcome is the one that is written.
+    /// A new offset. The worker stops the connector, plans the action again with the offset stored
+    /// by then, and applies that second plan.
     Offset {
-        /// What is stored.
+        /// The offset to store.
         offset: SourceOffset,
-        /// Why; kept beside it.
+        /// The reason, which is stored with the offset.
         reason: String,
     },
 }
 
 impl Outcome {
-    /// Whether it needs a connector that is stopped.
+    /// Returns whether the plan writes an offset, which requires a stopped connector.
     pub fn moves_offset(&self) -> bool {
         self.writes.iter().any(|write| matches!(write, OrderedWrite::Offset { .. }))
     }

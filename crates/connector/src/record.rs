@@ -1,4 +1,4 @@
-//! What a source task yields.
+//! The records that a source task returns.
 
 use std::sync::Arc;
 
@@ -8,23 +8,23 @@ use highwater_data::{Header, SchemaAndValue};
 
 use crate::{ColumnStates, Hw, Position};
 
-/// Header of a record that deletes a row under its old key: the key that the row goes on under.
+/// The header that carries the new key on the delete record of a key change.
 pub const NEW_KEY_HEADER: &str = "__debezium.newkey";
 
-/// Header of a record that creates a row under a new key: the key that it had before.
+/// The header that carries the old key on the create record of a key change.
 pub const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
-/// The other key of a row whose key changed, on a topic of its table (rule R3).
+/// The other key of a row whose key changed, on per-table topics (rule R3).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OtherKey {
-    /// The row goes on under this key.
+    /// The row's new key.
     New(Bytes),
-    /// The row had this key before.
+    /// The row's previous key.
     Old(Bytes),
 }
 
 impl OtherKey {
-    /// The header that says it.
+    /// Returns the header's name and value.
     pub fn header(&self) -> (&'static str, Bytes) {
         match self {
             Self::New(key) => (NEW_KEY_HEADER, key.clone()),
@@ -33,23 +33,24 @@ impl OtherKey {
     }
 }
 
-/// What a record is for; decides how the worker stores it.
+/// The purpose of a record, which decides how the worker writes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordKind {
-    /// A change, a snapshot row or a mark among them.
+    /// A change, a snapshot row or a snapshot mark.
     Event,
-    /// A table description (rule R4): stored before anything behind it is sent.
+    /// A table description (rule R4). The worker waits for its acknowledgement before it sends
+    /// more.
     TableDescription,
 }
 
-/// One record for the log, as its bytes: neither transforms nor converters touch it.
+/// An encoded record, which the worker writes without transforms or converters.
 #[derive(Clone, Debug)]
 pub struct SourceRecord {
     /// See [`RecordKind`].
     pub kind: RecordKind,
-    /// Topic it goes to.
+    /// The destination topic.
     pub topic: Arc<str>,
-    /// Partition it goes to; `None` lets the key choose.
+    /// The destination partition, or `None` to choose it by key.
     pub partition: Option<i32>,
     /// Record key, encoded.
     pub key: Option<Bytes>,
@@ -57,25 +58,24 @@ pub struct SourceRecord {
     pub value: Option<Bytes>,
     /// The other key, where the key of a row changed; sent as a header.
     pub other_key: Option<OtherKey>,
-    /// Further headers, by name, in order: what a source's readers know from another connector.
+    /// Further headers, in order.
     pub headers: Vec<(&'static str, Bytes)>,
-    /// Where it stands in the source's history; sent as header `hw`.
+    /// The place in the source's history, sent as the `hw` header.
     pub hw: Option<Hw>,
-    /// Columns without a value; sent as header `hw.states` when it says something.
+    /// The columns without a value, sent as the `hw.states` header unless empty.
     pub states: ColumnStates,
-    /// The position that holds once this record is acknowledged.
+    /// The position from which a restart continues once this record is acknowledged.
     pub position: Arc<dyn Position>,
-    /// Whether a source transaction ends here, so that a task may stop behind it.
+    /// Whether this record ends a source transaction. A stopping task waits for such a record.
     pub boundary: bool,
 }
 
-/// One record for the log, as values: the worker transforms it as the connector's configuration
-/// says, and its converters make bytes of it.
+/// A record of Connect values, which the worker passes through transforms and converters.
 #[derive(Clone, Debug)]
 pub struct ValueRecord {
-    /// Topic it goes to, unless a transform names another.
+    /// The destination topic, unless a transform changes it.
     pub topic: Arc<str>,
-    /// Partition it goes to; `None` lets the key choose.
+    /// The destination partition, or `None` to choose it by key.
     pub partition: Option<i32>,
     /// Key.
     pub key: SchemaAndValue,
@@ -83,24 +83,25 @@ pub struct ValueRecord {
     pub value: SchemaAndValue,
     /// Headers, in order.
     pub headers: Vec<Header>,
-    /// When it came to be, in milliseconds since 1970; seen by transforms alone, since the log's own
-    /// time is that of the append (rule L5).
+    /// The event time in milliseconds since the Unix epoch. Only transforms see it, because a
+    /// record's timestamp in the log is the time of the append (rule L5).
     pub timestamp: Option<i64>,
-    /// Where it stands in the source's history; sent as header `hw`, which no transform sees.
+    /// The place in the source's history, sent as the `hw` header. Transforms do not see it.
     pub hw: Option<Hw>,
-    /// The position that holds once this record is acknowledged.
+    /// The position from which a restart continues once this record is acknowledged.
     pub position: Arc<dyn Position>,
-    /// Whether a source transaction ends here, so that a task may stop behind it.
+    /// Whether this record ends a source transaction. A stopping task waits for such a record.
     pub boundary: bool,
 }
 
-/// One thing that a poll yields.
+/// One item returned by [`SourceTask::poll`](crate::SourceTask::poll).
 #[derive(Clone, Debug)]
 pub enum SourceItem {
-    /// A record to write as it is.
+    /// A record to write unchanged.
     Record(SourceRecord),
-    /// A record to transform and to convert.
+    /// A record to transform and convert. Requires
+    /// [`RecordForm::Values`](crate::RecordForm::Values).
     Values(ValueRecord),
-    /// Nothing to write, but the source moved on to this position while idle (rule P1).
+    /// The source advanced to this position without producing a record (rule P1).
     Idle(Arc<dyn Position>),
 }

@@ -1,9 +1,8 @@
-//! The two traits that a sink system implements, and the contract between a sink and the worker.
+//! The traits that a sink implements: [`SinkConnector`] and [`SinkTask`].
 //!
-//! A record that a sink *accepted* is the sink's to deliver, and may be lost with it. A record is
-//! *durable* once it outlives a crash of the sink and of what it writes to. The worker moves the
-//! group's offsets up to what is durable and no further, so that a crash repeats what was accepted
-//! and not durable, and never leaves anything out.
+//! A record is *accepted* once [`SinkTask::put`] has taken it. It is *durable* once it would
+//! survive a crash of the task and of the target system. The worker commits offsets only for
+//! durable records, so a crash can repeat records but cannot lose them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +14,15 @@ use highwater_protocol::TopicPartition;
 
 use crate::{Claim, Config, ConfigDef, ConnectorError, Fact, Problem};
 
-/// The next offset to read, by partition: every record below it is meant, none from it on.
+/// The next offset to read in each partition. An offset covers all records before it.
 pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
 
-/// One record for a sink: what the connector's converters read and its transforms made of it.
+/// A record after the connector's converters and transforms.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SinkRecord {
-    /// As it lies in the log. A sink's offsets go by this, whatever transforms made of the topic.
+    /// The record as it was read. Offsets refer to this, even if a transform renamed the topic.
     pub original: LogRecord,
-    /// The topic as transforms name it.
+    /// The topic name after transforms.
     pub topic: Arc<str>,
     /// Key.
     pub key: SchemaAndValue,
@@ -33,27 +32,27 @@ pub struct SinkRecord {
     pub headers: Vec<Header>,
 }
 
-/// A record as it lies in the log.
+/// A record as it is stored in the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogRecord {
-    /// Where it lies.
+    /// The topic and partition.
     pub from: TopicPartition,
-    /// Its offset there.
+    /// The offset in that partition.
     pub offset: i64,
-    /// Its time in milliseconds since 1970.
+    /// The timestamp in milliseconds since the Unix epoch.
     pub timestamp: i64,
     /// Key.
     pub key: Option<Bytes>,
-    /// Value; none in a tombstone.
+    /// Value, or `None` for a tombstone.
     pub value: Option<Bytes>,
     /// Headers, in order.
     pub headers: Vec<(String, Bytes)>,
 }
 
-/// What a sink tells others, through a topic, of what became of a record.
+/// A record that a sink publishes to report the result of a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Receipt {
-    /// Topic it goes to.
+    /// The destination topic.
     pub topic: Arc<str>,
     /// Key.
     pub key: Option<Bytes>,
@@ -63,44 +62,48 @@ pub struct Receipt {
     pub headers: Vec<(&'static str, Bytes)>,
 }
 
-/// What has gone wrong in a sink that writes on by itself what it has accepted.
+/// A failure in a sink that writes accepted records in the background.
 #[derive(Clone, Debug)]
 pub enum SinkTrouble {
-    /// It keeps trying; `errors.retry.timeout` says for how long.
+    /// The sink is retrying. The task fails if this lasts longer than `errors.retry.timeout`.
     Stalled(ConnectorError),
-    /// It goes no further.
+    /// The sink has given up, and the run ends with this error.
     Failed(ConnectorError),
 }
 
-/// A kind of sink: one value a system, shared by all its connectors.
+/// A sink plugin. One instance serves all connectors of its class, so methods receive the
+/// configuration as an argument. The synchronous methods must not contact the target system.
 #[async_trait]
 pub trait SinkConnector: Send + Sync {
-    /// Names that `connector.class` may give, the canonical one first.
+    /// Returns the accepted values of `connector.class`, the canonical name first.
     fn classes(&self) -> &'static [&'static str];
 
-    /// Version shown in plugin lists and statuses.
+    /// Returns the version shown in plugin lists and statuses.
     fn version(&self) -> &'static str;
 
-    /// The configuration it takes, without the worker's own keys (`topics` among them).
+    /// Returns the definition of the sink's own keys, without the worker's keys such as `topics`.
     fn config(&self) -> &ConfigDef;
 
-    /// What is wrong with values that each fit their key, by the key that is at fault. What is wrong
-    /// with the whole alone, [`Self::task`] says.
+    /// Validates a configuration whose values have the right types, and reports each problem under
+    /// its key. [`Self::task`] reports problems that belong to no single key. The default finds
+    /// none.
     fn problems(&self, _config: &Config) -> Vec<Problem> {
         Vec::new()
     }
 
-    /// What only one connector may use, such as a file that is written. The worker refuses a second
-    /// one that claims the same.
+    /// Returns the resources that the connector needs exclusively, such as an output file. The
+    /// worker rejects a second connector with the same claim. The default claims nothing.
     fn claims(&self, _config: &Config) -> Vec<Claim> {
         Vec::new()
     }
 
-    /// Says whether the offsets of a stopped connector may be changed, `None` being a reset. A sink
-    /// that keeps offsets of its own changes them here.
+    /// Approves a change to a stopped connector's offsets before the worker applies it. `None`
+    /// resets a partition. A sink that stores its own offsets updates them here. The default
+    /// approves.
     ///
     /// # Errors
-    /// When they must not be changed, or the sink's own could not be.
+    /// If the change is rejected or the sink's own offsets cannot be updated. The worker then
+    /// leaves the group's offsets unchanged.
     async fn alter_offsets(
         &self,
         _config: &Config,
@@ -109,108 +112,123 @@ pub trait SinkConnector: Send + Sync {
         Ok(())
     }
 
-    /// A task for this configuration.
+    /// Creates a task without connecting. The worker calls it for every start and restart. It also
+    /// calls it during validation, and then drops the task unstarted.
     ///
     /// # Errors
-    /// When the configuration does not hold together.
+    /// If the settings contradict each other.
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError>;
 }
 
-/// What a sink may ask of the worker that drives it, at any time and from any task of its own.
+/// The worker's services for a sink task. They may be called at any time and from any thread.
 #[async_trait]
 pub trait SinkContext: Send + Sync {
-    /// Reads a partition on from `offset`: back, to be given again what was lost, or to where the
-    /// sink's own records say that it stands. Takes effect before the next [`SinkTask::put`]. It makes
-    /// nothing durable: what was accepted below `offset` and is not durable stays so.
+    /// Makes the worker read an open partition from `offset`, to repeat lost records or to continue
+    /// from an offset that the sink stored itself. Takes effect before the next [`SinkTask::put`].
+    /// Accepted records before `offset` do not become durable by this call.
     fn rewind(&self, partition: &TopicPartition, offset: i64);
 
-    /// Asks for [`SinkTask::pre_commit`] soon, before its interval has passed.
+    /// Asks the worker to call [`SinkTask::pre_commit`] before the flush interval ends.
     fn request_commit(&self);
 
-    /// Hands over a record that the sink cannot deliver, for what `errors.tolerance` says of it. On
-    /// return the sink goes on without the record; its offset is not passed before its dead letter
-    /// is acknowledged.
+    /// Reports a record that the sink cannot deliver, and applies `errors.tolerance` to it. After
+    /// `Ok` the sink continues without the record. The worker does not commit past the record until
+    /// its dead letter, if any, is acknowledged.
     ///
     /// # Errors
-    /// When bad records are not tolerated: [`SinkTask::put`] must return this error.
+    /// If bad records are not tolerated or the dead letter cannot be sent. [`SinkTask::put`] must
+    /// return this error.
     async fn report(
         &self,
         record: &SinkRecord,
         error: ConnectorError,
     ) -> Result<(), ConnectorError>;
 
-    /// Whether what [`Self::report`] is given goes to a dead-letter topic.
+    /// Returns whether records passed to [`Self::report`] are written to a dead-letter topic.
     fn keeps_dead_letters(&self) -> bool;
 
-    /// Writes receipts, making their topics where they are missing, and returns once the log holds all.
+    /// Writes receipts, creating missing topics, and waits until the log has acknowledged all of
+    /// them.
     ///
     /// # Errors
-    /// When the log did not acknowledge them; some may stand there all the same.
+    /// If the log did not acknowledge them all. Some may have been written.
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError>;
 }
 
-/// One running writer to a sink. The worker calls it from one place, one call at a time, and never
-/// cancels a call unless the task must be cut: [`SinkTask::put`] should return within seconds.
+/// One run of a sink writer.
 ///
-/// The order of calls: `start`; then, as partitions come and go, `open` and `close`, with `put` and
-/// `pre_commit` between them for open partitions only; at last `drain`, `pre_commit`, `close` and `stop`.
+/// The worker makes one call at a time. It calls `start` first, and `open` and `close` as
+/// partitions are assigned and revoked. In between it calls `put` and `pre_commit`, for open
+/// partitions only. A clean shutdown is `drain`, `pre_commit`, `close` and `stop`; after an error
+/// from a call only `stop` follows. Calls should return within seconds, because a task that does
+/// not end within the drain timeout and a short grace period is dropped without `stop`.
 #[async_trait]
 pub trait SinkTask: Send {
-    /// Opens the sink. No partition is assigned yet.
+    /// Connects to the target system. No partition is open yet.
     ///
     /// # Errors
-    /// When it cannot be opened.
+    /// If the target cannot be opened.
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<(), ConnectorError>;
 
-    /// These partitions are read from now on, each from the offset given. A sink that keeps offsets
-    /// of its own may [`SinkContext::rewind`] here.
+    /// Announces newly assigned partitions and the offsets at which reading starts. A sink that
+    /// stores its own offsets may call [`SinkContext::rewind`] here. The default does nothing.
     ///
     /// # Errors
-    /// When the sink cannot take them.
+    /// If the sink cannot handle the partitions. The run then ends.
     async fn open(&mut self, _partitions: &SinkOffsets) -> Result<(), ConnectorError> {
         Ok(())
     }
 
-    /// Takes records, those of a partition in order, and says how many of them, from the first on,
-    /// it *accepted*. A sink that is full accepts fewer: the rest is given again after a pause.
+    /// Offers records, in order within each partition. Returns how many the sink *accepted*,
+    /// counted from the first. A full sink accepts fewer, and the worker offers the rest again
+    /// after a pause.
     ///
     /// # Errors
-    /// With [`crate::Retry::Backoff`] nothing of these records was accepted, and the same are given
-    /// again after a pause; with [`crate::Retry::Never`] the task fails.
+    /// With [`crate::Retry::Backoff`] the sink must have accepted none of the records, and the
+    /// worker offers them again until `errors.retry.timeout`. With [`crate::Retry::Never`] the task
+    /// fails.
     async fn put(&mut self, records: &[SinkRecord]) -> Result<usize, ConnectorError>;
 
-    /// Says up to which offset partitions are *durable*, having made so what it can in short time.
-    /// `accepted` holds where each open partition would be read on if all that it accepted were
-    /// durable. What is left out of the answer stays where it was.
+    /// Flushes what can be flushed quickly, and returns the offsets up to which records are
+    /// *durable*.
+    ///
+    /// `accepted` holds the offset after the accepted records of each open partition. A partition
+    /// that is omitted from the result, or exceeds `accepted`, keeps its previous offset. The
+    /// worker calls this at each flush interval, on request and before `close`, unless everything
+    /// is committed. It cancels the call and ends the run after half the consumer's
+    /// `max.poll.interval.ms`.
     ///
     /// # Errors
-    /// When that cannot be said. With [`crate::Retry::Backoff`] it is asked again later.
+    /// With [`crate::Retry::Backoff`] the worker asks again later. Otherwise the task fails.
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError>;
 
-    /// Asked all the time, also while no records come. Where that ends the task, the sink is drained first and
-    /// what is durable is stored.
+    /// Returns a failure of background writing. The worker checks it after every poll, even without
+    /// records. If it ends the run, a clean shutdown comes first. The default is `None`.
     fn trouble(&self) -> Option<SinkTrouble> {
         None
     }
 
-    /// Whether its operator wants it paused, for a sink that writes on by itself what it has accepted.
+    /// Passes on whether the connector is paused, before every poll, so that background writing can
+    /// pause too. The default does nothing.
     fn set_paused(&mut self, _paused: bool) {}
 
-    /// The last `pre_commit` before these partitions are closed comes next. A sink that writes on by itself
-    /// comes to rest here, within seconds, so that nothing is written that no offset covers.
+    /// Finishes or stops background writes for these partitions within seconds, so that the final
+    /// `pre_commit` covers everything written. It is not called for partitions that were lost to
+    /// another group member. The default does nothing.
     async fn drain(&mut self, _partitions: &[TopicPartition]) {}
 
-    /// These partitions are read no longer: what was accepted of them and is not durable will be
-    /// given to whoever reads them next, and must be let go here.
+    /// Announces that the partitions are no longer assigned. The sink must discard their records
+    /// that are not durable, because the next owner reads them again. The default does nothing.
     async fn close(&mut self, _partitions: &[TopicPartition]) {}
 
-    /// Closes the sink.
+    /// Closes the connection. It is also called after an error, including one from `start`.
     async fn stop(&mut self);
 
-    /// One sentence that says what it is doing and whether it moves (rule U4).
+    /// Returns one sentence for the status: what the task is doing and whether it is making
+    /// progress (rule U4). Must not block.
     fn activity(&self) -> String;
 
-    /// The numbers of that sentence, for programs.
+    /// Returns the figures of [`Self::activity`] as named values. The default has none.
     fn facts(&self) -> Vec<Fact> {
         Vec::new()
     }

@@ -1,4 +1,4 @@
-//! The two traits that a source system implements.
+//! The traits that a source implements: [`SourceConnector`] and [`SourceTask`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,22 +12,22 @@ use crate::{
     Position, Problem, SideTopics, SourceItem, SourceOffset, SourcePartition, TableDescription,
 };
 
-/// Which topics the records of a connector go to.
+/// The topics that a source writes its records to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Routing {
-    /// All into this trail: one partition, one owner, never compacted (rule R2). The worker makes
-    /// it before the task starts.
+    /// One trail: a topic with one partition and one owner that is never compacted (rule R2). The
+    /// worker creates it before the task starts.
     Trail(String),
-    /// Those of a table into a topic of its own, whose name begins with this prefix and a dot. The
-    /// worker makes each before its first record.
+    /// One topic per table, whose name starts with this prefix and a dot. The worker creates each
+    /// topic before its first record.
     Tables(String),
-    /// Into these topics, which are nobody's own: others may write to them, too. The worker makes each
-    /// before its first record where it is not there.
+    /// Topics that others may also write to. The worker creates a missing topic before its first
+    /// record.
     Shared(Vec<String>),
 }
 
 impl Routing {
-    /// The topics that are known by name; those of tables are not.
+    /// Returns the topic names that are known in advance, which excludes per-table topics.
     pub fn named(&self) -> &[String] {
         match self {
             Self::Trail(trail) => std::slice::from_ref(trail),
@@ -37,24 +37,24 @@ impl Routing {
     }
 }
 
-/// Topics that a connector owns.
+/// The topics that a source uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topics {
-    /// Where records go.
+    /// The topics for its records.
     pub routing: Routing,
-    /// Table descriptions beside them (rule R4), compacted; made before the task starts. None for a
-    /// source without tables.
+    /// The compacted topic for table descriptions (rule R4), created before the task starts. `None`
+    /// for a source without tables.
     pub schema: Option<String>,
-    /// Topics beside them; made before the task starts.
+    /// Further topics, created before the task starts.
     pub side: Vec<SideTopic>,
 }
 
-/// A topic of one partition that a connector keeps beside its records.
+/// A topic with one partition for a source's own data, such as a journal or signals.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SideTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// What it keeps.
+    /// The retention policy.
     pub keeps: Keeps,
     /// Who may write to it.
     pub writers: Writers,
@@ -63,59 +63,60 @@ pub struct SideTopic {
 /// Who may write to a side topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writers {
-    /// Its connector alone.
+    /// Only the connector.
     Connector,
-    /// Whoever may write to a topic of its name.
+    /// Any client with write access to the topic.
     Anybody,
 }
 
-/// What a topic keeps.
+/// The retention policy of a side topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Keeps {
-    /// The newest record of each key, for ever: it is compacted, and can be read back.
+    /// The topic is compacted: the latest record of each key is kept indefinitely.
     Newest,
-    /// Records that are younger than this.
+    /// Records are deleted after this time.
     For(Duration),
 }
 
-/// What the worker knows when a task starts.
+/// The stored state that a source task starts from.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// The stored offset; `None` at the first start.
+    /// The offset to resume from. It is `None` or empty if no position is stored.
     pub offset: Option<SourceOffset>,
-    /// Generation that every record of this run bears.
+    /// The generation to put in the [`Hw`](crate::Hw) header of every record of this run.
     pub generation: Generation,
-    /// All table descriptions that the schema topic holds.
+    /// Every description in the schema topic, ordered by table and version.
     pub tables: Vec<TableDescription>,
 }
 
-/// A record that a task reads back from a topic of its own.
+/// A record read from one of the source's side topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnRecord {
-    /// Where it stands in its topic.
+    /// The record's offset.
     pub offset: i64,
     /// Key.
     pub key: Option<Bytes>,
-    /// Value; none takes the key's earlier records back.
+    /// Value, or `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
-/// What a task keeps in the log beside its records: its offset, and topics of its own.
+/// A source task's access to its stored offset and its side topics.
 #[async_trait]
 pub trait TaskStore: Send + Sync {
-    /// Stores an offset without records (an intent, a new slot's position) and returns once it is safe.
+    /// Stores an offset that no record carries, such as the position of a new replication slot.
     ///
-    /// Writes `offset` for the task's partition and waits for the log's acknowledgement.
+    /// Waits until the log has acknowledged all records sent so far, and then the offset.
+    /// [`SourceTask::committed`] is not called for this offset.
     ///
     /// # Errors
-    /// When the log did not acknowledge it; nothing may then be assumed stored.
+    /// If the log did not acknowledge the offset. It may or may not be stored.
     async fn store(&self, offset: &SourceOffset) -> Result<(), ConnectorError>;
 
-    /// Gives the records of one of the task's side topics to `take`, in their order, from an offset or
-    /// the oldest that is kept; of aborted transactions none.
+    /// Passes the committed records of a side topic to `take` in order, starting at offset `from`
+    /// or at the oldest retained record.
     ///
     /// # Errors
-    /// When the log cannot be read.
+    /// If the log cannot be read.
     async fn read_back(
         &self,
         topic: &str,
@@ -124,70 +125,76 @@ pub trait TaskStore: Send + Sync {
     ) -> Result<(), ConnectorError>;
 }
 
-/// An edit of a stored offset that an operator asks for.
+/// An operator's request to change a stored offset.
 #[derive(Clone, Debug)]
 pub struct OffsetChange {
-    /// What is stored.
+    /// The stored offset.
     pub current: Option<SourceOffset>,
-    /// What shall be stored; `None` removes it.
+    /// The requested offset, or `None` to remove the stored one.
     pub wanted: Option<SourceOffset>,
-    /// Whether moving forward, over changes that are then never delivered, was asked for in so
-    /// many words.
+    /// Whether the operator explicitly allowed moving forward past undelivered changes.
     pub allow_skip: bool,
 }
 
-/// What the source says of an [`OffsetChange`].
+/// A source's answer to an [`OffsetChange`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OffsetVerdict {
-    /// The offset can be stored as given here (a connector may complete it).
+    /// The worker stores this offset. The source may have added fields to the requested one.
     Accepted(Option<SourceOffset>),
-    /// Nothing may change; the texts say why and what to do.
+    /// The change is rejected, and the stored offset stays as it is.
     Refused {
-        /// Why, with the numbers.
+        /// The reason, with the positions involved.
         what: String,
-        /// What to do.
+        /// What the operator should do.
         remedy: String,
     },
 }
 
-/// Whether a source goes on exactly where its stored offset stands (KIP-618).
+/// Whether a source resumes exactly at its stored offset (KIP-618).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExactlyOnce {
-    /// Records and offsets in one transaction of the log make it exactly-once.
+    /// It does, so writing records and offsets in one transaction gives exactly-once delivery.
     Supported,
-    /// It may repeat or leave out records after a restart, whatever the log does.
+    /// It may repeat or omit records after a restart, even with transactions.
     Unsupported,
 }
 
-/// In which form a source yields its records.
+/// The form in which a source returns its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordForm {
-    /// As bytes ([`SourceRecord`](crate::SourceRecord)): the connector's own form, which takes neither
-    /// converters nor transforms.
+    /// Bytes ([`SourceRecord`](crate::SourceRecord)). Converters and transforms do not apply.
     Encoded,
-    /// As values ([`ValueRecord`](crate::ValueRecord)).
+    /// Connect values ([`ValueRecord`](crate::ValueRecord)), which the worker transforms and
+    /// converts.
     Values,
 }
 
-/// A kind of source: one value a system, shared by all its connectors.
+/// A source plugin. One instance serves all connectors of its class, so methods receive the
+/// configuration as an argument.
+///
+/// The synchronous methods are also called to validate a configuration, and must not contact the
+/// source. The asynchronous methods serve operators. The worker drops their futures after a
+/// timeout.
 #[async_trait]
 pub trait SourceConnector: Send + Sync {
-    /// Names that `connector.class` may give, the canonical one first.
+    /// Returns the accepted values of `connector.class`, the canonical name first.
     fn classes(&self) -> &'static [&'static str];
 
-    /// Version shown in plugin lists and statuses.
+    /// Returns the version shown in plugin lists and statuses.
     fn version(&self) -> &'static str;
 
-    /// The configuration it takes.
+    /// Returns the definition of the source's own configuration keys.
     fn config(&self) -> &ConfigDef;
 
-    /// The configurations of its tasks, at most `max`, for a connector with these `properties`, which
-    /// `config` is read from. Each is read as a configuration of its own, and each task stores its
-    /// offsets under a partition of its own. Values come from `properties`, where a secret may be a
-    /// reference to it, and not from `config`, where it is the secret: what is returned is stored.
+    /// Divides the work into at most `max` task configurations. The default is one task with the
+    /// connector's own properties.
+    ///
+    /// Each task must have its own [`Self::partition`]. The result is stored in the log, so copy
+    /// values from `properties`, which holds references to secrets, and not from `config`, which
+    /// holds the resolved secrets.
     ///
     /// # Errors
-    /// When the work cannot be divided.
+    /// If the work cannot be divided. The configuration is then rejected.
     fn tasks(
         &self,
         properties: &BTreeMap<String, String>,
@@ -197,9 +204,11 @@ pub trait SourceConnector: Send + Sync {
         Ok(vec![properties.clone()])
     }
 
-    /// Of a task that reads several partitions, a configuration for each, made as in [`Self::tasks`]; else
-    /// none. The worker runs a [`SourceTask`] for each, side by side and at least once, with an offset and a
-    /// generation of its own. They start, stop and fail together.
+    /// Returns one configuration per partition for a task that reads several, built as in
+    /// [`Self::tasks`]. The default is empty, which means that the task reads one partition.
+    ///
+    /// The worker runs a [`SourceTask`] for each concurrently, with its own offset and generation
+    /// and with at-least-once delivery. They start, stop and fail together.
     fn readers(
         &self,
         _properties: &BTreeMap<String, String>,
@@ -208,46 +217,48 @@ pub trait SourceConnector: Send + Sync {
         Vec::new()
     }
 
-    /// The partition that offsets of a task with this configuration are stored under.
+    /// Returns the key under which the task's offset is stored. If a configuration change alters
+    /// the key, the task no longer finds its earlier offset.
     fn partition(&self, config: &Config) -> SourcePartition;
 
-    /// The topics of a connector with this configuration.
+    /// Returns the topics that the worker creates and checks for this configuration.
     fn topics(&self, config: &Config) -> Topics;
 
-    /// The form of the records of all its tasks.
+    /// Returns the form of all records of this class. The default is [`RecordForm::Encoded`].
     fn form(&self) -> RecordForm {
         RecordForm::Encoded
     }
 
-    /// Fingerprint of the captured set: changes whenever the event index of a transaction would
-    /// be counted differently (rule P4).
+    /// Returns a fingerprint of the settings that decide which events are captured. It must change
+    /// whenever a transaction's events would be numbered differently. The worker compares it with
+    /// the stored one at each start to decide whether a new generation begins (rule P4).
     fn fingerprint(&self, config: &Config) -> String;
 
-    /// If `offset` stands inside a transaction, the offset before that transaction.
+    /// Returns the offset before the transaction that `offset` is inside, or `None` if `offset` is
+    /// between transactions. After a fingerprint change the task starts from the returned offset.
     fn before_open_transaction(&self, offset: &SourceOffset) -> Option<SourceOffset>;
 
-    /// A stored offset in sentences for an operator: what is safe, and where a restart reads again. None
-    /// where its fields say it all.
+    /// Describes a stored offset for the offsets API: what is safe, and where a restart resumes.
+    /// The default adds no description.
     fn explain(&self, _offset: &SourceOffset) -> Vec<String> {
         Vec::new()
     }
 
-    /// Asks the source whether a stored offset may be changed (rule P8). Never changes the
-    /// source.
+    /// Checks an operator's change to the offset of a stopped connector before the worker stores it
+    /// (rule P8). Must not modify the source.
     ///
     /// # Errors
-    /// When the source cannot be asked.
+    /// If the source cannot be queried. The offset is then left unchanged.
     async fn check_offset_change(
         &self,
         config: &Config,
         change: &OffsetChange,
     ) -> Result<OffsetVerdict, ConnectorError>;
 
-    /// What an operator should know of a connector with this configuration and of its source, beyond
-    /// what its status says. Never changes the source.
+    /// Checks the source for `highwater doctor`. Must not modify it. The default finds nothing.
     ///
     /// # Errors
-    /// When the source cannot be asked, or would refuse a start.
+    /// If the source cannot be queried or a task could not start. The error becomes a finding.
     async fn examine(
         &self,
         config: &Config,
@@ -257,16 +268,19 @@ pub trait SourceConnector: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Whether [`Self::examine`] goes on behind a fault, and so has more to say than a task that has failed.
+    /// Returns whether [`Self::examine`] continues after the first fault. If not (the default), the
+    /// worker does not call it for a failed connector, whose status already shows that fault.
     fn finds_every_fault(&self) -> bool {
         false
     }
 
-    /// A report for an operator, as JSON; none where the source has none of this name. Whoever may see the
-    /// connector may ask for it, so it changes nothing and shows no value of a row.
+    /// Builds the named report, or returns `None` for an unknown name, as the default does.
+    ///
+    /// Any user who can view the connector can request a report, so it must not change anything or
+    /// include row values. It is called only for a connector with one source partition.
     ///
     /// # Errors
-    /// When the source or the log cannot be asked.
+    /// If the source or the log cannot be queried.
     async fn report(
         &self,
         _config: &Config,
@@ -277,11 +291,16 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// What an administrator's order comes to; none where the source has none of its name. It may be asked
-    /// twice, and changes nothing by itself.
+    /// Plans an operator action without applying it, or returns `None` for an unknown action, as
+    /// the default does.
+    ///
+    /// The worker performs the planned writes. If they move the offset, it first stops the
+    /// connector and calls this method again. It is called only for a connector with one source
+    /// partition.
     ///
     /// # Errors
-    /// A refusal is one that is not tried again; any other says that the source cannot be asked.
+    /// [`Retry::Never`](crate::Retry::Never) rejects the action.
+    /// [`Retry::Backoff`](crate::Retry::Backoff) means that the source cannot be queried.
     async fn order(
         &self,
         _config: &Config,
@@ -290,32 +309,35 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// What is wrong with values that each fit their key, by the key that is at fault. What is wrong
-    /// with the whole alone, [`Self::task`] says.
+    /// Validates a configuration whose values have the right types, and reports each problem under
+    /// its key. [`Self::task`] reports problems that belong to no single key. The default finds
+    /// none.
     fn problems(&self, _config: &Config) -> Vec<Problem> {
         Vec::new()
     }
 
-    /// What only one connector may use, such as a replication slot of a server. The worker refuses
-    /// a second one that claims the same.
+    /// Returns the resources that the connector needs exclusively, such as a replication slot. The
+    /// worker rejects a second connector with the same claim. The default claims nothing.
     fn claims(&self, _config: &Config) -> Vec<Claim> {
         Vec::new()
     }
 
-    /// What the source keeps for a connector of this configuration that does not run now.
+    /// Queries what the source retains for the connector, such as WAL. The worker calls it
+    /// periodically while the connector is paused, stopped or failed. The default reports nothing.
     ///
     /// # Errors
-    /// When the source cannot be asked.
+    /// If the source cannot be queried.
     async fn hold(&self, _config: &Config) -> Result<Option<Hold>, ConnectorError> {
         Ok(None)
     }
 
-    /// Makes the source let go of what it keeps for a connector that does not run, and says what
-    /// that was; `None` when there was nothing. `offset` is the stored one: what it does not prove
-    /// to be the connector's own stays.
+    /// Frees what the source retains for a stopped connector, when an operator deletes the
+    /// connector and asks for that. Must free only what the stored `offset` proves to be this
+    /// connector's. Returns a description of what was freed, or `None` if there was nothing (the
+    /// default).
     ///
     /// # Errors
-    /// When it is not the connector's own, somebody uses it, or the source cannot be asked.
+    /// If the resource belongs to someone else or is in use, or the source cannot be queried.
     async fn release(
         &self,
         _config: &Config,
@@ -324,65 +346,81 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Whether a connector of this configuration can be exactly-once.
+    /// Returns whether this configuration supports exactly-once delivery. If not (the default), the
+    /// worker rejects a configuration that requires it.
     fn exactly_once(&self, _config: &Config) -> ExactlyOnce {
         ExactlyOnce::Unsupported
     }
 
-    /// Whether the last record of each of the source's own transactions says so
-    /// ([`SourceRecord::boundary`](crate::SourceRecord::boundary)), so that those of the log can end
-    /// with it. None can be asked to end otherwise: what a source has yielded is committed with the position
-    /// behind it. Kafka Connect's `TransactionContext` also aborts one, and skips what was in it; a source leaves
-    /// out here what shall not be seen.
+    /// Returns whether the task marks the last record of every source transaction with
+    /// [`SourceRecord::boundary`](crate::SourceRecord::boundary). If not (the default), the worker
+    /// rejects `transaction.boundary=connector`.
+    ///
+    /// Unlike with Kafka Connect's `TransactionContext`, a task cannot abort a log transaction. It
+    /// must not return records that should stay invisible.
     fn can_define_boundaries(&self, _config: &Config) -> bool {
         false
     }
 
-    /// A task for this configuration.
+    /// Creates a task without connecting. The worker calls it for every start and restart. It also
+    /// calls it during validation, and then drops the task unstarted.
     ///
     /// # Errors
-    /// When the configuration does not hold together.
+    /// If the settings contradict each other.
     fn task(&self, config: &Config) -> Result<Box<dyn SourceTask>, ConnectorError>;
 }
 
-/// One running reader of a source. The worker calls it from one place, one call at a time.
+/// One run of a source reader.
+///
+/// The worker makes one call at a time: `start`, then `poll` and `committed` repeatedly, then
+/// `stop`. An error from any of them ends the run. Depending on its [`Retry`](crate::Retry), the
+/// worker starts a new task from the stored offset or marks the task as failed. A task that does
+/// not end within the drain timeout and a short grace period is dropped without `stop`.
 #[async_trait]
 pub trait SourceTask: Send {
-    /// Opens the source at the stored offset, or begins from nothing.
+    /// Connects and resumes at `start.offset`, or starts from the beginning if there is no
+    /// position. The generation is already stored, and the trail, schema and side topics exist.
     ///
     /// # Errors
-    /// When it cannot be opened, or must not be (rule P3).
+    /// If the source cannot be opened, or cannot resume at the offset (rule P3).
     async fn start(
         &mut self,
         start: Start,
         store: Arc<dyn TaskStore>,
     ) -> Result<(), ConnectorError>;
 
-    /// The next items, in order. Returns within 200 ms, empty when nothing came, so that the
-    /// worker never has to cancel it.
+    /// Returns the next items in source order. Must return within 200 ms, with no items if nothing
+    /// arrived, because the worker stores offsets and checks for a stop only between calls.
+    ///
+    /// A stopping worker may discard items. Their positions are not stored, so they are read again.
     ///
     /// # Errors
-    /// When the source fails or something cannot be delivered (rule R5).
+    /// If the source fails or a change cannot be delivered (rule R5).
     async fn poll(&mut self) -> Result<Vec<SourceItem>, ConnectorError>;
 
-    /// The offset of `position` is stored: the source may be told so (rule P1).
+    /// Reports that `position` is stored. Only now may the task let the source discard the changes
+    /// up to it (rule P1). The worker reports only the latest position each time it stores an
+    /// offset.
     ///
     /// # Errors
-    /// When the source cannot be told; the position is stored all the same.
+    /// If the source cannot be notified. The position remains stored.
     async fn committed(&mut self, position: &dyn Position) -> Result<(), ConnectorError>;
 
-    /// Closes the source. Nothing is told to it that was not told before.
+    /// Closes the connection. It is also called after an error, including one from `start`. Must
+    /// not confirm a position to the source that is not stored.
     async fn stop(&mut self);
 
-    /// One sentence that says what it is doing and whether it moves (rule U4).
+    /// Returns one sentence for the status: what the task is doing and whether it is making
+    /// progress (rule U4). It is called between polls, like `facts` and `hold`, and none of them
+    /// may block.
     fn activity(&self) -> String;
 
-    /// The numbers of that sentence, for programs.
+    /// Returns the figures of [`Self::activity`] as named values. The default has none.
     fn facts(&self) -> Vec<Fact> {
         Vec::new()
     }
 
-    /// What the source keeps for the task, as it was seen last.
+    /// Returns what the source retained for the task when it last checked. The default is `None`.
     fn hold(&self) -> Option<Hold> {
         None
     }
