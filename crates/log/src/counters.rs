@@ -6,8 +6,6 @@ use metrics::{
     Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
 
-use crate::compaction::pass::Cleaned;
-
 const SYNC: &str = "highwater_log_sync_seconds";
 const ARCHIVED: &str = "highwater_log_archived_bytes_total";
 const ARCHIVE_FAILURES: &str = "highwater_log_archive_failures_total";
@@ -90,11 +88,11 @@ pub(crate) fn synced(took: Duration) {
 }
 
 /// A compaction pass went well, or as far as it was to go.
-pub(crate) fn cleaned(cleaned: &Cleaned, took: Duration) {
+pub(crate) fn cleaned(bytes_read: u64, bytes_written: u64, records_removed: u64, took: Duration) {
     histogram!(COMPACTION).record(took);
-    counter!(COMPACTION_READ).increment(cleaned.bytes_read);
-    counter!(COMPACTION_WRITTEN).increment(cleaned.bytes_written);
-    counter!(COMPACTION_REMOVED).increment(cleaned.records_removed);
+    counter!(COMPACTION_READ).increment(bytes_read);
+    counter!(COMPACTION_WRITTEN).increment(bytes_written);
+    counter!(COMPACTION_REMOVED).increment(records_removed);
 }
 
 /// A compaction pass failed.

@@ -380,6 +380,11 @@ impl LogError {
         }
     }
 
+    /// Creates a [`LogError::Damaged`] that concerns a whole file or directory.
+    pub(crate) fn damaged(path: &Path, reason: impl Into<String>) -> Self {
+        Self::Damaged { path: path.to_owned(), position: 0, reason: reason.into() }
+    }
+
     /// Gives a system error its place; a full disk becomes [`LogError::NoSpace`].
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();

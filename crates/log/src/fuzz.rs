@@ -10,7 +10,7 @@ use highwater_protocol::records::Batch;
 
 use crate::disk::file_name;
 use crate::disk::fs::{Entry, File, FileSystem, Lock, OpenMode};
-use crate::partition::leader_epochs::Epochs;
+use crate::partition::leader_epochs::LeaderEpochs;
 use crate::producer::snapshot;
 use crate::recovery::recovery_point;
 use crate::segment::offset_index::OffsetIndex;
@@ -44,12 +44,12 @@ struct Only(Arc<[u8]>);
 
 fn epochs(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
-    let Ok(mut epochs) = Epochs::parse(text) else { return };
-    assert_eq!(Epochs::parse(&epochs.to_text()).as_ref(), Ok(&epochs));
+    let Ok(mut epochs) = LeaderEpochs::parse(text) else { return };
+    assert_eq!(LeaderEpochs::parse(&epochs.to_text()).as_ref(), Ok(&epochs));
     let _ = (epochs.end(3, 50), epochs.earliest(10), epochs.passes(20));
     epochs.cut_start(30);
     epochs.begin(40);
-    assert_eq!(Epochs::parse(&epochs.to_text()).as_ref(), Ok(&epochs), "after a change");
+    assert_eq!(LeaderEpochs::parse(&epochs.to_text()).as_ref(), Ok(&epochs), "after a change");
 }
 
 /// The snapshot as it is, and with the checksum that it should have.

@@ -6,7 +6,10 @@
 //! [`Partition`] takes batches as a client sends them, checks each once, gives it offsets and writes it.
 //! Nothing is visible under `flush=durable` before it was fsynced (rule L1); writers share the fsync.
 //!
-//! The code is synchronous; only the wait for a watermark is a future.
+//! The code is synchronous; only the wait for a watermark is a future. From the bottom up, the
+//! modules are `disk`, `topic`, `segment`, `producer`, `partition` with `recovery`, the maintenance
+//! modules `retention`, `compaction` and `backup`, and `log`, which owns the topics and the
+//! threads.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -81,13 +84,13 @@ pub use partition::watermarks::{PartitionState, Visible, Watermarks};
 pub use producer::end_marker::{EndMarker, MarkerKind};
 pub use producer::state_manager::ProducerState;
 pub use producer::unstable_transactions::OpenTransaction;
-pub use recovery::progress::Opening;
-pub use retention::hold::{HOLD_PREFIX, HeldFrom, Hold};
+pub use recovery::progress::{RecoveryProgress, RecoveryProgress as Opening};
 pub use segment::transaction_index::Aborted;
 pub use topic::config::{
     Cleanup, Compaction, ConfigEntry, Flush, FlushBound, Overrides, Roll, StoredAs, TimestampBound,
     TopicConfig,
 };
+pub use topic::hold::{HOLD_PREFIX, HeldFrom, Hold};
 pub use topic::setting::{ConfigKind, TOPIC_SETTINGS, TopicSetting};
 pub use topic::{MAX_PARTITIONS, TopicInfo, check_name};
 pub use wall_clock::now_ms;

@@ -26,7 +26,7 @@ use crate::{LogError, TopicConfig};
 pub(crate) const FILE: &str = "archive.json";
 
 /// The manifest of a topic, in its folder.
-pub(crate) const MANIFEST: &str = "manifest.json";
+pub(super) const MANIFEST: &str = "manifest.json";
 
 /// In the data directory: the archive that was begun, so that one that is gone is not begun again.
 const BEGUN: &str = "archive-begun";
@@ -91,7 +91,7 @@ impl Archive {
 
     /// Behind the last offset of a partition that is in the archive; None if nothing is, or if that is not
     /// known.
-    pub(crate) fn archived_to(&self, topic_id: Uuid, index: i32) -> Option<i64> {
+    fn archived_to(&self, topic_id: Uuid, index: i32) -> Option<i64> {
         let state = self.state.lock();
         let partitions = &state.topics.get(&topic_id)?.partitions;
         let partition = partitions.get(usize::try_from(index).ok()?)?;
@@ -224,7 +224,7 @@ impl Archive {
 }
 
 /// Refuses a folder that holds something else.
-pub(crate) fn check_empty(
+pub(super) fn check_empty(
     fs: &dyn FileSystem,
     dir: &Path,
     wanted: &'static str,
@@ -242,8 +242,9 @@ pub(crate) fn check_empty(
 fn first_due(partition: &Partition, from: i64, end: i64) -> Option<Arc<Segment>> {
     let segments = partition.segments.read();
     let closed = segments.split_last()?.1;
-    let due =
-        |segment: &&Arc<Segment>| segment.base_offset >= from && segment.tip().next_offset <= end;
+    let due = |segment: &&Arc<Segment>| {
+        segment.base_offset >= from && segment.segment_end().next_offset <= end
+    };
     closed.iter().find(due).cloned()
 }
 
@@ -281,7 +282,7 @@ impl Partition {
         let config = self.config();
         let Some(bound) = self.archive_bound(&config) else { return Ok(()) };
         let ends = |segment: &Arc<Segment>| {
-            let next = segment.tip().next_offset;
+            let next = segment.segment_end().next_offset;
             next <= offset && next > bound
         };
         let closed = |segments: &[Arc<Segment>]| {

@@ -4,6 +4,8 @@
 //! an offset that was stored stands in it only together with the records that it is stored behind. Internal
 //! topics are copied first. What an earlier backup into the same folder has is not copied again, and that one
 //! stands until the new one is whole.
+//!
+//! The folder also holds the archive and restore. It uses `log` and everything below it.
 
 pub(crate) mod archive;
 pub(crate) mod archiver;
@@ -116,13 +118,14 @@ impl Inner {
         let mut topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         topics.sort_by_key(|topic| (!is_internal(&topic.info.name), topic.info.name.clone()));
         let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
-        // All marks are held together: nothing becomes visible in between.
-        let held: Vec<_> = partitions().map(|partition| partition.hold_marks()).collect();
-        let mut marks: Vec<Watermarks> = held.iter().map(|marks| marks.watermarks()).collect();
+        // All positions are held together: nothing becomes visible in between.
+        let held: Vec<_> = partitions().map(|partition| partition.hold_positions()).collect();
+        let mut positions: Vec<Watermarks> =
+            held.iter().map(|positions| positions.watermarks()).collect();
         drop(held);
         let at = |topic: Topic| {
-            let rest = marks.split_off(topic.partitions.len());
-            let now = std::mem::replace(&mut marks, rest);
+            let rest = positions.split_off(topic.partitions.len());
+            let now = std::mem::replace(&mut positions, rest);
             Instant {
                 topic: topic.info,
                 partitions: topic.partitions.into_iter().zip(now).collect(),
@@ -133,7 +136,7 @@ impl Inner {
 }
 
 /// Positions stand in internal topics, and the records that they point to in the others.
-pub(crate) fn is_internal(topic: &str) -> bool {
+fn is_internal(topic: &str) -> bool {
     topic.starts_with("highwater.") || topic.starts_with("__")
 }
 

@@ -15,7 +15,7 @@ use crate::disk::fs::FileSystem;
 
 /// The copies in a folder: a whole backup, or an archive.
 #[derive(Debug)]
-pub(crate) struct Copies {
+pub(crate) struct BackupReader {
     pub(crate) fs: Arc<dyn FileSystem>,
     pub(crate) dir: PathBuf,
     pub(crate) kind: Kind,
@@ -31,7 +31,7 @@ pub(crate) enum Kind {
     Archive,
 }
 
-impl Copies {
+impl BackupReader {
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, CopyError> {
         let exists = |name: &str| {
             let path = dir.join(name);
@@ -80,7 +80,7 @@ impl Copies {
     }
 
     /// Reads every file of topics and compares it with what was written.
-    pub(crate) fn verify(
+    pub(super) fn verify(
         &self,
         topics: &[TopicManifest],
         progress: &CopyProgress,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::error::CopyError;
 use super::manifest::{PartitionManifest, TopicManifest};
-use super::reader::{Copies, Kind};
+use super::reader::{BackupReader, Kind};
 use super::segment_copy::{CopyProgress, put_back};
 use crate::backup::is_internal;
 use crate::disk::atomic_file;
@@ -18,7 +18,7 @@ use crate::disk::fs::{FileSystem, OpenMode};
 use crate::log::Inner;
 use crate::partition::Partition;
 use crate::partition::checkpoint::Place;
-use crate::partition::leader_epochs::Epochs;
+use crate::partition::leader_epochs::LeaderEpochs;
 use crate::recovery::Ended;
 use crate::segment::Segment;
 use crate::topic::catalog::{Catalog, Stage, Stored};
@@ -47,18 +47,18 @@ pub fn restore(
     data_dir: &Path,
     progress: &CopyProgress,
 ) -> Result<Restored, CopyError> {
-    let copies = Copies::open(Arc::clone(&fs), from)?;
-    let Kind::Backup { cluster_id, producer_ids } = &copies.kind else {
+    let backup = BackupReader::open(Arc::clone(&fs), from)?;
+    let Kind::Backup { cluster_id, producer_ids } = &backup.kind else {
         return Err(CopyError::Foreign { path: from.to_owned(), wanted: "backup" });
     };
     check_target(fs.as_ref(), data_dir)?;
-    copies.verify(&copies.topics, progress)?;
+    backup.verify(&backup.topics, progress)?;
     make_private_dir(fs.as_ref(), data_dir)?;
     let marker = data_dir.join(RESTORING);
     fs.open(&marker, OpenMode::Create).map_err(LogError::io("create", &marker))?;
     let mut catalog = Catalog::open(Arc::clone(&fs), data_dir)?;
-    let mut stored = Vec::with_capacity(copies.topics.len());
-    for topic in &copies.topics {
+    let mut stored = Vec::with_capacity(backup.topics.len());
+    for topic in &backup.topics {
         let place = |index| Place {
             fs: Arc::clone(&fs),
             dir: data_dir.join(format!("{}-{index}", topic.topic)),
@@ -66,14 +66,14 @@ pub fn restore(
             index,
             topic_id: topic.topic_id,
         };
-        put_partitions(&copies, topic, place, progress)?;
+        put_partitions(&backup, topic, place, progress)?;
         stored.push((topic.topic.clone(), ready(topic, topic.topic_id)));
     }
     catalog.put_all(stored)?;
     data_dir::make(fs.as_ref(), data_dir, cluster_id, *producer_ids)?;
     atomic_file::remove_if_there(fs.as_ref(), &marker)?;
     site!("restore.done", atomic_file::sync_parent(fs.as_ref(), &marker))?;
-    Ok(restored(&copies.topics, None))
+    Ok(restored(&backup.topics, None))
 }
 
 /// Nothing may stand where a data directory is to be.
@@ -101,8 +101,8 @@ impl Log {
         name: Option<&str>,
         progress: &CopyProgress,
     ) -> Result<Restored, CopyError> {
-        let copies = Copies::open(Arc::clone(&self.inner.directory.fs), from)?;
-        let mut topic = copies.topic(topic)?;
+        let backup = BackupReader::open(Arc::clone(&self.inner.directory.fs), from)?;
+        let mut topic = backup.topic(topic)?;
         let own_id = topic.topic_id;
         let name = name.unwrap_or(&topic.topic).to_owned();
         check_name(&name)?;
@@ -110,7 +110,7 @@ impl Log {
             return Err(CopyError::TopicInternal { topic: topic.topic, name });
         }
         self.inner.reserve(&name)?;
-        let restored = self.inner.restore(&copies, &mut topic, &name, progress);
+        let restored = self.inner.restore(&backup, &mut topic, &name, progress);
         self.inner.restoring.lock().remove(&name);
         let topic_id = restored?;
         topic.topic = name;
@@ -132,13 +132,13 @@ impl Inner {
 
     fn restore(
         &self,
-        copies: &Copies,
+        backup: &BackupReader,
         topic: &mut TopicManifest,
         name: &str,
         progress: &CopyProgress,
     ) -> Result<Uuid, CopyError> {
         let config = Arc::new(TopicConfig::parse(topic.config.clone())?);
-        copies.verify(std::slice::from_ref(topic), progress)?;
+        backup.verify(std::slice::from_ref(topic), progress)?;
         let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let id = self.free_id(topic.topic_id);
         let info = TopicInfo { name: name.to_owned(), id, partitions, config };
@@ -150,7 +150,7 @@ impl Inner {
             self.check_no_folders(&info, 0..info.partitions)?;
             catalog.put(name, stored.clone())?;
         }
-        let put = put_partitions(copies, topic, |index| self.place(name, id, index), progress)
+        let put = put_partitions(backup, topic, |index| self.place(name, id, index), progress)
             .and_then(|()| Ok(site!("restored.topic", self.sync_dir())?));
         let mut catalog = self.catalog.lock();
         let installed = put.and_then(|()| {
@@ -223,14 +223,14 @@ fn restored(topics: &[TopicManifest], new_id: Option<Uuid>) -> Restored {
 }
 
 fn put_partitions(
-    copies: &Copies,
+    backup: &BackupReader,
     topic: &TopicManifest,
     place: impl Fn(i32) -> Place,
     progress: &CopyProgress,
 ) -> Result<(), CopyError> {
     for (index, partition) in topic.partitions.iter().enumerate() {
         let place = place(i32::try_from(index).unwrap_or(i32::MAX));
-        let from = topic.partition_folder(&copies.dir, index);
+        let from = topic.partition_folder(&backup.dir, index);
         put_partition(partition, &from, &place, progress)?;
     }
     Ok(())
@@ -251,7 +251,7 @@ fn put_partition(
     if partition.segments.is_empty() {
         Segment::create(fs, &place.dir, partition.next_offset)?;
     }
-    let mut epochs = Epochs::from_entries(partition.epochs.clone())
+    let mut epochs = LeaderEpochs::from_entries(partition.epochs.clone())
         .map_err(|reason| CopyError::damaged(from, reason))?;
     epochs.cut_start(partition.log_start);
     epochs.begin(partition.next_offset);

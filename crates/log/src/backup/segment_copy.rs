@@ -69,15 +69,15 @@ impl Extract {
     /// A closed segment, whole; None if it is empty.
     pub(crate) fn whole(segment: &Arc<Segment>) -> Result<Option<Self>, LogError> {
         let indexed = segment.offset_index.last()?.map_or(0, |(_, position)| position);
-        Self::of(segment, indexed, segment.tip().size, true)
+        Self::of(segment, indexed, segment.segment_end().size, true)
     }
 
     /// What lies below an offset, of the active segment; None if nothing does.
     pub(crate) fn below(segment: &Arc<Segment>, end: i64) -> Result<Option<Self>, LogError> {
-        let tip = segment.tip();
+        let segment_end = segment.segment_end();
         let bytes = match segment.find(end)? {
-            Some((_, position)) => position.min(tip.size),
-            None => tip.size,
+            Some((_, position)) => position.min(segment_end.size),
+            None => segment_end.size,
         };
         let indexed = segment.offset_index.position_before(end - 1)?;
         Self::of(segment, indexed, bytes, false)
@@ -104,7 +104,7 @@ impl Extract {
     }
 
     /// Whether a copy is of this content.
-    pub(crate) fn is(&self, copy: &SegmentManifest) -> bool {
+    pub(super) fn is(&self, copy: &SegmentManifest) -> bool {
         let ours = (self.base_offset(), self.next_offset, self.mark, self.bytes);
         ours == (copy.base_offset, copy.next_offset, copy.mark, copy.bytes())
     }
@@ -189,7 +189,7 @@ fn last_below(
 }
 
 /// Sees that every file of a copy is there and is what was written.
-pub(crate) fn verify(
+pub(super) fn verify(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -209,7 +209,7 @@ pub(crate) fn verify(
 }
 
 /// Whether every file of a copy is there with its length; what is in it is not read.
-pub(crate) fn is_there(
+pub(super) fn is_there(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -227,7 +227,7 @@ pub(crate) fn is_there(
 
 /// Puts a copy back as a segment in `into`, the folder of a partition, and sees once more that it is whole.
 /// The names are safe once the folder was synced.
-pub(crate) fn put_back(
+pub(super) fn put_back(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -308,7 +308,7 @@ fn each_piece(
 }
 
 /// Makes a folder, unless it stands.
-pub(crate) fn make_folder(fs: &dyn FileSystem, folder: &Path) -> Result<(), LogError> {
+pub(super) fn make_folder(fs: &dyn FileSystem, folder: &Path) -> Result<(), LogError> {
     if fs.exists(folder).map_err(LogError::io("open", folder))? {
         return Ok(());
     }

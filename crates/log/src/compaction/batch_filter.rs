@@ -23,7 +23,7 @@ pub(crate) enum Left {
 
 /// The decision over a log, batch by batch from the front.
 #[derive(Debug)]
-pub(crate) struct Keeper<'a> {
+pub(crate) struct BatchFilter<'a> {
     map: &'a OffsetMap,
     now_ms: i64,
     delete_retention_ms: i64,
@@ -32,7 +32,7 @@ pub(crate) struct Keeper<'a> {
     entries: Vec<Entry>,
 }
 
-impl<'a> Keeper<'a> {
+impl<'a> BatchFilter<'a> {
     /// `aborted` are the transactions of the log that were aborted.
     pub(crate) fn new(
         map: &'a OffsetMap,
@@ -52,18 +52,18 @@ impl<'a> Keeper<'a> {
 
     /// What the producers sent last, as it is now: those batches stay, if only as empty ones, so that
     /// sequence numbers are known also to who reads the log without a snapshot.
-    pub(crate) fn set_producers(&mut self, kept: Vec<Kept>) {
+    pub(super) fn set_producers(&mut self, kept: Vec<Kept>) {
         self.last = kept.into_iter().map(|kept| (kept.producer_id, kept)).collect();
     }
 
     /// The entries for the transaction index of what was gone through since the last call.
-    pub(crate) fn take_entries(&mut self) -> Vec<Entry> {
+    pub(super) fn take_entries(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.entries)
     }
 
     /// Decides about the next batch. The last one of a segment stays, if only as an empty one: a segment
     /// ends where the next one begins.
-    pub(crate) fn keep(&mut self, batch: &Batch, is_last: bool) -> Result<Left, BatchError> {
+    pub(super) fn keep(&mut self, batch: &Batch, is_last: bool) -> Result<Left, BatchError> {
         let header = &batch.header;
         let marker_may_go = header.is_control() && self.marker_may_go(batch);
         let goes = if header.is_control() {
@@ -179,10 +179,10 @@ mod tests {
             assert!(map.put(record.key.as_deref().unwrap(), record.offset));
         }
         map.reach(end);
-        let mut keeper = Keeper::new(&map, &[], now_ms, RETENTION);
+        let mut filter = BatchFilter::new(&map, &[], now_ms, RETENTION);
         let mut left = Vec::new();
         for (number, batch) in log.iter().enumerate() {
-            match keeper.keep(batch, number + 1 == log.len()).unwrap() {
+            match filter.keep(batch, number + 1 == log.len()).unwrap() {
                 Left::AsItIs => left.push(batch.clone()),
                 Left::Written(bytes) => left.push(Batch::parse(&bytes).unwrap()),
                 Left::Nothing => {}
@@ -241,8 +241,8 @@ mod tests {
         builder.push(5, Some(b"key"), Some(b"value"), &[]);
         builder.push(9, Some(b"key"), None, &[]);
         let batch = Batch::parse(&builder.build().unwrap()).unwrap();
-        let mut keeper = Keeper::new(&map, &[], NOW, RETENTION);
-        assert_eq!(keeper.keep(&batch, false).unwrap(), Left::Nothing);
+        let mut filter = BatchFilter::new(&map, &[], NOW, RETENTION);
+        assert_eq!(filter.keep(&batch, false).unwrap(), Left::Nothing);
         let mut kept = Kept {
             producer_id: 7,
             epoch: 2,
@@ -253,15 +253,15 @@ mod tests {
             coordinator_epoch: -1,
             open: None,
         };
-        keeper.set_producers(vec![kept]);
-        let Left::Written(bytes) = keeper.keep(&batch, false).unwrap() else { panic!("it went") };
+        filter.set_producers(vec![kept]);
+        let Left::Written(bytes) = filter.keep(&batch, false).unwrap() else { panic!("it went") };
         let empty = Batch::parse(&bytes).unwrap();
         assert_eq!((empty.header.record_count, empty.header.last_offset()), (0, 11));
         assert_eq!((empty.header.base_sequence, empty.header.max_timestamp), (30, 9));
-        assert_eq!(keeper.keep(&empty, false).unwrap(), Left::AsItIs);
+        assert_eq!(filter.keep(&empty, false).unwrap(), Left::AsItIs);
         kept.last_offset = 80;
-        keeper.set_producers(vec![kept]);
-        assert_eq!(keeper.keep(&empty, false).unwrap(), Left::Nothing, "it sent another one");
+        filter.set_producers(vec![kept]);
+        assert_eq!(filter.keep(&empty, false).unwrap(), Left::Nothing, "it sent another one");
     }
 
     #[test]
@@ -275,7 +275,7 @@ mod tests {
         };
         let marker = Batch::parse(&marker.to_batch(5).unwrap()).unwrap();
         let keep = |marker: &Batch, now_ms: i64| {
-            Keeper::new(&map, &[], now_ms, RETENTION).keep(marker, false).unwrap()
+            BatchFilter::new(&map, &[], now_ms, RETENTION).keep(marker, false).unwrap()
         };
         let Left::Written(bytes) = keep(&marker, NOW) else { panic!("no horizon was set") };
         let waiting = Batch::parse(&bytes).unwrap();
@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(records(&waiting), records(&marker));
         assert_eq!(keep(&waiting, NOW + RETENTION - 1), Left::AsItIs);
         assert_eq!(keep(&waiting, NOW + RETENTION), Left::Nothing);
-        let mut keeper = Keeper::new(&map, &[], NOW + RETENTION, RETENTION);
-        assert!(matches!(keeper.keep(&waiting, true).unwrap(), Left::Written(_)), "the last one");
+        let mut filter = BatchFilter::new(&map, &[], NOW + RETENTION, RETENTION);
+        assert!(matches!(filter.keep(&waiting, true).unwrap(), Left::Written(_)), "the last one");
     }
 }

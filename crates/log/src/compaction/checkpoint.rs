@@ -32,7 +32,7 @@ impl Place {
     }
 
     /// Kafka's offset checkpoint, with this partition alone. It is safe once the folder was synced.
-    pub(crate) fn put_cleaned_to(&self, offset: i64) -> Result<(), LogError> {
+    pub(super) fn put_cleaned_to(&self, offset: i64) -> Result<(), LogError> {
         self.put_offset(CLEANED_TO, offset)
     }
 

@@ -46,7 +46,7 @@ impl CleanedTransactions {
     }
 
     /// Takes a batch of records; true if it belongs to a transaction that is aborted.
-    pub(crate) fn meets_batch(&mut self, header: &BatchHeader) -> bool {
+    pub(super) fn meets_batch(&mut self, header: &BatchHeader) -> bool {
         self.reach(header);
         if !header.is_transactional() {
             return false;
@@ -65,7 +65,7 @@ impl CleanedTransactions {
 
     /// Takes a marker; `kind` is None for a control batch without a record, whose transaction is gone, and
     /// for one of another sort, which stays.
-    pub(crate) fn meets_marker(
+    pub(super) fn meets_marker(
         &mut self,
         header: &BatchHeader,
         kind: Option<MarkerKind>,

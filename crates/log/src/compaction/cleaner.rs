@@ -31,9 +31,6 @@ impl Default for CompactionConfig {
     }
 }
 
-/// When a partition may be compacted again over which a pass has failed: what broke it will not mend at once.
-pub(crate) type Uncleanable = Retry<60_000, 3_600_000>;
-
 /// Compacts until it is stopped.
 pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
     while stop.pause(config.interval) {
@@ -94,9 +91,10 @@ impl Partition {
         match self.clean(cleanable, means) {
             Ok(cleaned) => {
                 if cleaned.is_complete {
-                    *self.uncleanable.lock() = Uncleanable::default();
+                    *self.uncleanable.lock() = Retry::default();
                 }
-                counters::cleaned(&cleaned, began.elapsed());
+                let Cleaned { bytes_read, bytes_written, records_removed, .. } = cleaned;
+                counters::cleaned(bytes_read, bytes_written, records_removed, began.elapsed());
                 let Cleaned { bytes_read, bytes_written, records_removed, .. } = cleaned;
                 tracing::debug!(partition, bytes_read, bytes_written, records_removed, "compacted");
                 cleaned.is_complete

@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use highwater_protocol::records::{Batch, DECOMPRESSED_MAX};
 
-use super::batch_filter::{Keeper, Left};
+use super::batch_filter::{BatchFilter, Left};
 use super::cleanable::{Bounds, Cleanable, Closed};
 use super::cleaned_transactions::CleanedTransactions;
 use super::offset_map::OffsetMap;
 use super::throttle::Throttle;
 use crate::partition::Partition;
-use crate::retention::hold;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::transaction_index::Entry;
 use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Roll, TopicConfig};
+use crate::topic::hold;
 use crate::{EndMarker, LogError};
 
 /// What a pass may use.
@@ -47,20 +47,20 @@ pub(crate) struct Rewritten {
 
 impl Partition {
     /// What could be compacted now; None for a topic that is not compacted. Blocks on the disk.
-    pub(crate) fn cleanable(&self, now_ms: i64) -> Result<Option<Cleanable>, LogError> {
+    pub(super) fn cleanable(&self, now_ms: i64) -> Result<Option<Cleanable>, LogError> {
         let config = self.config();
         if !config.cleanup.compact {
             return Ok(None);
         }
         self.check_usable()?;
-        let (segments, marks) = {
+        let (segments, positions) = {
             let segments = self.segments.read();
-            (segments.clone(), self.marks())
+            (segments.clone(), self.positions())
         };
         let bounds = Bounds {
-            log_start: marks.log_start,
-            log_end: marks.log_end.offset,
-            stable: self.clean_bound(marks.stable.offset, &config, now_ms),
+            log_start: positions.log_start,
+            log_end: positions.log_end.offset,
+            stable: self.clean_bound(positions.stable.offset, &config, now_ms),
             cleaned_to: self.cleaned_to(),
         };
         let closed: Vec<Closed> =
@@ -83,13 +83,13 @@ impl Partition {
     pub(crate) fn clean(&self, cleanable: &Cleanable, means: &Means) -> Result<Cleaned, LogError> {
         // One at a time; who deletes the topic waits for it.
         let _cleaning = self.cleaning.lock();
-        let epoch = self.marks().leader_epoch;
+        let epoch = self.positions().leader_epoch;
         let mut cleaned = Cleaned::default();
         let done = self.clean_segments(cleanable, means, epoch, &mut cleaned);
         match done {
             Ok(is_complete) => cleaned.is_complete = is_complete,
             // Cut, deleted or closed meanwhile: its files went away under the pass.
-            Err(_) if self.check_usable().is_err() || self.marks().leader_epoch != epoch => {}
+            Err(_) if self.check_usable().is_err() || self.positions().leader_epoch != epoch => {}
             Err(error) => return Err(error),
         }
         Ok(cleaned)
@@ -106,7 +106,8 @@ impl Partition {
         let config = self.config();
         let all = self.segments.read().clone();
         let aborted = aborted(&all)?;
-        let covered = all.iter().filter(|segment| segment.tip().next_offset <= cleanable.end);
+        let covered =
+            all.iter().filter(|segment| segment.segment_end().next_offset <= cleanable.end);
         let mut covered: Vec<Arc<Segment>> = covered.cloned().collect();
         if covered.len() == all.len() {
             covered.pop();
@@ -115,13 +116,13 @@ impl Partition {
         covered.retain(|segment| segment.base_offset < map.end());
         let Some(last) = covered.last() else { return Ok(true) };
         // Before the first hole is made: recovery takes a hole above it for damage.
-        self.place.raise_compaction_point(last.tip().next_offset)?;
+        self.place.raise_compaction_point(last.segment_end().next_offset)?;
         let retention = config.compaction.delete_retention_ms;
-        let mut keeper = Keeper::new(&map, &aborted, means.now_ms, retention);
+        let mut filter = BatchFilter::new(&map, &aborted, means.now_ms, retention);
         for group in groups(&covered, &config.roll) {
             let group = covered.get(group).unwrap_or_default();
-            keeper.set_producers(self.writer.lock().producers.kept());
-            let Some(rewritten) = self.rewrite(group, &mut keeper, means, cleaned)? else {
+            filter.set_producers(self.writer.lock().producers.kept());
+            let Some(rewritten) = self.rewrite(group, &mut filter, means, cleaned)? else {
                 return Ok(false);
             };
             if !rewritten.is_changed {
@@ -146,8 +147,9 @@ impl Partition {
         let records = (cleanable.end - start).unsigned_abs();
         let mut map = OffsetMap::new(means.buffer_bytes, records, start);
         let mut transactions = CleanedTransactions::new(aborted);
-        for segment in segments.iter().filter(|segment| segment.tip().next_offset > start) {
-            let from = segment.find(start)?.map_or(segment.tip().size, |(_, position)| position);
+        for segment in segments.iter().filter(|segment| segment.segment_end().next_offset > start) {
+            let from =
+                segment.find(start)?.map_or(segment.segment_end().size, |(_, position)| position);
             let mut reader = BatchReader::new(segment, from);
             while let Some(batch) = reader.next()? {
                 if !self.goes_on(means, batch.bytes.len()) {
@@ -159,7 +161,7 @@ impl Partition {
                     return Ok(Some(map));
                 }
             }
-            map.reach(segment.tip().next_offset);
+            map.reach(segment.segment_end().next_offset);
         }
         Ok(Some(map))
     }
@@ -168,7 +170,7 @@ impl Partition {
     fn rewrite(
         &self,
         group: &[Arc<Segment>],
-        keeper: &mut Keeper<'_>,
+        filter: &mut BatchFilter<'_>,
         means: &Means,
         cleaned: &mut Cleaned,
     ) -> Result<Option<Rewritten>, LogError> {
@@ -177,8 +179,8 @@ impl Partition {
         let (fs, dir) = (self.place.fs.as_ref(), &self.place.dir);
         let segment = Segment::create_cleaned(fs, dir, base)?;
         let written =
-            self.write_kept(group, &segment, keeper, means, cleaned).and_then(|changed| {
-                segment.transactions.rewrite(fs, &keeper.take_entries())?;
+            self.write_kept(group, &segment, filter, means, cleaned).and_then(|changed| {
+                segment.transactions.rewrite(fs, &filter.take_entries())?;
                 segment.finish(fs)?;
                 Ok(changed)
             });
@@ -196,12 +198,12 @@ impl Partition {
         &self,
         group: &[Arc<Segment>],
         into: &Segment,
-        keeper: &mut Keeper<'_>,
+        filter: &mut BatchFilter<'_>,
         means: &Means,
         cleaned: &mut Cleaned,
     ) -> Result<Option<bool>, LogError> {
         let interval = self.config().index_interval_bytes;
-        let end = group.last().map_or(0, |segment| segment.tip().next_offset);
+        let end = group.last().map_or(0, |segment| segment.segment_end().next_offset);
         let mut is_changed = group.len() > 1;
         for segment in group {
             let mut reader = BatchReader::new(segment, 0);
@@ -210,7 +212,7 @@ impl Partition {
                     return Ok(None);
                 }
                 let is_last = batch.header.next_offset() >= end;
-                let left = keeper
+                let left = filter
                     .keep(&batch, is_last)
                     .map_err(|error| segment.damaged(0, error.to_string()))?;
                 is_changed |= left != Left::AsItIs;
@@ -231,7 +233,7 @@ impl Partition {
     /// Notes that everything below `end` is compacted; false if the partition was cut since `epoch`.
     fn note_cleaned(&self, end: i64, epoch: i32) -> Result<bool, LogError> {
         let _writer = self.writer.lock();
-        if self.marks().leader_epoch != epoch {
+        if self.positions().leader_epoch != epoch {
             return Ok(false);
         }
         // Not synced: an older one has more gone through again.
@@ -245,13 +247,13 @@ impl Closed {
     /// Of a segment, and the one that follows it.
     fn of(pair: &[Arc<Segment>], config: &TopicConfig) -> Result<Self, LogError> {
         let [segment, next] = pair else { return Err(LogError::Closed) };
-        let tip = segment.tip();
-        let asked = config.compaction.max_lag_ms != i64::MAX && tip.size > 0;
+        let segment_end = segment.segment_end();
+        let asked = config.compaction.max_lag_ms != i64::MAX && segment_end.size > 0;
         Ok(Self {
             base: segment.base_offset,
             end: next.base_offset,
-            size: tip.size,
-            greatest: tip.greatest.timestamp,
+            size: segment_end.size,
+            greatest: segment_end.greatest.timestamp,
             first: if asked { segment.header_at(0)?.max_timestamp } else { -1 },
         })
     }
@@ -347,12 +349,12 @@ struct Extent {
 
 impl Extent {
     fn of(segment: &Segment) -> Self {
-        let tip = segment.tip();
+        let segment_end = segment.segment_end();
         let (offsets, times) = segment.state().entries();
         Self {
             base: segment.base_offset,
-            end: tip.next_offset,
-            bytes: tip.size,
+            end: segment_end.next_offset,
+            bytes: segment_end.size,
             index_bytes: (offsets * crate::segment::offset_index::ENTRY as u64)
                 .max(times * crate::segment::time_index::ENTRY as u64),
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use crate::LogError;
 use crate::disk::atomic_file::{self, with_ending};
-use crate::disk::file_name::{self, FileKind};
+use crate::disk::file_name::{self, CLEANED, FileKind};
 use crate::disk::fs::OpenMode;
 use crate::partition::Partition;
 use crate::partition::checkpoint::Place;
@@ -19,11 +19,8 @@ use crate::partition::truncate::KINDS;
 use crate::segment::Segment;
 use crate::segment::scan::{Depth, Scan, Step};
 
-/// What the files of a segment are called that is not whole yet.
-pub(crate) const CLEANED: &str = ".cleaned";
-
 /// What the data of a segment is called that takes the place of others.
-pub(crate) const SWAP: &str = ".swap";
+const SWAP: &str = ".swap";
 
 /// What is made anew with the data, or from it.
 const INDEXES: [FileKind; 3] =
@@ -37,7 +34,7 @@ impl Partition {
     /// Of the disk. The old ones stay then, or the partition is poisoned and finds the new one when it
     /// reopens.
     pub(crate) fn swap(&self, old: &[Arc<Segment>], new: &Segment) -> Result<bool, LogError> {
-        let (base, tip) = (new.base_offset, new.tip());
+        let (base, segment_end) = (new.base_offset, new.segment_end());
         // Retention, cuts and deletion hold it, too.
         let _writer = self.writer.lock();
         let Some(at) = self.place_of(old).filter(|_| self.check_usable().is_ok()) else {
@@ -50,7 +47,7 @@ impl Partition {
         let segment = self
             .place
             .end_swap(base, &replaced)
-            .and_then(|()| Segment::indexed(fs, &self.place.dir, base, tip))
+            .and_then(|()| Segment::indexed(fs, &self.place.dir, base, segment_end))
             .and_then(|segment| {
                 segment.ok_or_else(|| new.damaged(0, "its indexes do not fit".to_owned()))
             })
@@ -125,7 +122,7 @@ impl Place {
     }
 
     /// Removes the files of a segment that is not to be. One that is left over goes at the next start.
-    pub(crate) fn remove_cleaned(&self, base: i64) {
+    pub(super) fn remove_cleaned(&self, base: i64) {
         for kind in INDEXES.into_iter().chain([FileKind::Log]) {
             let path = with_ending(&self.path(base, kind), CLEANED);
             let _ = atomic_file::remove_if_there(self.fs.as_ref(), &path);

@@ -5,17 +5,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
 
 use super::atomic_file::{self, UNFINISHED};
 use super::fs::{FileSystem, Lock};
 use crate::LogError;
-use crate::partition::checkpoint::kafka_uuid;
-use crate::topic::catalog;
 
 const LOCK: &str = ".lock";
 const META: &str = "meta.properties";
 const CLEAN: &str = "clean-shutdown.json";
+pub(crate) const CATALOG: &str = "topics.json";
 const PRODUCER_IDS: &str = "producer-ids";
 
 /// Stands in a directory into which a backup is restored, until it is whole.
@@ -26,14 +27,14 @@ const FORMAT: u32 = 1;
 
 /// A data directory that is ours as long as this lives.
 #[derive(Debug)]
-pub(crate) struct Directory {
+pub(crate) struct DataDir {
     pub(crate) fs: Arc<dyn FileSystem>,
     pub(crate) dir: PathBuf,
     pub(crate) cluster_id: String,
     _lock: Box<dyn Lock>,
 }
 
-impl Directory {
+impl DataDir {
     /// Takes the directory, making it if it is not there.
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
         make_dirs(fs.as_ref(), dir)?;
@@ -69,7 +70,7 @@ impl Directory {
     pub(crate) fn read_producer_ids(&self) -> Result<i64, LogError> {
         let path = self.dir.join(PRODUCER_IDS);
         let Some(text) = atomic_file::read_text(self.fs.as_ref(), &path)? else { return Ok(0) };
-        text.trim().parse().map_err(|_| damaged(&path, "it is no number".to_owned()))
+        text.trim().parse().map_err(|_| LogError::damaged(&path, "it is no number"))
     }
 
     pub(crate) fn write_producer_ids(&self, next: i64) -> Result<(), LogError> {
@@ -185,20 +186,18 @@ fn cluster_id(fs: &dyn FileSystem, path: &Path) -> Result<String, LogError> {
 fn check_new(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
     let dir = path.parent().unwrap_or(path);
     let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
-    let ours = |name: &str| name == catalog::FILE || name == PRODUCER_IDS || name == CLEAN;
+    let ours = |name: &str| name == CATALOG || name == PRODUCER_IDS || name == CLEAN;
     match entries.into_iter().find(|entry| ours(&entry.name)) {
         None => Ok(()),
-        Some(found) => Err(damaged(path, format!("it is missing, while {} stands", found.name))),
+        Some(found) => {
+            Err(LogError::damaged(path, format!("it is missing, while {} stands", found.name)))
+        }
     }
-}
-
-fn damaged(path: &Path, reason: String) -> LogError {
-    LogError::Damaged { path: path.to_owned(), position: 0, reason }
 }
 
 fn parse_meta(path: &Path, text: &str) -> Result<String, LogError> {
     if text.trim().is_empty() {
-        return Err(damaged(path, "it is empty".to_owned()));
+        return Err(LogError::damaged(path, "it is empty"));
     }
     let value = |name: &str| {
         text.lines().filter_map(|line| line.split_once('=')).find(|(known, _)| *known == name)
@@ -221,4 +220,9 @@ fn remove_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
         }
     }
     Ok(())
+}
+
+/// Kafka writes ids as 22 characters of URL-safe base64.
+pub(crate) fn kafka_uuid(id: Uuid) -> String {
+    URL_SAFE_NO_PAD.encode(id.as_bytes())
 }

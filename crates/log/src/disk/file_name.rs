@@ -28,6 +28,9 @@ pub(crate) fn path(dir: &Path, offset: i64, kind: FileKind) -> PathBuf {
     dir.join(format!("{offset:020}.{}", ending(kind)))
 }
 
+/// The suffix of the files of a segment that compaction is still writing.
+pub(crate) const CLEANED: &str = ".cleaned";
+
 /// Kinds that stand beside data and indexes, and are written once.
 pub(crate) const BESIDE: [FileKind; 2] = [FileKind::Snapshot, FileKind::TransactionIndex];
 

@@ -1,3 +1,6 @@
+//! The file system abstraction, the data directory, file names and atomic file replacement. Uses no
+//! other folder.
+
 pub(crate) mod atomic_file;
 pub(crate) mod data_dir;
 pub(crate) mod file_name;

@@ -7,11 +7,11 @@ use highwater_protocol::records::{
     Batch, BatchError, BatchHeader, BatchMut, DECOMPRESSED_MAX, TimestampType, Validated, batches,
 };
 
-use super::positions::Mark;
 use super::record_check::check_records;
 use crate::partition::{Partition, Writer};
 use crate::producer::end_marker::{EndMarker, MarkerKind};
 use crate::producer::state::{Sequenced, Verdict};
+use crate::segment::end::LogPosition;
 use crate::segment::transaction_index::Entry;
 use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Flush, StoredAs, TopicConfig};
@@ -177,13 +177,13 @@ impl Partition {
     }
 
     fn answer(&self, base_offset: i64, last_offset: i64, time: Option<i64>) -> Appended {
-        let marks = self.marks();
+        let positions = self.positions();
         Appended {
             base_offset,
             last_offset,
             log_append_time_ms: time,
-            log_start_offset: marks.log_start,
-            leader_epoch: marks.leader_epoch,
+            log_start_offset: positions.log_start,
+            leader_epoch: positions.leader_epoch,
         }
     }
 
@@ -197,14 +197,14 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Appended, LogError> {
         let segment = self.active()?;
-        let before = segment.tip();
+        let before = segment.segment_end();
         let ended = marker.and_then(|one| writer.producers.ended_by(one, before.next_offset));
         let aborted = ended.filter(|ended| ended.kind == MarkerKind::Abort);
         let stamped = self.stamp(checked, before.next_offset)?;
         self.write_stamped(&segment, &stamped, aborted.map(|ended| ended.entry), config)?;
-        self.share.grow(segment.tip().size - before.size);
+        self.share.grow(segment.segment_end().size - before.size);
         writer.active_since_ms.get_or_insert(now_ms);
-        let mut at = Mark {
+        let mut at = LogPosition {
             offset: before.next_offset,
             segment: segment.base_offset,
             position: before.size,
@@ -216,7 +216,7 @@ impl Partition {
         }
         if let Some(marker) = marker {
             if let Some(ended) = ended {
-                self.unsettled.lock().end(ended.entry.aborted.first_offset, before.next_offset);
+                self.unstable.lock().end(ended.entry.aborted.first_offset, before.next_offset);
             }
             let time = stamped.first().map_or(now_ms, |batch| batch.header.max_timestamp);
             writer.producers.end(marker, before.next_offset, time, now_ms);
@@ -228,7 +228,7 @@ impl Partition {
     }
 
     fn stamp(&self, checked: Vec<Checked>, mut next: i64) -> Result<Vec<Stamped>, LogError> {
-        let leader_epoch = self.marks().leader_epoch;
+        let leader_epoch = self.positions().leader_epoch;
         let stamp = |batch: Checked| {
             let batch = batch.stamp(next, leader_epoch)?;
             next = batch.header.next_offset();
@@ -238,7 +238,7 @@ impl Partition {
     }
 
     /// Takes a batch that lies at `at` into the state of its producer.
-    fn remember(&self, writer: &mut Writer, header: &BatchHeader, at: Mark, now_ms: i64) {
+    fn remember(&self, writer: &mut Writer, header: &BatchHeader, at: LogPosition, now_ms: i64) {
         let Some(batch) = Sequenced::of(header) else { return };
         if writer.producers.record(batch, now_ms) {
             let transaction = OpenTransaction {
@@ -247,7 +247,7 @@ impl Partition {
                 first_offset: at.offset,
                 since_ms: now_ms,
             };
-            self.unsettled.lock().begin(transaction, at);
+            self.unstable.lock().begin(transaction, at);
         }
     }
 
@@ -270,7 +270,7 @@ impl Partition {
         };
         written.inspect_err(|_| {
             if let Err(error) = segment.undo_to(before) {
-                // What lies behind the tip can be neither used nor removed now.
+                // What lies after the end can be neither used nor removed now.
                 self.poison(&error);
             }
         })
@@ -279,7 +279,7 @@ impl Partition {
     fn move_log_end(&self) {
         let segments = self.segments.read();
         let end = crate::partition::end_of(&segments);
-        self.change(|marks| marks.log_end = end);
+        self.change(|positions| positions.log_end = end);
     }
 }
 
@@ -398,7 +398,7 @@ fn check_size(size: usize, config: &TopicConfig) -> Result<(), LogError> {
 
 /// Damage on the way is told apart from a batch that its producer made wrongly: only the first is worth
 /// sending again.
-pub(crate) fn classify(error: BatchError) -> LogError {
+pub(super) fn classify(error: BatchError) -> LogError {
     match error {
         BatchError::Cut { .. } | BatchError::Crc { .. } | BatchError::Length { .. } => {
             LogError::CorruptBatch { reason: error.to_string() }

@@ -1,19 +1,18 @@
 //! The small files beside the segments: leader epochs, log start, topic id, producers.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
 
-use super::leader_epochs::Epochs;
+use super::leader_epochs::LeaderEpochs;
 use crate::LogError;
 use crate::disk::atomic_file;
+use crate::disk::data_dir::kafka_uuid;
 use crate::disk::file_name::{self, FileKind};
 use crate::disk::fs::FileSystem;
 use crate::producer::snapshot;
-use crate::producer::state_manager::Producers;
+use crate::producer::state_manager::ProducerStateManager;
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 const LOG_START: &str = "log-start-offset-checkpoint";
@@ -40,14 +39,14 @@ impl Place {
     }
 
     /// The leader epochs. They are safe once the folder was synced.
-    pub(crate) fn put_epochs(&self, epochs: &Epochs) -> Result<(), LogError> {
+    pub(crate) fn put_epochs(&self, epochs: &LeaderEpochs) -> Result<(), LogError> {
         self.put(EPOCHS, &epochs.to_text())
     }
 
-    pub(crate) fn read_epochs(&self) -> Result<Epochs, LogError> {
+    pub(crate) fn read_epochs(&self) -> Result<LeaderEpochs, LogError> {
         let (path, text) = self.read(EPOCHS)?;
-        let text = text.ok_or_else(|| damaged(&path, "it is missing"))?;
-        Epochs::parse(&text).map_err(|reason| damaged(&path, reason))
+        let text = text.ok_or_else(|| LogError::damaged(&path, "it is missing"))?;
+        LeaderEpochs::parse(&text).map_err(|reason| LogError::damaged(&path, reason))
     }
 
     /// Kafka's offset checkpoint, with this partition alone. It is safe once the folder was synced.
@@ -71,11 +70,15 @@ impl Place {
         text.strip_prefix(&format!("0\n1\n{} {} ", self.topic, self.index))
             .and_then(|offset| offset.trim_end().parse().ok())
             .map(Some)
-            .ok_or_else(|| damaged(&path, "it is no offset checkpoint of this partition"))
+            .ok_or_else(|| LogError::damaged(&path, "it is no offset checkpoint of this partition"))
     }
 
     /// The snapshot of the producers at an offset. It is safe once the folder was synced.
-    pub(crate) fn put_snapshot(&self, producers: &Producers, offset: i64) -> Result<(), LogError> {
+    pub(crate) fn put_snapshot(
+        &self,
+        producers: &ProducerStateManager,
+        offset: i64,
+    ) -> Result<(), LogError> {
         let path = file_name::path(&self.dir, offset, FileKind::Snapshot);
         atomic_file::put(self.fs.as_ref(), &path, &snapshot::encode(producers))
     }
@@ -91,7 +94,10 @@ impl Place {
         if text.as_deref() == Some(self.metadata().as_str()) {
             return Ok(());
         }
-        Err(damaged(&path, format!("it does not name topic id {}", kafka_uuid(self.topic_id))))
+        Err(LogError::damaged(
+            &path,
+            format!("it does not name topic id {}", kafka_uuid(self.topic_id)),
+        ))
     }
 
     fn metadata(&self) -> String {
@@ -107,13 +113,4 @@ impl Place {
         let text = atomic_file::read_text(self.fs.as_ref(), &path)?;
         Ok((path, text))
     }
-}
-
-/// Kafka writes ids as 22 characters of URL-safe base64.
-pub(crate) fn kafka_uuid(id: Uuid) -> String {
-    URL_SAFE_NO_PAD.encode(id.as_bytes())
-}
-
-fn damaged(path: &Path, reason: impl Into<String>) -> LogError {
-    LogError::Damaged { path: path.to_owned(), position: 0, reason: reason.into() }
 }

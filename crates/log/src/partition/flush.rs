@@ -111,8 +111,8 @@ impl Partition {
 
     /// How many records no sync covers yet.
     pub(crate) fn unsynced(&self) -> i64 {
-        let marks = self.marks();
-        marks.log_end.offset - marks.synced.offset
+        let positions = self.positions();
+        positions.log_end.offset - positions.synced.offset
     }
 
     fn take_turn(self: Arc<Self>) {
@@ -140,14 +140,14 @@ impl Partition {
         self.check_usable()?;
         let (active, then) = {
             let segments = self.segments.read();
-            (segments.last().cloned(), self.marks())
+            (segments.last().cloned(), self.positions())
         };
         let Some(active) = active.filter(|_| !then.is_synced()) else { return Ok(()) };
         // Segments before the active one were synced when they were closed.
         let began = Instant::now();
         site!("flush.data", active.sync()).map_err(|error| self.poison(&error))?;
         counters::synced(began.elapsed());
-        self.change(|marks| marks.synced_since(&then));
+        self.change(|positions| positions.synced_since(&then));
         Ok(())
     }
 
@@ -157,8 +157,8 @@ impl Partition {
     pub(crate) fn poison(&self, error: &LogError) -> LogError {
         let poisoned = self.poisoned(&error.cause());
         tracing::error!(partition = self.place.name(), %error, "a partition is poisoned and will be reopened");
-        let marks = self.stop(PartitionState::Poisoned, poisoned.clone());
-        if let Err(error) = self.place.note_cut(marks.synced, marks.leader_epoch) {
+        let positions = self.stop(PartitionState::Poisoned, poisoned.clone());
+        if let Err(error) = self.place.note_cut(positions.synced, positions.leader_epoch) {
             tracing::warn!(partition = self.place.name(), %error, "a cut that is due could not be noted");
         }
         poisoned

@@ -6,11 +6,11 @@
 
 /// The epochs of one partition, oldest first; epochs and starts both rise strictly.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Epochs {
+pub(crate) struct LeaderEpochs {
     entries: Vec<(i32, i64)>,
 }
 
-impl Epochs {
+impl LeaderEpochs {
     /// Those of a new partition: epoch 0 from offset 0.
     pub(crate) fn new() -> Self {
         Self { entries: vec![(0, 0)] }
@@ -103,7 +103,7 @@ impl Epochs {
         text
     }
 
-    /// Reads [`Epochs::to_text`]; the error says what does not fit.
+    /// Reads [`LeaderEpochs::to_text`]; the error says what does not fit.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut lines = text.lines();
         if lines.next() != Some("0") {
@@ -136,13 +136,13 @@ fn parse_entry(line: &str) -> Option<(i32, i64)> {
 mod tests {
     use super::*;
 
-    fn epochs(entries: &[(i32, i64)]) -> Epochs {
-        Epochs { entries: entries.to_vec() }
+    fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
+        LeaderEpochs { entries: entries.to_vec() }
     }
 
     #[test]
     fn an_epoch_without_records_gives_way_to_the_next() {
-        let mut epochs = Epochs::new();
+        let mut epochs = LeaderEpochs::new();
         epochs.begin(0);
         epochs.begin(7);
         epochs.begin(7);
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(epochs.up_to(20), [(1, 0), (3, 7), (4, 20)]);
         assert_eq!(epochs.up_to(9), [(1, 0), (3, 7), (4, 9)]);
         assert_eq!(epochs.up_to(7), [(1, 0), (4, 7)]);
-        assert_eq!(Epochs::new().up_to(0), [(0, 0)]);
+        assert_eq!(LeaderEpochs::new().up_to(0), [(0, 0)]);
     }
 
     #[test]
@@ -185,9 +185,9 @@ mod tests {
     fn the_text_is_kafkas_and_comes_back() {
         let epochs = epochs(&[(1, 0), (3, 7)]);
         assert_eq!(epochs.to_text(), "0\n2\n1 0\n3 7\n");
-        assert_eq!(Epochs::parse(&epochs.to_text()), Ok(epochs));
+        assert_eq!(LeaderEpochs::parse(&epochs.to_text()), Ok(epochs));
         for broken in ["", "1\n0\n", "0\n1\n", "0\n2\n1 0\n", "0\n2\n1 0\n1 5\n", "0\n1\nx 0\n"] {
-            assert!(Epochs::parse(broken).is_err(), "{broken:?}");
+            assert!(LeaderEpochs::parse(broken).is_err(), "{broken:?}");
         }
     }
 }

@@ -21,17 +21,17 @@ impl Partition {
         self.check_readable()?;
         // Held while reading, so that nothing is cut away under it.
         let segments = self.segments.read();
-        let marks = self.marks();
-        let end = marks.watermarks().end(visible(isolation));
+        let positions = self.positions();
+        let end = positions.watermarks().end(visible(isolation));
         let found = match spec {
-            OffsetSpec::Latest => return Ok(Some(edge(end, marks.leader_epoch))),
+            OffsetSpec::Latest => return Ok(Some(edge(end, positions.leader_epoch))),
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
-                let epoch = self.epochs.read().earliest(marks.log_start);
-                return Ok(Some(edge(marks.log_start, epoch)));
+                let epoch = self.epochs.read().earliest(positions.log_start);
+                return Ok(Some(edge(positions.log_start, epoch)));
             }
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => None,
             OffsetSpec::MaxTimestamp => greatest(&segments)?,
-            OffsetSpec::Timestamp(target) => first_at(&segments, target, marks.log_start)?,
+            OffsetSpec::Timestamp(target) => first_at(&segments, target, positions.log_start)?,
         };
         // Kafka does not look for the next best where the record found is not visible yet.
         Ok(found.filter(|found| found.offset < end))
@@ -61,9 +61,9 @@ fn found(record: RecordTime, header: &BatchHeader) -> FoundOffset {
 fn greatest(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> {
     let mut best: Option<(&Arc<Segment>, i64)> = None;
     for segment in segments {
-        let tip = segment.tip();
-        let timestamp = tip.greatest.timestamp;
-        if tip.size > 0 && best.is_none_or(|(_, before)| timestamp > before) {
+        let segment_end = segment.segment_end();
+        let timestamp = segment_end.greatest.timestamp;
+        if segment_end.size > 0 && best.is_none_or(|(_, before)| timestamp > before) {
             best = Some((segment, timestamp));
         }
     }
@@ -83,7 +83,7 @@ fn first_at(
     target: i64,
     log_start: i64,
 ) -> Result<Option<FoundOffset>, LogError> {
-    let reaches = |segment: &&Arc<Segment>| segment.tip().greatest.timestamp >= target;
+    let reaches = |segment: &&Arc<Segment>| segment.segment_end().greatest.timestamp >= target;
     let Some(segment) = segments.iter().find(reaches) else { return Ok(None) };
     let from = segment.base_offset.max(log_start);
     let entered = segment.time_index.offset_before(target)?.map_or(from, |offset| offset.max(from));

@@ -1,7 +1,8 @@
-//! One partition: its parts, its watermarks, its state.
+//! A partition: appending, syncing, reading, rolling and truncating. Uses `disk`, `topic`,
+//! `segment` and `producer`, opens itself through `recovery`, and holds the archive of `backup`.
 //!
-//! Locks are taken in this order, and never the other way: cleaning, writer, sync, segments, epochs, marks,
-//! unsettled, fault.
+//! Locks are always taken in this order: cleaning, writer, sync, segments, epochs, positions,
+//! unstable, fault.
 
 pub(crate) mod append;
 pub(crate) mod checkpoint;
@@ -9,12 +10,13 @@ pub(crate) mod flush;
 pub(crate) mod leader_epochs;
 mod lookup;
 pub(crate) mod offset_spec;
-pub(crate) mod positions;
+mod positions;
 mod read;
 mod record_check;
 mod reopen;
 mod roll;
 pub(crate) mod slice;
+mod transactions;
 pub(crate) mod truncate;
 pub(crate) mod watermarks;
 
@@ -25,20 +27,21 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
 use crate::backup::archive::Archive;
-use crate::compaction::cleaner::Uncleanable;
 use crate::disk::space::{Share, Space};
-use crate::producer::state_manager::Producers;
-use crate::producer::unstable_transactions::Unsettled;
+use crate::producer::state_manager::ProducerStateManager;
+use crate::producer::unstable_transactions::UnstableTransactions;
 use crate::recovery::progress::Found;
 use crate::recovery::recovery_point::Written;
 use crate::recovery::{Ended, Recovered, recover};
+use crate::retry::Retry;
 use crate::segment::Segment;
+use crate::segment::end::LogPosition;
 use crate::{Flush, LogError, PartitionState, TopicConfig, Watermarks};
 use append::Appended;
 use checkpoint::Place;
 use flush::{FlushQueue, FlushTurn};
-use leader_epochs::Epochs;
-use positions::{Mark, Marks};
+use leader_epochs::LeaderEpochs;
+use positions::Positions;
 use reopen::Reopening;
 
 /// One partition of a topic. All calls may be made from many threads at once; those that say so block
@@ -52,10 +55,10 @@ pub struct Partition {
     pub(crate) segments: RwLock<Vec<Arc<Segment>>>,
     /// Held while the partition is synced.
     pub(crate) sync: Mutex<()>,
-    pub(crate) epochs: RwLock<Epochs>,
-    marks: Mutex<Marks>,
+    pub(crate) epochs: RwLock<LeaderEpochs>,
+    positions: Mutex<Positions>,
     /// The transactions that hold readers at read_committed back.
-    pub(crate) unsettled: Mutex<Unsettled>,
+    pub(crate) unstable: Mutex<UnstableTransactions>,
     fault: Mutex<Option<LogError>>,
     pub(crate) share: Share,
     /// Where closed segments are kept before they are removed.
@@ -68,8 +71,8 @@ pub struct Partition {
     pub(crate) cleaning: Mutex<()>,
     /// How far it was compacted; -1 where that is not known.
     pub(crate) cleaned_to: AtomicI64,
-    /// Why it is not compacted for now.
-    pub(crate) uncleanable: Mutex<Uncleanable>,
+    /// When compaction is retried after a failed pass, whose cause is unlikely to clear soon.
+    pub(crate) uncleanable: Mutex<Retry<60_000, 3_600_000>>,
     /// When housekeeping last found everything synced.
     pub(crate) unsynced_since_ms: AtomicI64,
     watermarks: watch::Sender<Watermarks>,
@@ -81,7 +84,7 @@ pub struct Partition {
 /// What only the appending thread needs.
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
-    pub(crate) producers: Producers,
+    pub(crate) producers: ProducerStateManager,
     pub(crate) retry: Reopening,
     /// When the active segment took its first record, in milliseconds; None while it is empty.
     pub(crate) active_since_ms: Option<i64>,
@@ -105,9 +108,9 @@ impl Partition {
             writer: Mutex::default(),
             segments: RwLock::default(),
             sync: Mutex::default(),
-            epochs: RwLock::new(Epochs::new()),
-            marks: Mutex::new(Marks::offline()),
-            unsettled: Mutex::default(),
+            epochs: RwLock::new(LeaderEpochs::new()),
+            positions: Mutex::new(Positions::offline()),
+            unstable: Mutex::default(),
             fault: Mutex::default(),
             share: Share::new(space),
             archive,
@@ -117,7 +120,7 @@ impl Partition {
             cleaned_to: AtomicI64::new(-1),
             uncleanable: Mutex::default(),
             unsynced_since_ms: AtomicI64::new(i64::MAX),
-            watermarks: watch::Sender::new(Marks::offline().watermarks()),
+            watermarks: watch::Sender::new(Positions::offline().watermarks()),
             queue,
             turn: Mutex::default(),
             me: me.clone(),
@@ -128,7 +131,7 @@ impl Partition {
     pub(crate) fn create(place: &Place) -> Result<(), LogError> {
         place.fs.create_dir(&place.dir).map_err(LogError::io("create", &place.dir))?;
         place.put_metadata()?;
-        place.put_epochs(&Epochs::new())?;
+        place.put_epochs(&LeaderEpochs::new())?;
         Segment::create(place.fs.as_ref(), &place.dir, 0)?;
         site!("partition_made.folder", place.sync_dir())
     }
@@ -160,7 +163,7 @@ impl Partition {
     }
 
     /// Puts in place what recovery found, which is synced and therefore shown.
-    pub(crate) fn install(
+    fn install(
         &self,
         writer: &mut Writer,
         segments: &mut Vec<Arc<Segment>>,
@@ -176,9 +179,9 @@ impl Partition {
         let epoch = found.epochs.current();
         *self.epochs.write() = found.epochs;
         *self.fault.lock() = None;
-        self.change(|marks| {
-            *self.unsettled.lock() = found.unsettled;
-            *marks = Marks::all_at(end, found.log_start, epoch);
+        self.change(|positions| {
+            *self.unstable.lock() = found.unstable;
+            *positions = Positions::all_at(end, found.log_start, epoch);
         });
         self.share.set(size_of(&found.segments));
         *segments = found.segments;
@@ -259,7 +262,7 @@ impl Partition {
     /// (exclusive); (-1, -1) if unknown.
     pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         let epochs = self.epochs.read();
-        let log_end = self.marks().log_end.offset;
+        let log_end = self.positions().log_end.offset;
         epochs.end(epoch, log_end)
     }
 
@@ -273,25 +276,25 @@ impl Partition {
         self.writer.lock().producers.greatest_id()
     }
 
-    pub(crate) fn marks(&self) -> Marks {
-        *self.marks.lock()
+    pub(crate) fn positions(&self) -> Positions {
+        *self.positions.lock()
     }
 
     /// The marks, which do not move as long as they are held. They are held of many partitions at once by
     /// a backup alone, which takes nothing else meanwhile.
-    pub(crate) fn hold_marks(&self) -> MutexGuard<'_, Marks> {
-        self.marks.lock()
+    pub(crate) fn hold_positions(&self) -> MutexGuard<'_, Positions> {
+        self.positions.lock()
     }
 
     /// Moves the marks and tells the watchers.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Marks)) {
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Positions)) {
         let flush = self.config().flush;
-        let mut marks = self.marks.lock();
-        change(&mut marks);
-        marks.show(flush);
-        let unsettled = self.unsettled.lock().settle(marks.shown.offset);
-        marks.hold(unsettled);
-        let now = marks.watermarks();
+        let mut positions = self.positions.lock();
+        change(&mut positions);
+        positions.show(flush);
+        let unstable = self.unstable.lock().settle(positions.shown.offset);
+        positions.hold(unstable);
+        let now = positions.watermarks();
         self.watermarks.send_if_modified(|shown| {
             let quiet = Watermarks { log_end: now.log_end, ..*shown } == now;
             *shown = now;
@@ -301,7 +304,7 @@ impl Partition {
 
     /// Stops the partition with an error, which every call gets from now on; answers the marks at which
     /// it stopped.
-    pub(crate) fn stop(&self, state: PartitionState, error: LogError) -> Marks {
+    pub(crate) fn stop(&self, state: PartitionState, error: LogError) -> Positions {
         let mut fault = self.fault.lock();
         let gone = matches!(*fault, Some(LogError::Closed | LogError::UnknownPartition { .. }));
         if !gone {
@@ -312,13 +315,13 @@ impl Partition {
             self.share.set(0);
         }
         let mut stopped = None;
-        self.change(|marks| {
+        self.change(|positions| {
             if !gone {
-                marks.state = state;
+                positions.state = state;
             }
-            stopped = Some(*marks);
+            stopped = Some(*positions);
         });
-        stopped.unwrap_or_else(|| self.marks())
+        stopped.unwrap_or_else(|| self.positions())
     }
 
     /// Refuses appends to a partition that does not work.
@@ -345,7 +348,7 @@ impl Partition {
         }
     }
 
-    pub(crate) fn poisoned(&self, reason: &str) -> LogError {
+    fn poisoned(&self, reason: &str) -> LogError {
         LogError::Poisoned { partition: self.place.name(), reason: reason.to_owned() }
     }
 
@@ -355,20 +358,24 @@ impl Partition {
 }
 
 fn size_of(segments: &[Arc<Segment>]) -> u64 {
-    segments.iter().map(|segment| segment.tip().size).sum()
+    segments.iter().map(|segment| segment.segment_end().size).sum()
 }
 
 /// The mark behind the last record.
-pub(crate) fn end_of(segments: &[Arc<Segment>]) -> Mark {
-    segments.last().map_or(Mark::start(0), |segment| {
-        let tip = segment.tip();
-        Mark { offset: tip.next_offset, segment: segment.base_offset, position: tip.size }
+fn end_of(segments: &[Arc<Segment>]) -> LogPosition {
+    segments.last().map_or(LogPosition::start(0), |segment| {
+        let segment_end = segment.segment_end();
+        LogPosition {
+            offset: segment_end.next_offset,
+            segment: segment.base_offset,
+            position: segment_end.size,
+        }
     })
 }
 
 /// When a segment found at start took its first record, as far as its timestamps tell.
 fn first_time(active: Option<&Arc<Segment>>, now_ms: i64) -> Result<Option<i64>, LogError> {
-    match active.filter(|segment| segment.tip().size > 0) {
+    match active.filter(|segment| segment.segment_end().size > 0) {
         None => Ok(None),
         Some(segment) => {
             let time = segment.header_at(0)?.max_timestamp;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_protocol::records::BatchHeader;
 
-use super::positions::{Mark, Marks};
+use super::positions::Positions;
 use super::slice::Slice;
 use crate::partition::Partition;
 use crate::segment::Segment;
+use crate::segment::end::LogPosition;
 use crate::{Aborted, LogError, Visible};
 
 /// How much a read may bring.
@@ -110,14 +111,14 @@ impl Partition {
         room: Room,
         visible: Visible,
     ) -> Result<Option<Slice>, LogError> {
-        let marks = self.marks();
-        check_offset(&marks, offset)?;
-        let end = end(&marks, visible);
+        let positions = self.positions();
+        check_offset(&positions, offset)?;
+        let end = end(&positions, visible);
         let holder = segments.get(holder(segments, offset));
         let Some(segment) = holder.filter(|_| offset < end.offset) else { return Ok(None) };
-        let limit = match segment.tip() {
+        let limit = match segment.segment_end() {
             _ if segment.base_offset == end.segment => (end.position, end.offset),
-            tip => (tip.size, tip.next_offset),
+            segment_end => (segment_end.size, segment_end.next_offset),
         };
         let Some((first, position)) = segment.find(offset)?.filter(|(_, at)| *at < limit.0) else {
             return Ok(None);
@@ -144,19 +145,19 @@ fn aborted(segments: &[Arc<Segment>], from: i64, to: i64) -> Result<Vec<Aborted>
     Ok(found)
 }
 
-fn check_offset(marks: &Marks, offset: i64) -> Result<(), LogError> {
-    let (log_start, log_end) = (marks.log_start, marks.log_end.offset);
+fn check_offset(positions: &Positions, offset: i64) -> Result<(), LogError> {
+    let (log_start, log_end) = (positions.log_start, positions.log_end.offset);
     if (log_start..=log_end).contains(&offset) {
         return Ok(());
     }
     Err(LogError::OffsetOutOfRange { offset, log_start, log_end })
 }
 
-fn end(marks: &Marks, visible: Visible) -> Mark {
+fn end(positions: &Positions, visible: Visible) -> LogPosition {
     match visible {
-        Visible::HighWatermark => marks.shown,
-        Visible::LastStable => marks.stable,
-        Visible::LogEnd => marks.log_end,
+        Visible::HighWatermark => positions.shown,
+        Visible::LastStable => positions.stable,
+        Visible::LogEnd => positions.log_end,
     }
 }
 

@@ -78,7 +78,7 @@ impl Terms {
 }
 
 /// Refuses a batch that holds such a record. Of most batches nothing is opened: what `valid` says is enough.
-pub(crate) fn check_records(
+pub(super) fn check_records(
     batch: &Batch,
     valid: &Validated,
     config: &TopicConfig,

@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use super::checkpoint::Place;
-use super::positions::Mark;
 use crate::LogError;
 use crate::disk::fs::OpenMode;
 use crate::partition::{Partition, Writer};
 use crate::recovery::Ended;
 use crate::retry::Retry;
+use crate::segment::end::LogPosition;
 use crate::wall_clock::now_ms;
 
 const PROBE: &str = "probe.tmp";
@@ -31,21 +31,21 @@ impl Partition {
     pub fn truncate(&self, offset: i64) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         self.check_usable()?;
-        let marks = self.marks();
-        let (log_start, log_end) = (marks.log_start, marks.log_end.offset);
-        let to = self.mark_at(offset)?.unwrap_or(marks.log_end);
+        let positions = self.positions();
+        let (log_start, log_end) = (positions.log_start, positions.log_end.offset);
+        let to = self.mark_at(offset)?.unwrap_or(positions.log_end);
         if !(log_start..=log_end).contains(&offset) || to.offset < log_start {
             return Err(LogError::OffsetOutOfRange { offset, log_start, log_end });
         }
         let _sync = self.sync.lock();
         // From here on it is cut: if the disk fails half way, reopening goes on from these marks.
-        self.change(|marks| marks.cut(to));
+        self.change(|positions| positions.cut(to));
         self.cut(&mut writer, to, now_ms()).map_err(|error| self.poison(&error))
     }
 
     /// Where the batch that holds `offset` begins, with the hole that compaction has left before it; None at
     /// the log end.
-    fn mark_at(&self, offset: i64) -> Result<Option<Mark>, LogError> {
+    fn mark_at(&self, offset: i64) -> Result<Option<LogPosition>, LogError> {
         let segments = self.segments.read();
         let after = segments.partition_point(|segment| segment.base_offset <= offset);
         let Some(segment) = after.checked_sub(1).and_then(|at| segments.get(at)) else {
@@ -61,7 +61,7 @@ impl Partition {
             }
             holds
         })?;
-        Ok(found.map(|(_, position)| Mark {
+        Ok(found.map(|(_, position)| LogPosition {
             offset: before.get(),
             segment: segment.base_offset,
             position,
@@ -83,8 +83,8 @@ impl Partition {
     fn reopen(&self, now_ms: i64) {
         let mut writer = self.writer.lock();
         let _sync = self.sync.lock();
-        let reopened =
-            probe(&self.place).and_then(|()| self.cut(&mut writer, self.marks().synced, now_ms));
+        let reopened = probe(&self.place)
+            .and_then(|()| self.cut(&mut writer, self.positions().synced, now_ms));
         match reopened {
             Ok(()) => tracing::info!(partition = self.place.name(), "a partition has reopened"),
             Err(error) => {
@@ -96,7 +96,7 @@ impl Partition {
 
     /// Removes everything behind `to`, reads the rest again from the disk, and goes on in a new segment
     /// under a new leader epoch.
-    fn cut(&self, writer: &mut Writer, to: Mark, now_ms: i64) -> Result<(), LogError> {
+    fn cut(&self, writer: &mut Writer, to: LogPosition, now_ms: i64) -> Result<(), LogError> {
         // Nobody reads while data goes away under the marks.
         let mut segments = self.segments.write();
         let mut found = self.recover(Ended::Cut(to), now_ms)?;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use crate::LogError;
 use crate::partition::{Partition, Writer, end_of};
-use crate::producer::state_manager::Producers;
+use crate::producer::state_manager::ProducerStateManager;
 use crate::segment::Segment;
-use crate::segment::end::Tip;
+use crate::segment::end::SegmentEnd;
 use crate::segment::{offset_index, time_index};
 use crate::topic::config::{Roll, TopicConfig};
 
@@ -33,7 +33,7 @@ impl Partition {
     ) -> Result<(), LogError> {
         let active = self.active()?;
         let fill = Fill {
-            tip: active.tip(),
+            segment_end: active.segment_end(),
             base_offset: active.base_offset,
             entries: active.state().entries(),
             age_ms: writer.active_since_ms.map(|since| now_ms.saturating_sub(since)),
@@ -54,7 +54,7 @@ impl Partition {
 
     pub(crate) fn roll_locked(&self, writer: &mut Writer) -> Result<(), LogError> {
         let active = self.active()?;
-        let base = active.tip().next_offset;
+        let base = active.segment_end().next_offset;
         if base == active.base_offset {
             return Ok(());
         }
@@ -82,16 +82,16 @@ impl Partition {
         let mut segments = self.segments.write();
         segments.push(Arc::new(segment));
         let end = end_of(&segments);
-        self.change(|marks| {
-            marks.synced = end;
-            marks.log_end = end;
+        self.change(|positions| {
+            positions.synced = end;
+            positions.log_end = end;
         });
         Ok(())
     }
 
-    pub(crate) fn make_segment(
+    pub(super) fn make_segment(
         &self,
-        producers: &Producers,
+        producers: &ProducerStateManager,
         base: i64,
     ) -> Result<Segment, LogError> {
         self.place.put_snapshot(producers, base)?;
@@ -101,8 +101,8 @@ impl Partition {
     }
 
     /// Writes the snapshot of a clean end; the answer is the log end.
-    pub(crate) fn write_snapshot(&self, producers: &Producers) -> Result<i64, LogError> {
-        let log_end = self.marks().log_end.offset;
+    pub(crate) fn write_snapshot(&self, producers: &ProducerStateManager) -> Result<i64, LogError> {
+        let log_end = self.positions().log_end.offset;
         self.place.put_snapshot(producers, log_end)?;
         site!("closed.folder", self.place.sync_dir())?;
         Ok(log_end)
@@ -112,7 +112,7 @@ impl Partition {
 /// How full the active segment is.
 #[derive(Clone, Copy, Debug)]
 struct Fill {
-    tip: Tip,
+    segment_end: SegmentEnd,
     base_offset: i64,
     /// In the offset index and in the time index.
     entries: (u64, u64),
@@ -125,9 +125,11 @@ impl Fill {
     /// Whether the segment is to be closed before `bytes` more.
     fn is_due(&self, bytes: u64, roll: &Roll) -> bool {
         // Offsets in the indexes are 31 bits above the base. One append holds far fewer records than half.
-        let offsets_full = self.tip.next_offset - self.base_offset > i64::from(i32::MAX / 2);
-        let full = self.tip.size + bytes > roll.bytes || offsets_full || self.has_full_index(roll);
-        self.tip.size > 0 && (full || self.is_old(roll))
+        let offsets_full =
+            self.segment_end.next_offset - self.base_offset > i64::from(i32::MAX / 2);
+        let full =
+            self.segment_end.size + bytes > roll.bytes || offsets_full || self.has_full_index(roll);
+        self.segment_end.size > 0 && (full || self.is_old(roll))
     }
 
     /// As Kafka counts: the time index keeps one entry free for the end of the segment.
@@ -153,8 +155,8 @@ mod tests {
     const ROLL: Roll = Roll { bytes: 1000, ms: 60, jitter_ms: 0, index_bytes: 24 };
 
     fn fill(size: u64, age_ms: Option<i64>) -> Fill {
-        let tip = Tip { size, ..Tip::new(0) };
-        Fill { tip, base_offset: 0, entries: (0, 0), age_ms, jitter: 7 }
+        let segment_end = SegmentEnd { size, ..SegmentEnd::new(0) };
+        Fill { segment_end, base_offset: 0, entries: (0, 0), age_ms, jitter: 7 }
     }
 
     #[test]
@@ -177,9 +179,9 @@ mod tests {
     #[test]
     fn a_segment_ends_before_the_offsets_do_not_fit_into_the_index() {
         let mut fill = fill(1, Some(0));
-        fill.tip.next_offset = i64::from(i32::MAX / 2);
+        fill.segment_end.next_offset = i64::from(i32::MAX / 2);
         assert!(!fill.is_due(1, &ROLL));
-        fill.tip.next_offset += 1;
+        fill.segment_end.next_offset += 1;
         assert!(fill.is_due(1, &ROLL));
     }
 

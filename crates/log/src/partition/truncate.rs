@@ -1,11 +1,11 @@
 //! Cutting a stored partition at a mark, and remembering across a kill that it must be cut.
 
 use super::checkpoint::Place;
-use super::positions::Mark;
 use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::file_name::{self, FileKind};
 use crate::disk::fs::OpenMode;
+use crate::segment::end::LogPosition;
 
 /// A note is an empty file whose name says all, so that it can neither be torn nor fail half way.
 const NOTE: &str = "cut-at";
@@ -30,7 +30,7 @@ impl Place {
     }
 
     /// Removes everything behind the mark. `bases` are the segments' first offsets, in rising order.
-    pub(crate) fn cut(&self, bases: &[i64], at: Mark) -> Result<(), LogError> {
+    pub(crate) fn cut(&self, bases: &[i64], at: LogPosition) -> Result<(), LogError> {
         self.forget_recovery_point()?;
         // Before anything goes: neither the point nor a segment that was removed before this, and not yet
         // safely, may come back behind the cut.
@@ -48,14 +48,14 @@ impl Place {
     /// Notes that what lies behind the mark is not to be believed. After a failed fsync the page cache
     /// still shows it, also to a process started anew, and another fsync would succeed without writing
     /// it. The note needs no sync: if the power goes, the page cache goes too.
-    pub(crate) fn note_cut(&self, at: Mark, epoch: i32) -> Result<(), LogError> {
+    pub(super) fn note_cut(&self, at: LogPosition, epoch: i32) -> Result<(), LogError> {
         let path = self.dir.join(name(at, epoch));
         self.fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;
         Ok(())
     }
 
     /// The cut that was noted in this leader epoch; one of an earlier epoch was made.
-    pub(crate) fn noted_cut(&self, epoch: i32) -> Result<Option<Mark>, LogError> {
+    pub(crate) fn noted_cut(&self, epoch: i32) -> Result<Option<LogPosition>, LogError> {
         let notes = self.notes()?;
         let noted = notes.iter().filter_map(|name| parse(name)).filter(|note| note.0 == epoch);
         Ok(noted.map(|(_, mark)| mark).min_by_key(|mark| mark.offset))
@@ -76,22 +76,22 @@ impl Place {
     }
 }
 
-fn name(at: Mark, epoch: i32) -> String {
+fn name(at: LogPosition, epoch: i32) -> String {
     format!("{NOTE}.{epoch}.{}.{}.{}", at.offset, at.segment, at.position)
 }
 
-fn parse(name: &str) -> Option<(i32, Mark)> {
+fn parse(name: &str) -> Option<(i32, LogPosition)> {
     let mut words = name.strip_prefix(NOTE)?.strip_prefix('.')?.split('.');
     let epoch = words.next()?.parse().ok()?;
     let offset = words.next()?.parse().ok()?;
     let segment = words.next()?.parse().ok()?;
     let position = words.next()?.parse().ok()?;
-    words.next().is_none().then_some((epoch, Mark { offset, segment, position }))
+    words.next().is_none().then_some((epoch, LogPosition { offset, segment, position }))
 }
 
-impl Mark {
+impl LogPosition {
     /// True if the mark lies behind at least one batch of its segment.
-    pub(crate) fn is_inside(&self) -> bool {
+    pub(super) fn is_inside(&self) -> bool {
         self.position > 0
     }
 }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_note_comes_back() {
-        let mark = Mark { offset: 120, segment: 100, position: 4567 };
+        let mark = LogPosition { offset: 120, segment: 100, position: 4567 };
         assert_eq!(name(mark, 3), "cut-at.3.120.100.4567");
         assert_eq!(parse(&name(mark, 3)), Some((3, mark)));
         for other in ["cut-at", "cut-at.3", "cut-at.3.120.100", "cut-at.3.120.100.4567.9", "x"] {

@@ -1,7 +1,7 @@
 //! Sequence numbers of producers: 31 bits that go round.
 
 /// That of a batch without one: only a coordinator writes such batches for a producer.
-pub(crate) const NO_SEQUENCE: i32 = -1;
+const NO_SEQUENCE: i32 = -1;
 
 /// The sequence number after `sequence`; after the greatest comes 0.
 pub(crate) fn after(sequence: i32) -> i32 {
@@ -14,7 +14,7 @@ pub(crate) fn advance(sequence: i32, count: i32) -> i32 {
 }
 
 /// The sequence number `count` before.
-pub(crate) fn go_back(sequence: i32, count: i32) -> i32 {
+pub(super) fn go_back(sequence: i32, count: i32) -> i32 {
     if sequence == NO_SEQUENCE { NO_SEQUENCE } else { sequence.wrapping_sub(count) & i32::MAX }
 }
 

@@ -7,14 +7,14 @@
 use bytes::{Buf, BufMut};
 
 use super::state::Kept;
-use super::state_manager::Producers;
+use super::state_manager::ProducerStateManager;
 
 const VERSION: i16 = 1;
 const HEADER: usize = 2 + 4;
 const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
 /// The snapshot of what the producers sent last.
-pub(crate) fn encode(producers: &Producers) -> Vec<u8> {
+pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
     let all = producers.kept();
     let mut body = Vec::with_capacity(4 + all.len() * ENTRY);
     body.put_u32(u32::try_from(all.len()).unwrap_or(u32::MAX));
@@ -36,7 +36,7 @@ pub(crate) fn encode(producers: &Producers) -> Vec<u8> {
 }
 
 /// Reads a snapshot; None if it is not whole.
-pub(crate) fn decode(mut bytes: &[u8]) -> Option<Producers> {
+pub(crate) fn decode(mut bytes: &[u8]) -> Option<ProducerStateManager> {
     if bytes.len() < HEADER + 4 || bytes.get_i16() != VERSION {
         return None;
     }
@@ -47,7 +47,7 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Option<Producers> {
     if bytes.len() != count.checked_mul(ENTRY)? {
         return None;
     }
-    let mut producers = Producers::default();
+    let mut producers = ProducerStateManager::default();
     while bytes.has_remaining() {
         producers.restore(&decode_entry(&mut bytes));
     }
@@ -71,8 +71,8 @@ fn decode_entry(bytes: &mut &[u8]) -> Kept {
 mod tests {
     use super::*;
 
-    fn producers() -> Producers {
-        let mut producers = Producers::default();
+    fn producers() -> ProducerStateManager {
+        let mut producers = ProducerStateManager::default();
         for (producer_id, open) in [(9, Some(4)), (3, None)] {
             producers.restore(&Kept {
                 producer_id,
@@ -96,7 +96,7 @@ mod tests {
         let bytes = encode(&producers());
         assert_eq!(decode(&bytes).unwrap().kept(), producers().kept());
         assert_eq!(decode(&bytes).unwrap().open().map(|open| open.0).collect::<Vec<_>>(), [4]);
-        assert_eq!(decode(&encode(&Producers::default())).unwrap().kept(), []);
+        assert_eq!(decode(&encode(&ProducerStateManager::default())).unwrap().kept(), []);
     }
 
     #[test]

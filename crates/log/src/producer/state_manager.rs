@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::end_marker::{EndMarker, MarkerKind};
 use super::state::{Kept, Producer, Sequenced, Verdict};
-use super::verification::Unverified;
+use super::verification::PendingVerifications;
 use crate::segment::transaction_index::{Aborted, Entry};
 use crate::{LogError, Origin};
 
 /// Producers that a partition remembers; whoever writes may name as many ids as it likes.
-pub(crate) const MOST: usize = 100_000;
+pub(super) const MOST: usize = 100_000;
 
 /// So many are forgotten when there is room for no more.
 const FORGOTTEN_AT_ONCE: usize = MOST / 10;
@@ -42,21 +42,21 @@ pub(crate) struct Ended {
 
 /// The producers of one partition.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Producers {
+pub(crate) struct ProducerStateManager {
     by_id: HashMap<i64, Producer>,
     /// Whose transactions are open, by their first offsets.
     open: BTreeMap<i64, i64>,
-    unverified: Unverified,
+    verifications: PendingVerifications,
 }
 
-impl Producers {
+impl ProducerStateManager {
     /// Decides about a batch. A producer that is not known may begin anywhere, since it may have been
     /// forgotten; not above what it sent before and is to send again.
     pub(crate) fn check(&self, batch: &Sequenced, origin: Origin) -> Result<Verdict, LogError> {
         let known = self.by_id.get(&batch.producer_id);
         let verdict = known.map_or(Ok(Verdict::New), |producer| producer.check(batch, origin))?;
         if verdict == Verdict::New && origin != Origin::Coordinator {
-            self.unverified.check(batch)?;
+            self.verifications.check(batch)?;
         }
         Ok(verdict)
     }
@@ -72,7 +72,7 @@ impl Producers {
         self.check_epoch(producer_id, epoch)?;
         let known = self.by_id.get(&producer_id);
         if !known.is_some_and(|producer| producer.open.is_some() && producer.epoch == epoch) {
-            self.unverified.note(producer_id, epoch, first, now_ms);
+            self.verifications.note(producer_id, epoch, first, now_ms);
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl Producers {
     /// Remembers a batch that is in the log; true if a transaction begins with it.
     pub(crate) fn record(&mut self, batch: Sequenced, now_ms: i64) -> bool {
         if batch.is_transactional {
-            self.unverified.forget(batch.producer_id);
+            self.verifications.forget(batch.producer_id);
         }
         let producer = self.entry(batch.producer_id, batch.epoch, now_ms);
         let begins = producer.record(batch, now_ms);
@@ -117,7 +117,7 @@ impl Producers {
 
     /// Takes a marker that is in the log.
     pub(crate) fn end(&mut self, marker: &EndMarker, offset: i64, timestamp: i64, now_ms: i64) {
-        self.unverified.forget(marker.producer_id);
+        self.verifications.forget(marker.producer_id);
         let producer = self.entry(marker.producer_id, marker.producer_epoch, now_ms);
         let open = producer.open;
         producer.end(marker, offset, timestamp, now_ms);
@@ -164,7 +164,7 @@ impl Producers {
 
     /// Forgets producers that have been silent for so long; never one whose transaction is open.
     pub(crate) fn expire(&mut self, now_ms: i64, after_ms: i64) {
-        self.unverified.expire(now_ms, after_ms);
+        self.verifications.expire(now_ms, after_ms);
         self.by_id.retain(|_, producer| {
             producer.open.is_some() || now_ms.saturating_sub(producer.seen_ms) < after_ms
         });
@@ -238,15 +238,15 @@ mod tests {
         EndMarker { producer_id, producer_epoch, kind: MarkerKind::Abort, coordinator_epoch }
     }
 
-    fn after_batches(batches: &[Sequenced]) -> Producers {
-        let mut producers = Producers::default();
+    fn after_batches(batches: &[Sequenced]) -> ProducerStateManager {
+        let mut producers = ProducerStateManager::default();
         for batch in batches {
             producers.record(*batch, 0);
         }
         producers
     }
 
-    fn check(producers: &Producers, batch: &Sequenced) -> Result<Verdict, LogError> {
+    fn check(producers: &ProducerStateManager, batch: &Sequenced) -> Result<Verdict, LogError> {
         producers.check(batch, Origin::Client)
     }
 
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn what_came_before_a_snapshot_is_known_without_its_offsets() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerStateManager::default();
         producers.restore(&after_batches(&[batch(0, 10, 5, 100)]).kept()[0]);
         let unknown = Verdict::Duplicate { base_offset: -1, last_offset: 104, timestamp: -1 };
         assert_eq!(check(&producers, &batch(0, 5, 5, 0)).unwrap(), unknown);
@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_transaction_begins_with_its_first_batch_and_ends_with_a_marker() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerStateManager::default();
         assert!(producers.record(part(7, 0, 10), 0));
         assert!(!producers.record(part(7, 1, 11), 0));
         assert!(producers.record(part(8, 0, 12), 0));
@@ -401,7 +401,7 @@ mod tests {
 
     #[test]
     fn those_silent_for_longest_make_room_and_no_open_transaction_does() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerStateManager::default();
         let plain = |producer_id| Sequenced { producer_id, ..batch(0, 0, 1, producer_id) };
         producers.record(part(0, 0, 0), 0);
         let most = i64::try_from(MOST).unwrap();

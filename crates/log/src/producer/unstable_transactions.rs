@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::partition::positions::Mark;
+use crate::segment::end::LogPosition;
 
 /// The oldest transaction that is open in a partition (rule L8).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,18 +21,18 @@ pub struct OpenTransaction {
 #[derive(Clone, Copy, Debug)]
 struct Held {
     transaction: OpenTransaction,
-    first: Mark,
+    first: LogPosition,
     /// Offset of the marker that has ended it.
     ended_at: Option<i64>,
 }
 
 /// The transactions that are not settled, by their first offsets.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Unsettled(BTreeMap<i64, Held>);
+pub(crate) struct UnstableTransactions(BTreeMap<i64, Held>);
 
-impl Unsettled {
+impl UnstableTransactions {
     /// `first` is where its first batch lies.
-    pub(crate) fn begin(&mut self, transaction: OpenTransaction, first: Mark) {
+    pub(crate) fn begin(&mut self, transaction: OpenTransaction, first: LogPosition) {
         self.0.insert(transaction.first_offset, Held { transaction, first, ended_at: None });
     }
 
@@ -43,7 +43,7 @@ impl Unsettled {
     }
 
     /// Forgets those whose marker lies below `shown`; the answer is where the first of the others begins.
-    pub(crate) fn settle(&mut self, shown: i64) -> Option<Mark> {
+    pub(crate) fn settle(&mut self, shown: i64) -> Option<LogPosition> {
         while let Some(first) = self.0.first_entry() {
             if first.get().ended_at.is_none_or(|marker| marker >= shown) {
                 return Some(first.get().first);
@@ -63,34 +63,34 @@ impl Unsettled {
 mod tests {
     use super::*;
 
-    fn begin(unsettled: &mut Unsettled, producer_id: i64, first_offset: i64) {
+    fn begin(unstable: &mut UnstableTransactions, producer_id: i64, first_offset: i64) {
         let transaction =
             OpenTransaction { producer_id, producer_epoch: 0, first_offset, since_ms: 5 };
-        unsettled.begin(transaction, Mark::start(first_offset));
+        unstable.begin(transaction, LogPosition::start(first_offset));
     }
 
     #[test]
     fn a_transaction_holds_until_its_marker_is_shown() {
-        let mut unsettled = Unsettled::default();
-        begin(&mut unsettled, 1, 10);
-        begin(&mut unsettled, 2, 12);
-        assert_eq!(unsettled.oldest_open().unwrap().producer_id, 1);
-        unsettled.end(10, 15);
-        assert_eq!(unsettled.settle(15), Some(Mark::start(10)), "its marker is not shown");
-        assert_eq!(unsettled.oldest_open().unwrap().producer_id, 2);
-        assert_eq!(unsettled.settle(16), Some(Mark::start(12)));
-        unsettled.end(12, 16);
-        assert_eq!((unsettled.settle(17), unsettled.oldest_open()), (None, None));
+        let mut unstable = UnstableTransactions::default();
+        begin(&mut unstable, 1, 10);
+        begin(&mut unstable, 2, 12);
+        assert_eq!(unstable.oldest_open().unwrap().producer_id, 1);
+        unstable.end(10, 15);
+        assert_eq!(unstable.settle(15), Some(LogPosition::start(10)), "its marker is not shown");
+        assert_eq!(unstable.oldest_open().unwrap().producer_id, 2);
+        assert_eq!(unstable.settle(16), Some(LogPosition::start(12)));
+        unstable.end(12, 16);
+        assert_eq!((unstable.settle(17), unstable.oldest_open()), (None, None));
     }
 
     #[test]
     fn one_that_ended_waits_for_an_older_one_and_no_longer() {
-        let mut unsettled = Unsettled::default();
-        begin(&mut unsettled, 1, 10);
-        begin(&mut unsettled, 2, 12);
-        unsettled.end(12, 13);
-        assert_eq!(unsettled.settle(14), Some(Mark::start(10)));
-        unsettled.end(10, 14);
-        assert_eq!(unsettled.settle(15), None);
+        let mut unstable = UnstableTransactions::default();
+        begin(&mut unstable, 1, 10);
+        begin(&mut unstable, 2, 12);
+        unstable.end(12, 13);
+        assert_eq!(unstable.settle(14), Some(LogPosition::start(10)));
+        unstable.end(10, 14);
+        assert_eq!(unstable.settle(15), None);
     }
 }

@@ -20,9 +20,9 @@ struct Lowest {
 
 /// The lowest sequence number that each producer sent since it last had a batch or a marker in the log.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Unverified(HashMap<i64, Lowest>);
+pub(crate) struct PendingVerifications(HashMap<i64, Lowest>);
 
-impl Unverified {
+impl PendingVerifications {
     /// Notes a batch. A new epoch begins anew; what an older one sends changes nothing.
     pub(crate) fn note(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) {
         if self.0.len() >= MOST && !self.0.contains_key(&producer_id) {
@@ -78,40 +78,40 @@ mod tests {
 
     #[test]
     fn no_batch_goes_before_a_lower_one_that_is_to_come_again() {
-        let mut unverified = Unverified::default();
-        unverified.note(7, 0, 4, 0);
-        unverified.note(7, 0, 2, 0);
-        unverified.note(7, 0, 6, 0);
+        let mut verifications = PendingVerifications::default();
+        verifications.note(7, 0, 4, 0);
+        verifications.note(7, 0, 2, 0);
+        verifications.note(7, 0, 6, 0);
         assert!(matches!(
-            unverified.check(&batch(7, 4)),
+            verifications.check(&batch(7, 4)),
             Err(LogError::OutOfOrderSequence { producer_id: 7, expected: 2, found: 4 })
         ));
-        unverified.check(&batch(7, 2)).unwrap();
-        unverified.check(&batch(8, 4)).unwrap();
-        unverified.forget(7);
-        unverified.check(&batch(7, 4)).unwrap();
+        verifications.check(&batch(7, 2)).unwrap();
+        verifications.check(&batch(8, 4)).unwrap();
+        verifications.forget(7);
+        verifications.check(&batch(7, 4)).unwrap();
     }
 
     #[test]
     fn a_new_epoch_begins_anew() {
-        let mut unverified = Unverified::default();
-        unverified.note(7, 1, 2, 0);
-        unverified.note(7, 2, 5, 0);
-        unverified.note(7, 1, 0, 0);
-        unverified.check(&batch(7, 5)).unwrap();
-        assert!(unverified.check(&batch(7, 6)).is_err());
+        let mut verifications = PendingVerifications::default();
+        verifications.note(7, 1, 2, 0);
+        verifications.note(7, 2, 5, 0);
+        verifications.note(7, 1, 0, 0);
+        verifications.check(&batch(7, 5)).unwrap();
+        assert!(verifications.check(&batch(7, 6)).is_err());
     }
 
     #[test]
     fn they_are_bounded_and_expire() {
-        let mut unverified = Unverified::default();
+        let mut verifications = PendingVerifications::default();
         let most = i64::try_from(MOST).unwrap();
-        (0..most).for_each(|id| unverified.note(id, 0, 0, id));
-        unverified.note(0, 0, 0, 0);
-        assert_eq!(unverified.0.len(), MOST, "it is known");
-        unverified.expire(most, 2);
-        assert_eq!(unverified.0.len(), 1);
-        (0..=most).for_each(|id| unverified.note(id, 0, 0, 0));
-        assert!(unverified.0.len() <= MOST);
+        (0..most).for_each(|id| verifications.note(id, 0, 0, id));
+        verifications.note(0, 0, 0, 0);
+        assert_eq!(verifications.0.len(), MOST, "it is known");
+        verifications.expire(most, 2);
+        assert_eq!(verifications.0.len(), 1);
+        (0..=most).for_each(|id| verifications.note(id, 0, 0, 0));
+        assert!(verifications.0.len() <= MOST);
     }
 }

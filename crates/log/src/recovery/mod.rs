@@ -4,6 +4,8 @@
 //! by its indexes; where they are missing it is read whole, and a broken batch in it is an error. The
 //! last one is read whole after a crash and cut behind its last whole batch, but not below the recovery
 //! point: what was synced is not torn. When this returns, everything found is on stable storage.
+//!
+//! Uses `disk`, `segment` and `producer` to rebuild the state of a `partition`.
 
 mod producer_state;
 pub(crate) mod progress;
@@ -16,11 +18,11 @@ use crate::LogError;
 use crate::disk::atomic_file::{self, UNFINISHED};
 use crate::disk::file_name::{self, FileKind};
 use crate::partition::checkpoint::Place;
-use crate::partition::leader_epochs::Epochs;
-use crate::partition::positions::Mark;
-use crate::producer::state_manager::Producers;
-use crate::producer::unstable_transactions::Unsettled;
+use crate::partition::leader_epochs::LeaderEpochs;
+use crate::producer::state_manager::ProducerStateManager;
+use crate::producer::unstable_transactions::UnstableTransactions;
 use crate::segment::Segment;
+use crate::segment::end::LogPosition;
 use segment::{Rebuilt, Tail, open_indexed, rebuild};
 
 /// How the log ended last time.
@@ -31,7 +33,7 @@ pub(crate) enum Ended {
     /// Killed, or the power went.
     Uncleanly,
     /// What lies behind the mark is to go.
-    Cut(Mark),
+    Cut(LogPosition),
 }
 
 /// A partition as it was found.
@@ -40,9 +42,9 @@ pub(crate) struct Recovered {
     /// Oldest first; the last one is the active one.
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) log_start: i64,
-    pub(crate) epochs: Epochs,
-    pub(crate) producers: Producers,
-    pub(crate) unsettled: Unsettled,
+    pub(crate) epochs: LeaderEpochs,
+    pub(crate) producers: ProducerStateManager,
+    pub(crate) unstable: UnstableTransactions,
     /// How far it was compacted, as far as that is known.
     pub(crate) cleaned_to: Option<i64>,
     /// False if the last segment had to be read whole.
@@ -75,16 +77,19 @@ pub(crate) fn recover(
     let bases = clear(place, log_start)?;
     let reading = Reading { interval, holes_below: place.read_compaction_point()? };
     let Opened { segments, clean, batches_cut } = open_segments(place, &bases, reading, ended)?;
-    let log_end = segments.last().map_or(0, |segment| segment.tip().next_offset);
+    let log_end = segments.last().map_or(0, |segment| segment.segment_end().next_offset);
     if log_end < log_start {
-        return Err(missing(place, format!("it ends at {log_end}, below its start {log_start}")));
+        return Err(LogError::damaged(
+            &place.dir,
+            format!("it ends at {log_end}, below its start {log_start}"),
+        ));
     }
     if matches!(ended, Ended::Cut(_)) || epochs.passes(log_end) {
         epochs.begin(log_end);
         place.put_epochs(&epochs)?;
     }
     let producers = producer_state::load(place, &segments, log_end, now_ms)?;
-    let unsettled = producer_state::open_transactions(&segments, &producers, now_ms)?;
+    let unstable = producer_state::open_transactions(&segments, &producers, now_ms)?;
     let cleaned_to = place.settle_cleaned(log_end)?;
     place.forget_cut()?;
     site!("recovered.folder", place.sync_dir())?;
@@ -93,7 +98,7 @@ pub(crate) fn recover(
         log_start,
         epochs,
         producers,
-        unsettled,
+        unstable,
         cleaned_to,
         clean,
         batches_cut,
@@ -116,9 +121,9 @@ fn clear(place: &Place, log_start: i64) -> Result<Vec<i64>, LogError> {
         Some(first) => {
             let reason =
                 format!("its first segment begins at {first}, its log start is {log_start}");
-            return Err(missing(place, reason));
+            return Err(LogError::damaged(&place.dir, reason));
         }
-        None => return Err(missing(place, "it has no segment".to_owned())),
+        None => return Err(LogError::damaged(&place.dir, "it has no segment".to_owned())),
     }
     for (offset, kind) in files {
         if kind != FileKind::Snapshot && !bases.contains(&offset) {
@@ -196,13 +201,15 @@ fn open_closed(place: &Place, base: i64, next: i64, reading: Reading) -> Result<
             segment
         }
     };
-    let tip = segment.tip();
-    if tip.next_offset == next {
+    let segment_end = segment.segment_end();
+    if segment_end.next_offset == next {
         return Ok(segment);
     }
-    let end = tip.next_offset;
-    Err(segment
-        .damaged(tip.size, format!("it ends at offset {end}, the next segment begins at {next}")))
+    let end = segment_end.next_offset;
+    Err(segment.damaged(
+        segment_end.size,
+        format!("it ends at offset {end}, the next segment begins at {next}"),
+    ))
 }
 
 fn read(place: &Place, base: i64, reading: Reading, tail: Tail) -> Result<Rebuilt, LogError> {
@@ -220,7 +227,7 @@ fn open_active(
     let fs = place.fs.as_ref();
     if let Ended::Cleanly { log_end } = ended
         && let Some(segment) = open_indexed(fs, &place.dir, base)?
-        && segment.tip().next_offset == log_end
+        && segment.segment_end().next_offset == log_end
     {
         return Ok((Rebuilt { segment, batches_cut: false }, true));
     }
@@ -233,17 +240,15 @@ fn open_active(
     let rebuilt = read(place, base, reading, tail)?;
     let segment = &rebuilt.segment;
     match ended {
-        Ended::Cleanly { log_end } if segment.tip().next_offset != log_end => {
-            let tip = segment.tip();
-            let end = tip.next_offset;
-            Err(segment
-                .damaged(tip.size, format!("it ends at offset {end}, it was closed at {log_end}")))
+        Ended::Cleanly { log_end } if segment.segment_end().next_offset != log_end => {
+            let segment_end = segment.segment_end();
+            let end = segment_end.next_offset;
+            Err(segment.damaged(
+                segment_end.size,
+                format!("it ends at offset {end}, it was closed at {log_end}"),
+            ))
         }
         Ended::Cleanly { .. } => Ok((rebuilt, true)),
         Ended::Uncleanly | Ended::Cut(_) => Ok((rebuilt, false)),
     }
-}
-
-fn missing(place: &Place, reason: String) -> LogError {
-    LogError::Damaged { path: place.dir.clone(), position: 0, reason }
 }

@@ -8,14 +8,14 @@ use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::file_name::{self, FileKind};
 use crate::partition::checkpoint::Place;
-use crate::partition::positions::Mark;
 use crate::producer::end_marker::{EndMarker, MarkerKind};
 use crate::producer::snapshot;
 use crate::producer::state::Sequenced;
-use crate::producer::state_manager::Producers;
-use crate::producer::unstable_transactions::{OpenTransaction, Unsettled};
+use crate::producer::state_manager::ProducerStateManager;
+use crate::producer::unstable_transactions::{OpenTransaction, UnstableTransactions};
 use crate::recovery;
 use crate::segment::Segment;
+use crate::segment::end::LogPosition;
 use crate::segment::scan::Step;
 use crate::segment::transaction_index::Entry;
 
@@ -26,7 +26,7 @@ pub(crate) fn load(
     segments: &[Arc<Segment>],
     log_end: i64,
     now_ms: i64,
-) -> Result<Producers, LogError> {
+) -> Result<ProducerStateManager, LogError> {
     let snapshots = whole_snapshots(place, segments, log_end)?;
     let unindexed = without_transaction_index(segments)?;
     let mut later = segments.iter().skip(1).map(|segment| segment.base_offset);
@@ -39,7 +39,7 @@ pub(crate) fn load(
     let known = if snapshots.contains(&from) { read_snapshot(place, from)? } else { None };
     let mut producers = known.unwrap_or_default();
     for (number, segment) in segments.iter().enumerate() {
-        let (base, end) = (segment.base_offset, segment.tip().next_offset);
+        let (base, end) = (segment.base_offset, segment.segment_end().next_offset);
         if base > from && !snapshots.contains(&base) {
             place.put_snapshot(&producers, base)?;
         }
@@ -57,7 +57,7 @@ fn without_transaction_index(segments: &[Arc<Segment>]) -> Result<Vec<i64>, LogE
     let mut found = Vec::new();
     for segment in segments {
         let base = segment.base_offset;
-        if !segment.transactions.is_whole(base, segment.tip().next_offset)? {
+        if !segment.transactions.is_whole(base, segment.segment_end().next_offset)? {
             found.push(base);
         }
     }
@@ -82,7 +82,7 @@ fn put_transaction_index(
 fn replay(
     segment: &Segment,
     from: i64,
-    producers: &mut Producers,
+    producers: &mut ProducerStateManager,
     now_ms: i64,
 ) -> Result<Vec<Entry>, LogError> {
     let mut aborted = Vec::new();
@@ -135,7 +135,7 @@ fn whole_snapshots(
     Ok(whole)
 }
 
-fn read_snapshot(place: &Place, offset: i64) -> Result<Option<Producers>, LogError> {
+fn read_snapshot(place: &Place, offset: i64) -> Result<Option<ProducerStateManager>, LogError> {
     let path = file_name::path(&place.dir, offset, FileKind::Snapshot);
     let content = atomic_file::read(place.fs.as_ref(), &path)?;
     Ok(content.as_deref().and_then(snapshot::decode))
@@ -143,34 +143,41 @@ fn read_snapshot(place: &Place, offset: i64) -> Result<Option<Producers>, LogErr
 
 /// Where the open transactions of a partition begin. All that was found is shown, so those that have ended
 /// are settled.
-pub(crate) fn open_transactions(
+pub(super) fn open_transactions(
     segments: &[Arc<Segment>],
-    producers: &Producers,
+    producers: &ProducerStateManager,
     now_ms: i64,
-) -> Result<Unsettled, LogError> {
-    let mut unsettled = Unsettled::default();
+) -> Result<UnstableTransactions, LogError> {
+    let mut unstable = UnstableTransactions::default();
     for (first_offset, producer_id, producer) in producers.open() {
         let (first, since_ms) = begin(segments, first_offset, producer.seen_ms.min(now_ms))?;
         let producer_epoch = producer.epoch;
         let transaction = OpenTransaction { producer_id, producer_epoch, first_offset, since_ms };
-        unsettled.begin(transaction, first);
+        unstable.begin(transaction, first);
     }
-    Ok(unsettled)
+    Ok(unstable)
 }
 
 /// Where the first batch at or behind `offset` lies, and when it came as far as its time tells; `seen_ms`
 /// where it is gone or bears none.
-fn begin(segments: &[Arc<Segment>], offset: i64, seen_ms: i64) -> Result<(Mark, i64), LogError> {
+fn begin(
+    segments: &[Arc<Segment>],
+    offset: i64,
+    seen_ms: i64,
+) -> Result<(LogPosition, i64), LogError> {
     let after = segments.partition_point(|segment| segment.base_offset <= offset);
     let holder = after.checked_sub(1).and_then(|at| segments.get(at));
-    let Some(segment) = holder else { return Ok((Mark::start(offset), seen_ms)) };
+    let Some(segment) = holder else { return Ok((LogPosition::start(offset), seen_ms)) };
     let segment_base = segment.base_offset;
     Ok(match segment.find(offset)? {
         Some((header, position)) => {
             let time = header.max_timestamp;
             let since = if time < 0 { seen_ms } else { time.min(seen_ms) };
-            (Mark { offset, segment: segment_base, position }, since)
+            (LogPosition { offset, segment: segment_base, position }, since)
         }
-        None => (Mark { offset, segment: segment_base, position: segment.tip().size }, seen_ms),
+        None => (
+            LogPosition { offset, segment: segment_base, position: segment.segment_end().size },
+            seen_ms,
+        ),
     })
 }

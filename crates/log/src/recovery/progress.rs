@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 /// Counts while [`Log::open_observed`](crate::Log::open_observed) runs, and what it found once it is
 /// done.
 #[derive(Debug, Default)]
-pub struct Opening {
+pub struct RecoveryProgress {
     partitions: AtomicUsize,
     opened: AtomicUsize,
     unclean: AtomicUsize,
@@ -27,7 +27,7 @@ pub(crate) enum Found {
     Offline,
 }
 
-impl Opening {
+impl RecoveryProgress {
     /// Partitions that the data directory names; 0 until that is known.
     pub fn partitions(&self) -> usize {
         self.partitions.load(Ordering::Relaxed)

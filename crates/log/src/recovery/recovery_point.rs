@@ -42,7 +42,7 @@ pub(crate) fn parse(content: &[u8]) -> Option<i64> {
 
 impl Place {
     /// The offset below which everything was synced; 0 where that is not known.
-    pub(crate) fn read_recovery_point(&self) -> Result<i64, LogError> {
+    pub(super) fn read_recovery_point(&self) -> Result<i64, LogError> {
         let path = self.dir.join(FILE);
         let Some(content) = atomic_file::read(self.fs.as_ref(), &path)? else { return Ok(0) };
         Ok(parse(&content).unwrap_or_else(|| {
@@ -79,7 +79,7 @@ impl Partition {
     }
 
     pub(crate) fn write_recovery_point(&self, writer: &mut Writer, now_ms: i64) {
-        let offset = self.marks().synced.offset;
+        let offset = self.positions().synced.offset;
         if writer.recovery_point.is_some_and(|written| written.offset == offset) {
             return;
         }

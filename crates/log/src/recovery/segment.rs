@@ -11,7 +11,7 @@ use crate::disk::file_name::{self, FileKind};
 use crate::disk::fs::{File, FileSystem, OpenMode};
 use crate::disk::sync_on_open::{copy_from, settle};
 use crate::segment::Segment;
-use crate::segment::end::{IndexPoint, Tip};
+use crate::segment::end::{IndexPoint, SegmentEnd};
 use crate::segment::scan::{Depth, Scan, Step};
 use crate::segment::{offset_index, time_index};
 
@@ -35,7 +35,7 @@ pub(crate) struct Rebuilt {
 
 /// Opens a segment that was finished, reading only the headers behind the last index entry. None if
 /// the indexes are missing or do not fit the data.
-pub(crate) fn open_indexed(
+pub(super) fn open_indexed(
     fs: &dyn FileSystem,
     dir: &Path,
     base_offset: i64,
@@ -46,46 +46,47 @@ pub(crate) fn open_indexed(
             return Ok(None);
         }
     }
-    let Some(segment) = Segment::indexed(fs, dir, base_offset, Tip::new(base_offset))? else {
+    let Some(segment) = Segment::indexed(fs, dir, base_offset, SegmentEnd::new(base_offset))?
+    else {
         return Ok(None);
     };
-    let tip = indexed_tip(&segment)?;
-    Ok(tip.map(|tip| {
-        segment.set_tip(tip);
+    let segment_end = indexed_tip(&segment)?;
+    Ok(segment_end.map(|segment_end| {
+        segment.set_tip(segment_end);
         segment
     }))
 }
 
-/// The tip by the indexes and the headers behind their last entry; None if they contradict each other.
-fn indexed_tip(segment: &Segment) -> Result<Option<Tip>, LogError> {
+/// The end according to the indexes and the headers after their last entry; None if they contradict each other.
+fn indexed_tip(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
     let len = segment.file().len().map_err(LogError::io("read", segment.path()))?;
-    let mut tip = Tip::new(segment.base_offset);
+    let mut segment_end = SegmentEnd::new(segment.base_offset);
     if let Some((last_offset, position)) = segment.offset_index.last()? {
         // An entry never points to the first batch; zeros are what a lost sector leaves.
         if position == 0 || !ends_at(segment, position, len, last_offset) {
             return Ok(None);
         }
-        tip.size = position;
-        tip.indexed_to = position;
+        segment_end.size = position;
+        segment_end.indexed_to = position;
     }
     match segment.time_index.last()? {
-        Some(greatest) => tip.greatest = greatest,
+        Some(greatest) => segment_end.greatest = greatest,
         // Lost, or no record bears a time: only the data tells.
-        None if tip.size > 0 => return Ok(None),
+        None if segment_end.size > 0 => return Ok(None),
         None => {}
     }
     let mut scan =
-        Scan::new(segment.path(), segment.file().as_ref(), Depth::Headers, tip.size, len);
+        Scan::new(segment.path(), segment.file().as_ref(), Depth::Headers, segment_end.size, len);
     loop {
         match scan.step()? {
             Step::Batch { header, .. } => {
-                tip.take(&header, u64::MAX);
+                segment_end.take(&header, u64::MAX);
             }
             Step::End => break,
             Step::Broken { .. } => return Ok(None),
         }
     }
-    Ok((tip.greatest.last_offset <= tip.next_offset).then_some(tip))
+    Ok((segment_end.greatest.last_offset <= segment_end.next_offset).then_some(segment_end))
 }
 
 fn ends_at(segment: &Segment, position: u64, len: u64, last_offset: i64) -> bool {
@@ -95,7 +96,7 @@ fn ends_at(segment: &Segment, position: u64, len: u64, last_offset: i64) -> bool
 
 /// Reads a segment whole, checks every batch and writes its indexes anew. Data and indexes are synced;
 /// their names once the folder was. Batches may be missing below `holes_below`.
-pub(crate) fn rebuild(
+pub(super) fn rebuild(
     fs: &dyn FileSystem,
     dir: &Path,
     base_offset: i64,
@@ -111,11 +112,11 @@ pub(crate) fn rebuild(
     found.check(&path, tail)?;
     let mut batches_cut = false;
     if let Some((position, reason)) = &found.broken {
-        batches_cut = scan.holds_batch(position + 1, found.tip.next_offset)?;
+        batches_cut = scan.holds_batch(position + 1, found.segment_end.next_offset)?;
         if batches_cut {
             let aside = file_name::path(dir, base_offset, FileKind::Cut);
             keep_aside(fs, &path, file.as_ref(), *position, &aside)?;
-            let (bytes, offset) = (len - position, found.tip.next_offset);
+            let (bytes, offset) = (len - position, found.segment_end.next_offset);
             warn!(path = %path.display(), position, bytes, offset, reason, kept = %aside.display(), "a broken batch above the recovery point was cut, and whole ones behind it: they are kept aside");
         } else {
             warn!(path = %path.display(), position, len, reason, "cut the torn end of a segment");
@@ -124,10 +125,8 @@ pub(crate) fn rebuild(
     }
     settle(fs, &path, file.as_ref())?;
     write_indexes(fs, dir, base_offset, &found)?;
-    let segment = Segment::indexed(fs, dir, base_offset, found.tip)?.ok_or_else(|| {
-        let reason = "its indexes could not be written anew".to_owned();
-        LogError::Damaged { path, position: 0, reason }
-    })?;
+    let segment = Segment::indexed(fs, dir, base_offset, found.segment_end)?
+        .ok_or_else(|| LogError::damaged(&path, "its indexes could not be written anew"))?;
     // What it says may be of batches that were cut.
     segment.transactions.forget();
     Ok(Rebuilt { segment, batches_cut })
@@ -146,7 +145,7 @@ fn keep_aside(
 }
 
 struct Found {
-    tip: Tip,
+    segment_end: SegmentEnd,
     points: Vec<IndexPoint>,
     broken: Option<(u64, String)>,
 }
@@ -154,7 +153,7 @@ struct Found {
 impl Found {
     /// Refuses a segment that ends, or is broken, below what was synced of it.
     fn check(&self, path: &Path, tail: Tail) -> Result<(), LogError> {
-        let end = self.tip.next_offset;
+        let end = self.segment_end.next_offset;
         let reason = match (&self.broken, tail) {
             (Some((_, reason)), Tail::Refuse) => reason.clone(),
             (Some((_, reason)), Tail::CutFrom(synced)) if end < synced => {
@@ -165,7 +164,7 @@ impl Found {
             }
             _ => return Ok(()),
         };
-        Err(LogError::Damaged { path: path.to_owned(), position: self.tip.size, reason })
+        Err(LogError::Damaged { path: path.to_owned(), position: self.segment_end.size, reason })
     }
 }
 
@@ -175,16 +174,19 @@ fn read_whole(
     interval: u64,
     holes_below: i64,
 ) -> Result<Found, LogError> {
-    let mut found = Found { tip: Tip::new(base_offset), points: Vec::new(), broken: None };
+    let mut found =
+        Found { segment_end: SegmentEnd::new(base_offset), points: Vec::new(), broken: None };
     loop {
         match scan.step()? {
-            Step::Batch { header, position } if !follows(&header, &found.tip, holes_below) => {
-                let due = found.tip.next_offset;
+            Step::Batch { header, position }
+                if !follows(&header, &found.segment_end, holes_below) =>
+            {
+                let due = found.segment_end.next_offset;
                 let reason = format!("offset {} stands where {due} is due", header.base_offset);
                 found.broken = Some((position, reason));
             }
             Step::Batch { header, .. } => {
-                found.points.extend(found.tip.take(&header, interval));
+                found.points.extend(found.segment_end.take(&header, interval));
                 continue;
             }
             Step::End => {}
@@ -195,8 +197,8 @@ fn read_whole(
 }
 
 /// Whether a batch may stand there: it is the next one, or compaction took what lay between.
-fn follows(header: &BatchHeader, tip: &Tip, holes_below: i64) -> bool {
-    let due = tip.next_offset;
+fn follows(header: &BatchHeader, segment_end: &SegmentEnd, holes_below: i64) -> bool {
+    let due = segment_end.next_offset;
     header.base_offset == due || (due < header.base_offset && header.base_offset < holes_below)
 }
 
@@ -214,7 +216,7 @@ fn write_indexes(
         offsets.extend(offset_index::encode(base_offset, point.last_offset, point.position));
     }
     // As a finished segment ends: a power loss may bring the next one back, whose removal was not safe.
-    let end = std::iter::once(found.tip.greatest);
+    let end = std::iter::once(found.segment_end.greatest);
     for greatest in points.iter().map(|point| point.greatest).chain(end) {
         if greatest.timestamp > newest {
             newest = greatest.timestamp;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::hold::{self, Hold};
 use crate::counters;
 use crate::log::{Inner, Topic};
 use crate::retention::{Spare, retained};
+use crate::topic::hold::{self, Hold};
 use crate::{LogError, PartitionState, TopicConfig};
 
 impl Inner {

@@ -1,7 +1,7 @@
-//! Retention by time and size, and DeleteRecords: the log start moves up, then whole segments go.
+//! Retention by time and size, and DeleteRecords: the log start offset advances, then whole
+//! segments are deleted. Uses `partition` and `segment`, and takes the list of topics from `log`.
 
 mod break_holds;
-pub(crate) mod hold;
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl Partition {
         let expired = self.going(&segments, spare, &config, now_ms);
         let Some(next) = segments.get(expired).filter(|_| expired > 0) else { return Ok(0) };
         // Segments below the log start are left where their removal failed.
-        self.raise_log_start(next.base_offset.max(self.marks().log_start))?;
+        self.raise_log_start(next.base_offset.max(self.positions().log_start))?;
         drop(writer);
         Ok(expired)
     }
@@ -60,10 +60,10 @@ impl Partition {
     /// Whether all segments are over time or size and nothing in the active one is held: then it ends, so
     /// that it can be archived and can go. Records that somebody cannot see yet stay.
     fn all_go(&self, segments: &[Arc<Segment>], config: &TopicConfig, now_ms: i64) -> bool {
-        let marks = self.marks();
-        let held = hold::held_from(config, now_ms, self.place.index);
-        let holds = held.is_some_and(|from| from < marks.log_end.offset);
-        if holds || marks.stable.offset < marks.log_end.offset {
+        let positions = self.positions();
+        let held = crate::topic::hold::held_from(config, now_ms, self.place.index);
+        let holds = held.is_some_and(|from| from < positions.log_end.offset);
+        if holds || positions.stable.offset < positions.log_end.offset {
             return false;
         }
         let nothing = Kept { size: 0, greatest: -1 };
@@ -82,7 +82,7 @@ impl Partition {
     ) -> usize {
         let kept: Vec<Kept> = segments.iter().map(|segment| Kept::of(segment)).collect();
         let expired = expired(&kept, config, now_ms);
-        let held = || hold::held_from(config, now_ms, self.place.index);
+        let held = || crate::topic::hold::held_from(config, now_ms, self.place.index);
         let bounds = match spare {
             Spare::HeldAndUnarchived => [held(), self.archive_bound(config)],
             Spare::Held => [held(), None],
@@ -96,7 +96,7 @@ impl Partition {
     }
 
     /// Bytes that would go if nothing were held, sparing what else is to be spared.
-    pub(crate) fn kept_by_holds(&self, spare: Spare, now_ms: i64) -> u64 {
+    fn kept_by_holds(&self, spare: Spare, now_ms: i64) -> u64 {
         let config = self.config();
         if !config.cleanup.delete || config.holds.is_empty() || self.check_usable().is_err() {
             return 0;
@@ -108,7 +108,7 @@ impl Partition {
             _ => Spare::Held,
         };
         let kept = segments.get(going(with_holds)..going(spare)).unwrap_or_default();
-        kept.iter().map(|segment| segment.tip().size).sum()
+        kept.iter().map(|segment| segment.segment_end().size).sum()
     }
 
     /// DeleteRecords: moves the log start up to `before` (-1: to the high watermark) and returns it.
@@ -121,8 +121,8 @@ impl Partition {
         self.archive_first(before)?;
         let _writer = self.writer.lock();
         self.check_usable()?;
-        let marks = self.marks();
-        let (log_start, high_watermark) = (marks.log_start, marks.shown.offset);
+        let positions = self.positions();
+        let (log_start, high_watermark) = (positions.log_start, positions.shown.offset);
         let offset = if before == -1 { high_watermark } else { before };
         if offset < 0 || offset > high_watermark {
             return Err(LogError::OffsetOutOfRange { offset, log_start, log_end: high_watermark });
@@ -137,9 +137,9 @@ impl Partition {
     /// Archives what a removal below `before` would take, before the writer is held.
     fn archive_first(&self, before: i64) -> Result<(), LogError> {
         self.check_usable()?;
-        let marks = self.marks();
-        let offset = if before == -1 { marks.shown.offset } else { before };
-        if offset <= marks.log_start || offset > marks.shown.offset {
+        let positions = self.positions();
+        let offset = if before == -1 { positions.shown.offset } else { before };
+        if offset <= positions.log_start || offset > positions.shown.offset {
             return Ok(());
         }
         self.check_held(offset)?;
@@ -149,7 +149,7 @@ impl Partition {
     /// Refuses to remove records below `offset` that a hold keeps.
     pub(crate) fn check_held(&self, offset: i64) -> Result<(), LogError> {
         let config = self.config();
-        match hold::tightest(&config, now_ms(), self.place.index) {
+        match crate::topic::hold::tightest(&config, now_ms(), self.place.index) {
             Some((hold, from)) if from < offset => {
                 Err(LogError::Held { partition: self.place.name(), hold: hold.name.clone(), from })
             }
@@ -160,12 +160,12 @@ impl Partition {
     /// The caller holds the writer. The new start is safe on disk before anything goes, so that a crash
     /// never leaves a log that starts in a hole; nor may it lie above what a crash leaves.
     fn raise_log_start(&self, offset: i64) -> Result<(), LogError> {
-        if offset > self.marks().synced.offset {
+        if offset > self.positions().synced.offset {
             self.flush()?;
         }
         self.place.put_log_start(offset)?;
         // A start after a kill finds this, also if the folder cannot be synced now.
-        self.change(|marks| marks.log_start = offset);
+        self.change(|positions| positions.log_start = offset);
         let mut epochs = self.epochs.read().clone();
         epochs.cut_start(offset);
         self.place.put_epochs(&epochs)?;
@@ -201,8 +201,8 @@ pub(crate) fn retained(partitions: &[Arc<Partition>], spare: Spare, now_ms: i64)
 
 impl Kept {
     fn of(segment: &Segment) -> Self {
-        let tip = segment.tip();
-        Self { size: tip.size, greatest: tip.greatest.timestamp }
+        let segment_end = segment.segment_end();
+        Self { size: segment_end.size, greatest: segment_end.greatest.timestamp }
     }
 }
 

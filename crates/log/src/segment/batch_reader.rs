@@ -8,7 +8,7 @@ use crate::segment::Segment;
 /// Bytes read at a time; more where a batch is larger.
 const PIECE: u64 = 1 << 20;
 
-/// A walk over what the tip of a segment covers.
+/// A walk over the batches of a segment up to its end.
 #[derive(Debug)]
 pub(crate) struct BatchReader<'a> {
     segment: &'a Segment,
@@ -21,7 +21,7 @@ impl<'a> BatchReader<'a> {
     /// A walk from `position`, where a batch begins.
     pub(crate) fn new(segment: &'a Segment, position: u64) -> Self {
         let piece = batches(bytes::Bytes::new());
-        Self { segment, position, end: segment.tip().size, piece }
+        Self { segment, position, end: segment.segment_end().size, piece }
     }
 
     /// The next batch.

@@ -5,9 +5,25 @@ use highwater_protocol::records::BatchHeader;
 
 use super::time_index::Greatest;
 
+/// An offset and where it lies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct LogPosition {
+    pub(crate) offset: i64,
+    /// First offset of the segment.
+    pub(crate) segment: i64,
+    /// Position in the segment.
+    pub(crate) position: u64,
+}
+
+impl LogPosition {
+    pub(crate) fn start(offset: i64) -> Self {
+        Self { offset, segment: offset, position: 0 }
+    }
+}
+
 /// The end of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Tip {
+pub(crate) struct SegmentEnd {
     /// Bytes of whole batches.
     pub(crate) size: u64,
     /// The offset after the last record.
@@ -26,7 +42,7 @@ pub(crate) struct IndexPoint {
     pub(crate) greatest: Greatest,
 }
 
-impl Tip {
+impl SegmentEnd {
     /// That of an empty segment.
     pub(crate) fn new(base_offset: i64) -> Self {
         Self {

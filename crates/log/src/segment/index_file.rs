@@ -18,14 +18,14 @@ const NEAR: u64 = 256;
 
 /// A file of entries of `N` bytes. One thread appends, any may read.
 #[derive(Debug)]
-pub(crate) struct EntryFile<const N: usize> {
+pub(crate) struct IndexFile<const N: usize> {
     path: PathBuf,
     file: Arc<dyn File>,
     count: AtomicU64,
     allocated: AtomicU64,
 }
 
-impl<const N: usize> EntryFile<N> {
+impl<const N: usize> IndexFile<N> {
     /// Opens an existing file; None if its length is no multiple of an entry.
     pub(crate) fn open(fs: &dyn FileSystem, path: &Path) -> Result<Option<Self>, LogError> {
         let file = fs.open(path, OpenMode::Write).map_err(LogError::io("open", path))?;
@@ -43,14 +43,14 @@ impl<const N: usize> EntryFile<N> {
         self.count.load(Ordering::Acquire)
     }
 
-    /// The entry of that number, which must be below [`EntryFile::count`].
+    /// The entry of that number, which must be below [`IndexFile::count`].
     pub(crate) fn get(&self, number: u64) -> Result<[u8; N], LogError> {
         let mut entry = [0; N];
         self.fill(&mut entry, number)?;
         Ok(entry)
     }
 
-    /// Reads entries from that number on, all of which must be below [`EntryFile::count`].
+    /// Reads entries from that number on, all of which must be below [`IndexFile::count`].
     fn fill(&self, entries: &mut [u8], number: u64) -> Result<(), LogError> {
         let position = number * N as u64;
         let read =

@@ -1,4 +1,4 @@
-//! One segment: a file of batches and its indexes.
+//! A segment: one file of record batches and its indexes. Uses only `disk`.
 
 pub(crate) mod batch_reader;
 pub(crate) mod end;
@@ -17,11 +17,10 @@ use highwater_protocol::records::{Batch, BatchHeader, HEADER_SIZE};
 use parking_lot::Mutex;
 
 use crate::LogError;
-use crate::compaction::swap::CLEANED;
 use crate::disk::atomic_file::{self, with_ending};
-use crate::disk::file_name::{self, FileKind};
+use crate::disk::file_name::{self, CLEANED, FileKind};
 use crate::disk::fs::{File, FileSystem, OpenMode};
-use end::Tip;
+use end::SegmentEnd;
 use offset_index::OffsetIndex;
 use scan::{Depth, Scan};
 use time_index::{Greatest, TimeIndex};
@@ -41,13 +40,13 @@ pub(crate) struct Stamped {
 /// What an append changes, as it was before.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct State {
-    pub(crate) tip: Tip,
+    pub(crate) segment_end: SegmentEnd,
     offsets: u64,
     times: u64,
     aborted: u64,
 }
 
-/// One segment. One thread at a time appends, any may read what the tip covers.
+/// One segment. One thread at a time appends, any may read up to its end.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
@@ -56,7 +55,7 @@ pub(crate) struct Segment {
     pub(crate) offset_index: OffsetIndex,
     pub(crate) time_index: TimeIndex,
     pub(crate) transactions: TransactionIndex,
-    tip: Mutex<Tip>,
+    segment_end: Mutex<SegmentEnd>,
     allocated: AtomicU64,
 }
 
@@ -80,13 +79,8 @@ impl Segment {
         }
         let aborted = file_name::path(dir, base_offset, FileKind::TransactionIndex);
         atomic_file::remove_if_there(fs, &aborted)?;
-        Self::indexed(fs, dir, base_offset, Tip::new(base_offset))?.ok_or_else(|| {
-            LogError::Damaged {
-                path: dir.to_owned(),
-                position: 0,
-                reason: "the indexes of a new segment are not empty".to_owned(),
-            }
-        })
+        Self::indexed(fs, dir, base_offset, SegmentEnd::new(base_offset))?
+            .ok_or_else(|| not_empty(dir))
     }
 
     /// Makes an empty segment under the names of one that is to take the place of others. Nothing of it
@@ -102,11 +96,8 @@ impl Segment {
             fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;
         }
         atomic_file::remove_if_there(fs, &path(FileKind::TransactionIndex))?;
-        let made = Self::named(fs, path, base_offset, Tip::new(base_offset))?;
-        made.ok_or_else(|| {
-            let reason = "the indexes of a new segment are not empty".to_owned();
-            LogError::Damaged { path: dir.to_owned(), position: 0, reason }
-        })
+        let made = Self::named(fs, path, base_offset, SegmentEnd::new(base_offset))?;
+        made.ok_or_else(|| not_empty(dir))
     }
 
     /// Puts the parts together; None if an index cannot be one.
@@ -114,16 +105,16 @@ impl Segment {
         fs: &dyn FileSystem,
         dir: &Path,
         base_offset: i64,
-        tip: Tip,
+        segment_end: SegmentEnd,
     ) -> Result<Option<Self>, LogError> {
-        Self::named(fs, |kind| file_name::path(dir, base_offset, kind), base_offset, tip)
+        Self::named(fs, |kind| file_name::path(dir, base_offset, kind), base_offset, segment_end)
     }
 
     fn named(
         fs: &dyn FileSystem,
         path: impl Fn(FileKind) -> PathBuf,
         base_offset: i64,
-        tip: Tip,
+        segment_end: SegmentEnd,
     ) -> Result<Option<Self>, LogError> {
         let log_path = path(FileKind::Log);
         let log = fs.open(&log_path, OpenMode::Write).map_err(LogError::io("open", &log_path))?;
@@ -140,8 +131,8 @@ impl Segment {
             offset_index,
             time_index,
             transactions,
-            tip: Mutex::new(tip),
-            allocated: AtomicU64::new(tip.size),
+            segment_end: Mutex::new(segment_end),
+            allocated: AtomicU64::new(segment_end.size),
         }))
     }
 
@@ -153,12 +144,12 @@ impl Segment {
         &self.log
     }
 
-    pub(crate) fn tip(&self) -> Tip {
-        *self.tip.lock()
+    pub(crate) fn segment_end(&self) -> SegmentEnd {
+        *self.segment_end.lock()
     }
 
-    pub(crate) fn set_tip(&self, tip: Tip) {
-        *self.tip.lock() = tip;
+    pub(crate) fn set_tip(&self, segment_end: SegmentEnd) {
+        *self.segment_end.lock() = segment_end;
     }
 
     /// Sets space aside for an append, so that a full disk is met before anything is written.
@@ -166,7 +157,7 @@ impl Segment {
         self.offset_index.file().reserve(batches)?;
         // One more: a segment that ends writes its greatest timestamp.
         self.time_index.file().reserve(batches + 1)?;
-        let size = self.tip().size;
+        let size = self.segment_end().size;
         let allocated = self.allocated.load(Ordering::Relaxed);
         if size + bytes <= allocated {
             return Ok(());
@@ -177,17 +168,19 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes batches behind the tip and moves it. After an error [`Segment::undo_to`] is due.
+    /// Writes batches after the end and moves it. After an error [`Segment::undo_to`] is due.
     pub(crate) fn append(&self, batches: &[Stamped], interval: u64) -> Result<(), LogError> {
-        let mut tip = self.tip();
+        let mut segment_end = self.segment_end();
         for batch in batches {
-            self.log.write_at(&batch.bytes, tip.size).map_err(LogError::io("write", &self.path))?;
-            if let Some(point) = tip.take(&batch.header, interval) {
+            self.log
+                .write_at(&batch.bytes, segment_end.size)
+                .map_err(LogError::io("write", &self.path))?;
+            if let Some(point) = segment_end.take(&batch.header, interval) {
                 self.offset_index.push(point.last_offset, point.position)?;
                 self.time_index.push(point.greatest)?;
             }
         }
-        self.set_tip(tip);
+        self.set_tip(segment_end);
         Ok(())
     }
 
@@ -205,7 +198,7 @@ impl Segment {
     /// Where it stands now, for [`Segment::undo_to`].
     pub(crate) fn state(&self) -> State {
         State {
-            tip: self.tip(),
+            segment_end: self.segment_end(),
             offsets: self.offset_index.file().count(),
             times: self.time_index.file().count(),
             aborted: self.transactions.count(),
@@ -214,7 +207,7 @@ impl Segment {
 
     /// Takes back what an append that failed has written.
     pub(crate) fn undo_to(&self, state: State) -> Result<(), LogError> {
-        self.set_tip(state.tip);
+        self.set_tip(state.segment_end);
         self.trim_log()?;
         self.offset_index.file().undo_to(state.offsets)?;
         self.time_index.file().undo_to(state.times)?;
@@ -222,7 +215,7 @@ impl Segment {
     }
 
     fn trim_log(&self) -> Result<(), LogError> {
-        let size = self.tip().size;
+        let size = self.segment_end().size;
         site!("segment.cut", self.log.set_len(size)).map_err(LogError::io("cut", &self.path))?;
         self.allocated.store(size, Ordering::Relaxed);
         Ok(())
@@ -235,7 +228,7 @@ impl Segment {
     /// Writes the last time index entry, gives back the space set aside and syncs all files: from here
     /// on the indexes can be trusted without reading the data.
     pub(crate) fn finish(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
-        self.time_index.push(self.tip().greatest)?;
+        self.time_index.push(self.segment_end().greatest)?;
         self.transactions.make(fs)?;
         self.trim_log()?;
         self.offset_index.file().trim()?;
@@ -249,7 +242,7 @@ impl Segment {
 
     /// A walk over the headers from `position` on.
     pub(crate) fn headers(&self, position: u64) -> Scan<'_> {
-        Scan::new(&self.path, self.log.as_ref(), Depth::Headers, position, self.tip().size)
+        Scan::new(&self.path, self.log.as_ref(), Depth::Headers, position, self.segment_end().size)
     }
 
     /// The header of the batch that begins at `position`.
@@ -273,7 +266,7 @@ impl Segment {
         mut position: u64,
         wanted: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Option<(BatchHeader, u64)>, LogError> {
-        let end = self.tip().size;
+        let end = self.segment_end().size;
         while position < end {
             let header = self.header_at(position)?;
             if wanted(&header) {
@@ -290,7 +283,7 @@ impl Segment {
         Batch::parse(&bytes).map_err(|error| self.damaged(position, error.to_string()))
     }
 
-    /// Exactly `len` bytes at `position`, which the tip must cover.
+    /// Exactly `len` bytes at `position`, which must lie before the end.
     pub(crate) fn read(&self, position: u64, len: u64) -> Result<Bytes, LogError> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         let mut bytes = vec![0; len];
@@ -306,16 +299,16 @@ impl Segment {
 
     /// The batch that first reached the greatest timestamp, and its position; None if empty.
     pub(crate) fn greatest(&self) -> Result<Option<(BatchHeader, u64)>, LogError> {
-        let Greatest { timestamp, last_offset, position } = self.tip().greatest;
+        let Greatest { timestamp, last_offset, position } = self.segment_end().greatest;
         let from = match position {
             Some(position) => position,
             None => self.offset_index.position_before(last_offset)?,
         };
         let found = self.find_from(from, |header| header.max_timestamp == timestamp)?;
         if let Some((_, position)) = found {
-            let mut tip = self.tip.lock();
-            if tip.greatest.timestamp == timestamp {
-                tip.greatest.position = Some(position);
+            let mut segment_end = self.segment_end.lock();
+            if segment_end.greatest.timestamp == timestamp {
+                segment_end.greatest.position = Some(position);
             }
         }
         Ok(found)
@@ -324,4 +317,8 @@ impl Segment {
     pub(crate) fn damaged(&self, position: u64, reason: String) -> LogError {
         LogError::Damaged { path: self.path.clone(), position, reason }
     }
+}
+
+fn not_empty(dir: &Path) -> LogError {
+    LogError::damaged(dir, "the indexes of a new segment are not empty")
 }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::index_file::EntryFile;
+use super::index_file::IndexFile;
 use crate::LogError;
 use crate::disk::fs::FileSystem;
 
@@ -15,7 +15,7 @@ pub(crate) const ENTRY: usize = 8;
 #[derive(Debug)]
 pub(crate) struct OffsetIndex {
     base_offset: i64,
-    file: EntryFile<ENTRY>,
+    file: IndexFile<ENTRY>,
 }
 
 impl OffsetIndex {
@@ -24,7 +24,7 @@ impl OffsetIndex {
         path: &Path,
         base_offset: i64,
     ) -> Result<Option<Self>, LogError> {
-        Ok(EntryFile::open(fs, path)?.map(|file| Self { base_offset, file }))
+        Ok(IndexFile::open(fs, path)?.map(|file| Self { base_offset, file }))
     }
 
     /// The position from which a walk finds `offset`.
@@ -54,7 +54,7 @@ impl OffsetIndex {
         (self.base_offset + i64::from(relative), u64::from(u32::from_be_bytes([e, f, g, h])))
     }
 
-    pub(crate) fn file(&self) -> &EntryFile<ENTRY> {
+    pub(crate) fn file(&self) -> &IndexFile<ENTRY> {
         &self.file
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::index_file::EntryFile;
+use super::index_file::IndexFile;
 use crate::LogError;
 use crate::disk::fs::FileSystem;
 
@@ -26,7 +26,7 @@ pub(crate) struct Greatest {
 #[derive(Debug)]
 pub(crate) struct TimeIndex {
     base_offset: i64,
-    file: EntryFile<ENTRY>,
+    file: IndexFile<ENTRY>,
 }
 
 impl TimeIndex {
@@ -35,7 +35,7 @@ impl TimeIndex {
         path: &Path,
         base_offset: i64,
     ) -> Result<Option<Self>, LogError> {
-        Ok(EntryFile::open(fs, path)?.map(|file| Self { base_offset, file }))
+        Ok(IndexFile::open(fs, path)?.map(|file| Self { base_offset, file }))
     }
 
     /// The last entry at or before `timestamp`: nothing up to its offset is later than its time.
@@ -66,7 +66,7 @@ impl TimeIndex {
         (i64::from_be_bytes([a, b, c, d, e, f, g, h]), self.base_offset + i64::from(relative))
     }
 
-    pub(crate) fn file(&self) -> &EntryFile<ENTRY> {
+    pub(crate) fn file(&self) -> &IndexFile<ENTRY> {
         &self.file
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, BufMut};
 use parking_lot::RwLock;
 
-use super::index_file::EntryFile;
+use super::index_file::IndexFile;
 use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::fs::{FileSystem, OpenMode};
@@ -79,14 +79,14 @@ impl Entry {
 pub(crate) struct TransactionIndex {
     path: PathBuf,
     /// None as long as there is no file.
-    file: RwLock<Option<EntryFile<ENTRY>>>,
+    file: RwLock<Option<IndexFile<ENTRY>>>,
 }
 
 impl TransactionIndex {
     /// Opens the file, if there is one that can be an index.
     pub(crate) fn open(fs: &dyn FileSystem, path: &Path) -> Result<Self, LogError> {
         let there = fs.exists(path).map_err(LogError::io("open", path))?;
-        let file = if there { EntryFile::open(fs, path)? } else { None };
+        let file = if there { IndexFile::open(fs, path)? } else { None };
         Ok(Self { path: path.to_owned(), file: RwLock::new(file) })
     }
 
@@ -96,7 +96,7 @@ impl TransactionIndex {
         if file.is_none() {
             let create = fs.open(&self.path, OpenMode::Create);
             create.map_err(LogError::io("create", &self.path))?;
-            *file = EntryFile::open(fs, &self.path)?;
+            *file = IndexFile::open(fs, &self.path)?;
         }
         Ok(())
     }
@@ -110,7 +110,7 @@ impl TransactionIndex {
     pub(crate) fn rewrite(&self, fs: &dyn FileSystem, entries: &[Entry]) -> Result<(), LogError> {
         let content: Vec<u8> = entries.iter().flat_map(|entry| entry.encode()).collect();
         atomic_file::put(fs, &self.path, &content)?;
-        *self.file.write() = EntryFile::open(fs, &self.path)?;
+        *self.file.write() = IndexFile::open(fs, &self.path)?;
         Ok(())
     }
 
@@ -135,7 +135,7 @@ impl TransactionIndex {
     }
 
     pub(crate) fn count(&self) -> u64 {
-        self.file.read().as_ref().map_or(0, EntryFile::count)
+        self.file.read().as_ref().map_or(0, IndexFile::count)
     }
 
     /// Sets space aside for one more entry, making the file if it is not there.
@@ -156,11 +156,11 @@ impl TransactionIndex {
 
     /// Cuts the file to its entries.
     pub(crate) fn trim(&self) -> Result<(), LogError> {
-        self.file.read().as_ref().map_or(Ok(()), EntryFile::trim)
+        self.file.read().as_ref().map_or(Ok(()), IndexFile::trim)
     }
 
     pub(crate) fn sync(&self) -> Result<(), LogError> {
-        self.file.read().as_ref().map_or(Ok(()), EntryFile::sync)
+        self.file.read().as_ref().map_or(Ok(()), IndexFile::sync)
     }
 
     /// Adds all entries.

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::disk::atomic_file;
+use crate::disk::data_dir::CATALOG;
 use crate::disk::fs::FileSystem;
 use crate::{LogError, Overrides, TopicConfig, TopicInfo};
 
-pub(crate) const FILE: &str = "topics.json";
 const FORMAT: u32 = 1;
 
 /// Whether a topic is whole.
@@ -71,7 +71,7 @@ impl Catalog {
     /// [`LogError::Damaged`] also when the list is missing where partitions stand: they would be taken for
     /// leftovers. Or of the disk.
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
-        let path = dir.join(FILE);
+        let path = dir.join(CATALOG);
         let topics = match atomic_file::read(fs.as_ref(), &path)? {
             None => none_of(fs.as_ref(), dir, &path)?,
             Some(bytes) => parse(&path, &bytes)?,
@@ -114,7 +114,7 @@ impl Catalog {
     fn store(&mut self, topics: BTreeMap<String, Stored>) -> Result<(), LogError> {
         let content = Content { format: FORMAT, topics };
         let bytes = serde_json::to_vec_pretty(&content)
-            .map_err(|error| damaged(&self.path, &error.to_string()))?;
+            .map_err(|error| LogError::damaged(&self.path, error.to_string()))?;
         atomic_file::put(self.fs.as_ref(), &self.path, &bytes)?;
         // A start after a kill finds this, also if the folder cannot be synced now.
         self.topics = content.topics;
@@ -131,7 +131,9 @@ fn none_of(
     let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
     match entries.into_iter().find(|entry| entry.is_dir && is_partition(&entry.name)) {
         None => Ok(BTreeMap::new()),
-        Some(found) => Err(damaged(path, &format!("it is missing, while {} stands", found.name))),
+        Some(found) => {
+            Err(LogError::damaged(path, format!("it is missing, while {} stands", found.name)))
+        }
     }
 }
 
@@ -141,8 +143,8 @@ fn is_partition(name: &str) -> bool {
 }
 
 pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<BTreeMap<String, Stored>, LogError> {
-    let content: Content =
-        serde_json::from_slice(bytes).map_err(|error| damaged(path, &error.to_string()))?;
+    let content: Content = serde_json::from_slice(bytes)
+        .map_err(|error| LogError::damaged(path, error.to_string()))?;
     if content.format != FORMAT {
         return Err(LogError::OtherVersion {
             path: path.to_owned(),
@@ -151,8 +153,4 @@ pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<BTreeMap<String, Stored
         });
     }
     Ok(content.topics)
-}
-
-fn damaged(path: &Path, reason: &str) -> LogError {
-    LogError::Damaged { path: path.to_owned(), position: 0, reason: reason.to_owned() }
 }

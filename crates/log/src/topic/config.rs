@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use highwater_protocol::records::{Compression, TimestampType};
 
+use super::hold::{FORM, HOLD_PREFIX, Hold, MAX_HOLDS};
 use super::setting::{self, ConfigKind, TOPIC_SETTINGS};
 use crate::LogError;
-use crate::retention::hold::{FORM, HOLD_PREFIX, Hold, MAX_HOLDS};
 
 /// The settings by the names Kafka gives them, as set for one topic.
 pub type Overrides = BTreeMap<String, String>;

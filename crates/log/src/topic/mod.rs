@@ -1,8 +1,8 @@
-//! What a topic is: name, id, partitions and settings.
+//! Topic names, settings, retention holds and the catalog that stores them. Uses only `disk`.
 
-mod add_partitions;
 pub(crate) mod catalog;
 pub(crate) mod config;
+pub(crate) mod hold;
 pub(crate) mod setting;
 
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use highwater_protocol::records::BatchHeader;
 
-use super::state::Sequenced;
 use crate::partition::Partition;
+use crate::producer::state::Sequenced;
 use crate::{LogError, OpenTransaction, Origin, ProducerState};
 
 impl Partition {
@@ -15,7 +15,7 @@ impl Partition {
     /// The oldest transaction that is open here: what holds readers at read_committed back, whose it is
     /// and since when (rule L8).
     pub fn oldest_open_transaction(&self) -> Option<OpenTransaction> {
-        self.unsettled.lock().oldest_open()
+        self.unstable.lock().oldest_open()
     }
 
     /// Whether the producer has a transaction open here. What it appends next belongs to it; without one
@@ -46,6 +46,6 @@ impl Partition {
         if let Some(batch) = Sequenced::of(header) {
             writer.producers.begin_verification(&batch, now_ms)?;
         }
-        Ok(Origin::Verified { at: self.marks().log_end.offset })
+        Ok(Origin::Verified { at: self.positions().log_end.offset })
     }
 }

@@ -1,4 +1,7 @@
-//! The log: a data directory with topics.
+//! The log: a data directory with its topics and background threads. Uses all other folders.
+
+mod add_partitions;
+mod scheduler;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,21 +12,20 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
-use crate::background::scheduler;
 use crate::background::{Background, Stop};
 use crate::backup::archive::{Archive, ArchiveConfig};
 use crate::backup::archiver;
 use crate::compaction::cleaner;
 use crate::compaction::cleaner::CompactionConfig;
-use crate::disk::data_dir::Directory;
+use crate::disk::data_dir::DataDir;
 use crate::disk::space::Space;
 use crate::partition::Partition;
 use crate::partition::checkpoint::Place;
 use crate::partition::flush::FlushQueue;
 use crate::recovery::Ended;
-use crate::recovery::progress::Opening;
-use crate::retention::hold;
+use crate::recovery::progress::RecoveryProgress;
 use crate::topic::catalog::{Catalog, Stage, Stored};
+use crate::topic::hold;
 use crate::topic::{MAX_PARTITIONS, check_name};
 use crate::wall_clock::now_ms;
 use crate::{
@@ -84,8 +86,8 @@ pub struct Log {
 
 #[derive(Debug)]
 pub(crate) struct Inner {
-    pub(crate) directory: Directory,
-    opening: Arc<Opening>,
+    pub(crate) directory: DataDir,
+    opening: Arc<RecoveryProgress>,
     pub(crate) config: LogConfig,
     /// Taken for the whole of a change of topics, so that changes come one after the other.
     pub(crate) catalog: Mutex<Catalog>,
@@ -132,9 +134,9 @@ impl Log {
         fs: Arc<dyn FileSystem>,
         dir: &Path,
         config: LogConfig,
-        opening: Arc<Opening>,
+        opening: Arc<RecoveryProgress>,
     ) -> Result<Self, LogError> {
-        let directory = Directory::open(fs, dir)?;
+        let directory = DataDir::open(fs, dir)?;
         let catalog = Catalog::open(Arc::clone(&directory.fs), dir)?;
         let unused = directory.read_producer_ids()?;
         let log_ends = directory.take_clean_mark()?;
@@ -201,7 +203,7 @@ impl Log {
     }
 
     /// How the log was found when it was opened.
-    pub fn opening(&self) -> &Opening {
+    pub fn opening(&self) -> &RecoveryProgress {
         &self.inner.opening
     }
 
@@ -563,8 +565,8 @@ impl Inner {
         for index in partitions {
             let dir = self.place(&info.name, info.id, index).dir;
             if self.directory.fs.exists(&dir).map_err(LogError::io("open", &dir))? {
-                let reason = "it stands, and the list of topics does not name it".to_owned();
-                return Err(LogError::Damaged { path: dir, position: 0, reason });
+                let reason = "it stands, and the list of topics does not name it";
+                return Err(LogError::damaged(&dir, reason));
             }
         }
         Ok(())
@@ -654,11 +656,11 @@ impl Drop for Inner {
 }
 
 /// Opens a partition that was just made.
-pub(crate) fn now_open(partition: &Partition) {
+fn now_open(partition: &Partition) {
     partition.open(Ended::Cleanly { log_end: 0 }, now_ms());
 }
 
-pub(crate) fn remove_folder(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
+fn remove_folder(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
     if !fs.exists(dir).map_err(LogError::io("open", dir))? {
         return Ok(());
     }

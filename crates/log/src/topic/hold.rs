@@ -15,13 +15,13 @@ use crate::{LogError, TopicConfig};
 pub const HOLD_PREFIX: &str = "highwater.hold.";
 
 /// Holds of one topic at most.
-pub(crate) const MAX_HOLDS: usize = 100;
+pub(super) const MAX_HOLDS: usize = 100;
 
 /// Characters of a hold's name at most.
 const MAX_NAME: usize = 100;
 
 /// What its text must be, for people.
-pub(crate) const FORM: &str = "give OFFSET, or PARTITION:OFFSET for each partition held, and then until TIME (as 2026-12-01T00:00:00Z) if it is to end";
+pub(super) const FORM: &str = "give OFFSET, or PARTITION:OFFSET for each partition held, and then until TIME (as 2026-12-01T00:00:00Z) if it is to end";
 
 /// A hold of a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -104,7 +104,7 @@ impl HeldFrom {
     }
 
     /// The greatest partition that is named.
-    pub(crate) fn greatest_partition(&self) -> Option<i32> {
+    fn greatest_partition(&self) -> Option<i32> {
         match self {
             Self::Every(_) => None,
             Self::Each(each) => each.last_key_value().map(|(partition, _)| *partition),

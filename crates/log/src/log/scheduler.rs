@@ -37,7 +37,7 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, every: Duration) {
 }
 
 impl Inner {
-    pub(crate) fn housekeep(&self, now_ms: i64) {
+    pub(super) fn housekeep(&self, now_ms: i64) {
         for partition in self.partitions() {
             partition.revive(now_ms);
             partition.roll_if_old(now_ms);
@@ -47,7 +47,7 @@ impl Inner {
 
     /// Appends were refused for want of space: retention comes early; where it may take nothing more, what
     /// waits for an archive that does not work goes; then a hold is broken (rule L7).
-    pub(crate) fn make_room(&self, now_ms: i64) -> usize {
+    pub(super) fn make_room(&self, now_ms: i64) -> usize {
         let steps = [Self::run_retention, Self::give_up_archive, Self::break_holds];
         steps.iter().map(|step| step(self, now_ms)).find(|removed| *removed > 0).unwrap_or(0)
     }
@@ -65,7 +65,7 @@ impl Inner {
     }
 
     /// Forgets producers that have been silent too long.
-    pub(crate) fn expire_producers(&self, now_ms: i64) {
+    pub(super) fn expire_producers(&self, now_ms: i64) {
         let after = self.config.producer_id_expiration.as_millis();
         let after = i64::try_from(after).unwrap_or(i64::MAX);
         for partition in self.partitions() {
@@ -73,7 +73,7 @@ impl Inner {
         }
     }
 
-    pub(crate) fn run_retention(&self, now_ms: i64) -> usize {
+    pub(super) fn run_retention(&self, now_ms: i64) -> usize {
         self.expire_producers(now_ms);
         self.mark_broken_holds(now_ms);
         retained(&self.partitions(), Spare::HeldAndUnarchived, now_ms)
@@ -102,13 +102,13 @@ impl Partition {
 
     /// Syncs all, writes the producer snapshot and refuses everything from now on. The log end if all
     /// went well.
-    pub(crate) fn close(&self) -> Option<i64> {
+    pub(super) fn close(&self) -> Option<i64> {
         let mut writer = self.writer.lock();
         let sync = self.sync.lock();
         let closed = self.check_usable().and_then(|()| {
             let active = self.active()?;
             active.finish(self.place.fs.as_ref()).map_err(|error| self.poison(&error))?;
-            self.change(|marks| marks.synced = marks.log_end);
+            self.change(|positions| positions.synced = positions.log_end);
             self.write_recovery_point(&mut writer, now_ms());
             self.write_snapshot(&writer.producers)
         });

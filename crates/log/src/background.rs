@@ -1,7 +1,5 @@
 //! The threads that work by themselves, and how they are ended out of whatever wait.
 
-pub(crate) mod scheduler;
-
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};

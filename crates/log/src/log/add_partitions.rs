@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use super::catalog::{Catalog, Stored};
 use crate::log::{Inner, now_open, remove_folder, unknown};
 use crate::partition::Partition;
 use crate::topic::MAX_PARTITIONS;
+use crate::topic::catalog::{Catalog, Stored};
 use crate::{Log, LogError, TopicInfo};
 
 impl Log {
@@ -63,7 +63,7 @@ impl Inner {
     }
 
     /// Clears away the folders of partitions that were to be added when the log ended.
-    pub(crate) fn clear_growth(
+    pub(super) fn clear_growth(
         &self,
         catalog: &mut Catalog,
         name: &str,
