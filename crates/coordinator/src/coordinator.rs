@@ -5,9 +5,15 @@ use std::sync::Arc;
 use highwater_log::Log;
 
 use crate::group::coordinator::GroupCoordinator;
-use crate::group::registry::Groups;
+use crate::group::registry::GroupRegistry;
 use crate::group::settings::GroupSettings;
-use crate::transaction::coordinator::{Transactions, TransactionsConfig};
+use crate::transaction::coordinator::{TransactionCoordinator, TransactionsConfig};
+
+/// Describes the metrics of both coordinators to the recorder.
+pub fn describe_metrics() {
+    crate::transaction::counters::describe();
+    crate::group::counters::describe();
+}
 
 /// Bounds of both coordinators.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -22,17 +28,17 @@ pub struct CoordinatorConfig {
 #[derive(Clone, Debug)]
 pub struct Coordinator {
     groups: GroupCoordinator,
-    transactions: Transactions,
+    transactions: TransactionCoordinator,
 }
 
 impl Coordinator {
     /// Starts the coordinators of a log, within a tokio runtime. They read their state back in the
     /// background, and tell clients to come again until they have.
     pub fn start(log: &Log, config: CoordinatorConfig) -> Self {
-        crate::describe_metrics();
+        describe_metrics();
         let groups = GroupCoordinator::start(log.clone(), config.groups);
         let offsets = Arc::clone(groups.groups());
-        let transactions = Transactions::start(log.clone(), offsets, config.transactions);
+        let transactions = TransactionCoordinator::start(log.clone(), offsets, config.transactions);
         Self { groups, transactions }
     }
 
@@ -44,12 +50,12 @@ impl Coordinator {
     }
 
     /// The coordinator of groups.
-    pub fn groups(&self) -> &Arc<Groups> {
+    pub fn groups(&self) -> &Arc<GroupRegistry> {
         self.groups.groups()
     }
 
     /// The coordinator of transactions.
-    pub fn transactions(&self) -> &Transactions {
+    pub fn transactions(&self) -> &TransactionCoordinator {
         &self.transactions
     }
 }

@@ -1,13 +1,12 @@
-//! The coordinators of groups and of transactions, behind the broker.
+//! The group and transaction coordinators, which the broker calls.
 //!
-//! What a coordinator decides, it decides in a plain state machine without I/O, to which time is passed
-//! in. What must outlive a crash stands in a topic, in Kafka's own formats, and is on disk before
-//! a client hears of it.
+//! `group` and `transaction` each decide in a state machine without I/O that receives the time as
+//! an argument. Both keep their durable state in a `state_topic`, in Kafka's formats, and answer a
+//! client only after the change is on disk.
 
 mod blocking;
 mod clock;
 mod coordinator;
-mod counters;
 mod error;
 mod group;
 mod pending;
@@ -18,19 +17,21 @@ mod transaction;
 pub use blocking::blocking;
 pub(crate) use clock::Clock;
 pub use clock::Now;
-pub use coordinator::{Coordinator, CoordinatorConfig};
-pub use counters::describe_metrics;
+pub use coordinator::{Coordinator, CoordinatorConfig, describe_metrics};
 pub use error::CoordinatorError;
 pub use group::classic::GroupState;
 pub use group::classic::member::Caller;
 pub use group::coordinator::GroupCoordinator;
 pub use group::offsets::commits::{StillOpen, TransactionalCommit};
-pub use group::registry::{CONSUMER_OFFSETS, Groups};
+pub use group::registry::{CONSUMER_OFFSETS, GroupRegistry, GroupRegistry as Groups};
 pub use group::settings::GroupSettings;
-pub use pending::Waiting;
+pub use pending::{Pending, Pending as Waiting};
 pub use state_topic::Transaction;
 pub(crate) use state_topic::{StateEntry, StateRecord, StateTopic, Written};
-pub use transaction::coordinator::{TRANSACTION_STATE, Transactions, TransactionsConfig};
+pub use transaction::coordinator::{
+    TRANSACTION_STATE, TransactionCoordinator, TransactionCoordinator as Transactions,
+    TransactionsConfig,
+};
 pub use transaction::describe::TransactionFilter;
 pub use transaction::metadata::{
     Producer, TransactionMetadata, TransactionResult, TransactionState,

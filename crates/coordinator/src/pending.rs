@@ -4,9 +4,9 @@ use tokio::sync::oneshot;
 
 /// An answer to come.
 #[derive(Debug)]
-pub struct Waiting<T>(oneshot::Receiver<T>);
+pub struct Pending<T>(oneshot::Receiver<T>);
 
-impl<T> Waiting<T> {
+impl<T> Pending<T> {
     /// One that is there.
     pub(crate) fn ready(answer: T) -> Self {
         let (sender, waiting) = Self::channel();

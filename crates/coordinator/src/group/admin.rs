@@ -14,9 +14,9 @@ use super::classic::member::Member;
 use super::classic::{Group, GroupState};
 use super::offsets::expiry;
 use super::record;
-use super::registry::{Groups, Slot};
+use super::registry::{GroupRegistry, Slot};
 use crate::clock::Now;
-use crate::pending::Waiting;
+use crate::pending::Pending;
 use crate::state_topic::writer::{NotWritten, Write};
 
 /// The one type of groups here, by Kafka's name.
@@ -45,7 +45,7 @@ impl Filter {
     }
 }
 
-impl Groups {
+impl GroupRegistry {
     /// What a group is.
     pub fn describe(&self, version: i16, group_id: String) -> DescribedGroup {
         let state = self.state.lock();
@@ -76,8 +76,8 @@ impl Groups {
     }
 
     /// Deletes a group with its offsets. Answered once that is safe.
-    pub fn delete(self: &Arc<Self>, group_id: String) -> Waiting<ErrorCode> {
-        let (sender, waiting) = Waiting::channel();
+    pub fn delete(self: &Arc<Self>, group_id: String) -> Pending<ErrorCode> {
+        let (sender, waiting) = Pending::channel();
         let all = |slot: &Slot| match slot.group.state {
             GroupState::Empty => {
                 Ok((Forget { group: true, offsets: slot.offsets.keys() }, ErrorCode::NONE))
@@ -95,22 +95,17 @@ impl Groups {
     pub fn delete_offsets(
         self: &Arc<Self>,
         request: OffsetDeleteRequest,
-    ) -> Waiting<OffsetDeleteResponse> {
-        let (sender, waiting) = Waiting::channel();
+    ) -> Pending<OffsetDeleteResponse> {
+        let (sender, waiting) = Pending::channel();
         let OffsetDeleteRequest { group_id, topics } = request;
         if group_id.is_empty() {
+            // The group with the empty id may have offsets, but Kafka does not delete them individually.
             let error_code = ErrorCode::INVALID_GROUP_ID;
-            return Waiting::ready(OffsetDeleteResponse { error_code, ..Default::default() });
+            return Pending::ready(OffsetDeleteResponse { error_code, ..Default::default() });
         }
         let log = self.log.clone();
         let exists = move |topic: &str, partition| log.partition(topic, partition).is_some();
         let choose = move |slot: &Slot| choose_offsets(slot, topics, exists);
-        if group_id.is_empty() {
-            // It may have offsets, and Kafka deletes none of them one by one.
-            let error_code = ErrorCode::INVALID_GROUP_ID;
-            let _ = sender.send(OffsetDeleteResponse { error_code, ..Default::default() });
-            return waiting;
-        }
         self.forget(group_id, choose, |deleted| {
             let response = deleted.unwrap_or_else(|error_code| OffsetDeleteResponse {
                 error_code,
@@ -126,7 +121,7 @@ impl Groups {
         self.settled().await;
         let mut going = Vec::new();
         for group_id in self.having(|slot| slot.offsets.has_topic(topic)) {
-            let (sender, waiting) = Waiting::channel();
+            let (sender, waiting) = Pending::channel();
             let deleted = topic.to_owned();
             let choose = move |slot: &Slot| {
                 let mut offsets = slot.offsets.keys();
@@ -147,11 +142,11 @@ impl Groups {
 
     /// Waits until everything handed in so far has taken effect.
     async fn settled(&self) {
-        let (sender, waiting) = Waiting::channel();
+        let (sender, waiting) = Pending::channel();
         let done = Box::new(|_| {
             let _ = sender.send(());
         });
-        self.journal.submit(Write::Late(Box::new(Vec::new)), done);
+        self.write_queue.submit(Write::Late(Box::new(Vec::new)), done);
         waiting.answer().await;
     }
 
@@ -172,7 +167,7 @@ impl Groups {
     }
 
     /// Forgets what is over its time, again and again.
-    pub(crate) async fn keep_expiring(self: Arc<Self>) {
+    pub(super) async fn keep_expiring(self: Arc<Self>) {
         let every = u64::try_from(self.settings.retention_check_interval_ms).unwrap_or(1).max(1);
         let mut rounds = tokio::time::interval(std::time::Duration::from_millis(every));
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -219,7 +214,7 @@ impl Groups {
             };
             done(answer);
         };
-        self.journal.submit(Write::Late(Box::new(choosing)), Box::new(written));
+        self.write_queue.submit(Write::Late(Box::new(choosing)), Box::new(written));
     }
 
     fn choose<T>(

@@ -8,11 +8,12 @@ use highwater_protocol::stored::GroupMetadataValue;
 use tokio::task::spawn_blocking;
 
 use super::classic::Group;
+use super::counters;
 use super::offsets::Offsets;
 use super::record::{self, GroupRecord};
-use super::registry::{Groups, Phase, Slot};
+use super::registry::{GroupRegistry, Phase, Slot};
+use crate::CoordinatorError;
 use crate::state_topic::{StateEntry, StateTopic};
-use crate::{CoordinatorError, counters};
 
 /// How long to wait after the topic could not be read: its partition may come back.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -24,8 +25,6 @@ pub(crate) struct Loaded {
     offsets: BTreeMap<String, Offsets>,
     /// Groups with offsets of a producer's open transaction.
     open: HashMap<i64, BTreeSet<String>>,
-    /// The first record that could not be read.
-    broken: Option<(i64, String)>,
 }
 
 impl Loaded {
@@ -33,23 +32,14 @@ impl Loaded {
     pub(crate) fn read(topic: &StateTopic) -> Result<Self, CoordinatorError> {
         let mut loaded = Self::default();
         topic.read_back(|entry| loaded.take(entry))?;
-        match loaded.broken.take() {
-            None => Ok(loaded),
-            Some((offset, reason)) => {
-                Err(CoordinatorError::Unreadable { topic: topic.name(), offset, reason })
-            }
-        }
+        Ok(loaded)
     }
 
-    fn take(&mut self, entry: StateEntry) {
+    fn take(&mut self, entry: StateEntry) -> Result<(), String> {
         match entry {
             StateEntry::Record { offset, record, transaction } => {
-                match record::read(record, offset) {
-                    Ok(record) => self.take_record(record, transaction),
-                    Err(error) => {
-                        self.broken.get_or_insert_with(|| (offset, error.to_string()));
-                    }
-                }
+                let record = record::read(record, offset).map_err(|error| error.to_string())?;
+                self.take_record(record, transaction);
             }
             StateEntry::Marker { producer_id, committed } => {
                 for group_id in self.open.remove(&producer_id).unwrap_or_default() {
@@ -59,6 +49,7 @@ impl Loaded {
                 }
             }
         }
+        Ok(())
     }
 
     fn take_record(&mut self, record: GroupRecord, transaction: Option<i64>) {
@@ -89,7 +80,7 @@ impl Loaded {
     }
 }
 
-impl Groups {
+impl GroupRegistry {
     /// Reads everything back, again and again until that has worked.
     pub(crate) async fn load(self: &Arc<Self>) {
         loop {
@@ -107,7 +98,7 @@ impl Groups {
     }
 
     /// Takes over what was read; members have their whole session to be heard of.
-    pub(crate) fn install(self: &Arc<Self>, loaded: Loaded) {
+    pub(super) fn install(self: &Arc<Self>, loaded: Loaded) {
         let now = self.clock.now();
         let mut state = self.state.lock();
         for (group_id, value) in loaded.groups {

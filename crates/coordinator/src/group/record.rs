@@ -30,7 +30,7 @@ pub(crate) enum GroupRecord {
 }
 
 /// The record of an offset; without one it is a tombstone.
-pub(crate) fn of_offset(
+pub(super) fn of_offset(
     group: &str,
     topic: &str,
     partition: i32,
@@ -46,7 +46,7 @@ pub(crate) fn of_offset(
 }
 
 /// The record of a group; without a value it is a tombstone.
-pub(crate) fn of_group(group: &str, value: Option<&GroupMetadataValue>) -> StateRecord {
+pub(super) fn of_group(group: &str, value: Option<&GroupMetadataValue>) -> StateRecord {
     let key = GroupMetadataKey { group: group.to_owned() };
     let value = value.map(|value| value.to_stored(GROUP_VALUE));
     StateRecord { key: key.to_stored(GROUP_KEY), value }

@@ -1,6 +1,6 @@
 //! All groups: the state machines with the waiters, the clock and the topic around them.
 //!
-//! What is asked is in `membership.rs`, `commits.rs` and `group_admin.rs`.
+//! What is asked is in `requests.rs`, `offsets/commits.rs` and `admin.rs`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,26 +11,26 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::classic::member::Ticket;
-use super::classic::{Effects, Group, GroupState, Purpose, Store};
+use super::classic::{Effects, Group, GroupState, Purpose, Step, Store};
+use super::counters;
 use super::offsets::Offsets;
 use super::record;
 use super::settings::GroupSettings;
 use crate::clock::{Clock, Now};
-use crate::counters;
 use crate::state_topic::StateTopic;
-use crate::state_topic::writer::{Journal, NotWritten, Write, Writer, journal};
+use crate::state_topic::writer::{NotWritten, Write, WriteQueue, Writer, write_queue};
 
 /// The topic in which groups and offsets stand.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
 /// All groups of a log.
 #[derive(Debug)]
-pub struct Groups {
+pub struct GroupRegistry {
     pub(crate) log: Log,
     pub(crate) topic: StateTopic,
     pub(crate) settings: GroupSettings,
     pub(crate) clock: Clock,
-    pub(crate) journal: Journal,
+    pub(crate) write_queue: WriteQueue,
     pub(crate) state: Mutex<State>,
     /// Rung when something is due sooner than was known.
     pub(crate) alarm: Notify,
@@ -120,7 +120,7 @@ impl Slot {
 }
 
 impl State {
-    pub(crate) fn check_ready(&self) -> Result<(), ErrorCode> {
+    pub(super) fn check_ready(&self) -> Result<(), ErrorCode> {
         match self.phase {
             Phase::Ready => Ok(()),
             Phase::Loading => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
@@ -137,13 +137,13 @@ impl State {
         self.slots.get_mut(group_id).unwrap()
     }
 
-    pub(crate) fn join_ticket(&mut self, sender: oneshot::Sender<JoinGroupResponse>) -> Ticket {
+    pub(super) fn join_ticket(&mut self, sender: oneshot::Sender<JoinGroupResponse>) -> Ticket {
         self.next_ticket += 1;
         self.joins.insert(self.next_ticket, sender);
         self.next_ticket
     }
 
-    pub(crate) fn sync_ticket(&mut self, sender: oneshot::Sender<SyncGroupResponse>) -> Ticket {
+    pub(super) fn sync_ticket(&mut self, sender: oneshot::Sender<SyncGroupResponse>) -> Ticket {
         self.next_ticket += 1;
         self.syncs.insert(self.next_ticket, sender);
         self.next_ticket
@@ -193,17 +193,17 @@ impl State {
     }
 }
 
-impl Groups {
+impl GroupRegistry {
     /// The groups of a log, still to be read back, and the writer to be run.
     pub(crate) fn new(log: Log, settings: GroupSettings, clock: Clock) -> (Arc<Self>, Writer) {
         let topic = StateTopic::new(log.clone(), CONSUMER_OFFSETS);
-        let (journal, writer) = journal(topic.clone(), clock);
+        let (write_queue, writer) = write_queue(topic.clone(), clock);
         let groups = Self {
             log,
             topic,
             settings,
             clock,
-            journal,
+            write_queue,
             state: Mutex::default(),
             alarm: Notify::new(),
         };
@@ -229,13 +229,14 @@ impl Groups {
         self: &Arc<Self>,
         state: &mut State,
         group_id: &str,
-        step: impl FnOnce(&mut Group, Now, &mut Effects) -> T,
+        run: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
     ) -> Option<T> {
-        let mut effects = Effects::default();
         let slot = state.slots.get_mut(group_id)?;
-        let answer = step(&mut slot.group, self.clock.now(), &mut effects);
-        slot.is_stored |= !effects.stores.is_empty();
-        self.carry_out(state, group_id, effects);
+        let (settings, now) = (&self.settings, self.clock.now());
+        let mut step = Step { settings, now, effects: Effects::default() };
+        let answer = run(&mut slot.group, &mut step);
+        slot.is_stored |= !step.effects.stores.is_empty();
+        self.carry_out(state, group_id, step.effects);
         Some(answer)
     }
 
@@ -271,7 +272,7 @@ impl Groups {
         let (groups, group_id) = (Arc::clone(self), group_id.to_owned());
         let done =
             move |written: Result<i64, NotWritten>| groups.stored(&group_id, purpose, written);
-        self.journal.submit(Write::Records(vec![record]), Box::new(done));
+        self.write_queue.submit(Write::Records(vec![record]), Box::new(done));
     }
 
     fn stored(
@@ -282,15 +283,15 @@ impl Groups {
     ) {
         let stored = written.map(|_| ()).map_err(|error| error.kafka_code());
         let mut state = self.state.lock();
-        self.step(&mut state, group_id, |group, now, effects| {
+        self.step(&mut state, group_id, |group, step| {
             if group.state != GroupState::Dead {
-                group.stored(purpose, stored, &self.settings, now, effects);
+                group.stored(purpose, stored, step);
             }
         });
     }
 
     /// Waits for what is due, and does it, for ever.
-    pub(crate) async fn keep_time(self: Arc<Self>) {
+    pub(super) async fn keep_time(self: Arc<Self>) {
         loop {
             let next = self.pass();
             let rung = self.alarm.notified();
@@ -311,9 +312,7 @@ impl Groups {
             return None;
         }
         while let Some(group_id) = state.take_due(self.clock.now()) {
-            self.step(&mut state, &group_id, |group, now, effects| {
-                group.pass(&self.settings, now, effects);
-            });
+            self.step(&mut state, &group_id, |group, step| group.pass(step));
         }
         state.due.first().map(|(tick, _)| *tick)
     }

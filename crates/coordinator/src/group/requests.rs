@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 use super::classic::join::Join;
 use super::classic::member::{Caller, protocols_size};
-use super::registry::{Groups, State};
-use crate::pending::Waiting;
+use super::registry::{GroupRegistry, State};
+use crate::pending::Pending;
 use crate::state_topic::is_storable;
 
 /// The first version at which a new member is given an id to come again with (KIP-394).
@@ -26,17 +26,17 @@ const LONGEST_NAME: usize = 32_000;
 /// Protocols that a member may offer: a group compares those of all its members with one another.
 const MOST_PROTOCOLS: usize = 100;
 
-impl Groups {
+impl GroupRegistry {
     /// Joins a group. Answered once all of its members have joined.
     pub fn join(
         self: &Arc<Self>,
         caller: Caller,
         version: i16,
         request: JoinGroupRequest,
-    ) -> Waiting<JoinGroupResponse> {
+    ) -> Pending<JoinGroupResponse> {
         let mut state = self.state.lock();
         if let Err(error_code) = self.check_join(&state, &request) {
-            return Waiting::ready(JoinGroupResponse {
+            return Pending::ready(JoinGroupResponse {
                 error_code,
                 member_id: request.member_id,
                 protocol_name: None,
@@ -48,7 +48,7 @@ impl Groups {
         let named = &named[..named.floor_char_boundary(LONGEST_NAME)];
         let fresh_id = format!("{named}-{}", Uuid::new_v4());
         state.slot(&group_id, self.clock.now());
-        let (sender, waiting) = Waiting::channel();
+        let (sender, waiting) = Pending::channel();
         let join = Join {
             fresh_id,
             ticket: state.join_ticket(sender),
@@ -57,9 +57,7 @@ impl Groups {
             returns_with_id: version >= RETURNS_WITH_ID,
             skips_assignment: version >= SKIPS_ASSIGNMENT,
         };
-        self.step(&mut state, &group_id, |group, now, effects| {
-            group.join(join, &self.settings, now, effects);
-        });
+        self.step(&mut state, &group_id, |group, step| group.join(join, step));
         waiting
     }
 
@@ -88,7 +86,7 @@ impl Groups {
     }
 
     /// Whether there is room for one more group, of this id.
-    pub(crate) fn check_new_group(&self, state: &State, group_id: &str) -> Result<(), ErrorCode> {
+    pub(super) fn check_new_group(&self, state: &State, group_id: &str) -> Result<(), ErrorCode> {
         let settings = &self.settings;
         if !is_storable(group_id) {
             return Err(ErrorCode::INVALID_GROUP_ID);
@@ -105,11 +103,11 @@ impl Groups {
         self: &Arc<Self>,
         version: i16,
         request: SyncGroupRequest,
-    ) -> Waiting<SyncGroupResponse> {
+    ) -> Pending<SyncGroupResponse> {
         let nameless = request.protocol_type.is_none() || request.protocol_name.is_none();
         if version >= NAMES_PROTOCOL && nameless {
             let error_code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
-            return Waiting::ready(SyncGroupResponse { error_code, ..Default::default() });
+            return Pending::ready(SyncGroupResponse { error_code, ..Default::default() });
         }
         let mut state = self.state.lock();
         let known = state.check_ready().and_then(|()| match &request.group_id {
@@ -118,14 +116,12 @@ impl Groups {
             _ => Err(ErrorCode::UNKNOWN_MEMBER_ID),
         });
         if let Err(error_code) = known {
-            return Waiting::ready(SyncGroupResponse { error_code, ..Default::default() });
+            return Pending::ready(SyncGroupResponse { error_code, ..Default::default() });
         }
-        let (sender, waiting) = Waiting::channel();
+        let (sender, waiting) = Pending::channel();
         let ticket = state.sync_ticket(sender);
         let group_id = request.group_id.clone();
-        self.step(&mut state, &group_id, |group, now, effects| {
-            group.sync(request, ticket, &self.settings, now, effects);
-        });
+        self.step(&mut state, &group_id, |group, step| group.sync(request, ticket, step));
         waiting
     }
 
@@ -167,9 +163,8 @@ impl Groups {
             let members = request.members.into_iter().map(unknown).collect();
             return LeaveGroupResponse { members, ..Default::default() };
         }
-        let left = self.step(&mut state, &request.group_id, |group, now, effects| {
-            group.leave(request.members, &self.settings, now, effects)
-        });
+        let left = self
+            .step(&mut state, &request.group_id, |group, step| group.leave(request.members, step));
         match left.unwrap_or_else(|| Ok(Vec::new())) {
             Ok(members) => LeaveGroupResponse { members, ..Default::default() },
             Err(error_code) => LeaveGroupResponse { error_code, ..Default::default() },

@@ -1,4 +1,4 @@
-//! The topic that holds a coordinator's state: one partition, compacted, on disk before it is answered.
+//! The compacted single-partition topic that stores a coordinator's state. Uses no other folder.
 
 pub(crate) mod writer;
 
@@ -166,15 +166,20 @@ impl StateTopic {
         })
     }
 
-    /// Shows everything that was written, oldest first; nothing if the topic was never made. Takes the
-    /// memory of one chunk. Blocks on the disk.
+    /// Passes every entry to `take`, oldest first, holding one chunk in memory. Blocks on the disk.
     ///
     /// # Errors
-    /// Of the log, and [`CoordinatorError::Unreadable`].
+    /// The log's error, or else [`CoordinatorError::Unreadable`] for the first record that `take` rejects.
     pub(crate) fn read_back(
         &self,
-        mut take: impl FnMut(StateEntry),
+        mut take: impl FnMut(StateEntry) -> Result<(), String>,
     ) -> Result<(), CoordinatorError> {
+        let mut broken = None;
+        let mut take = |offset, entry| {
+            if let Err(reason) = take(entry) {
+                broken.get_or_insert_with(|| self.unreadable(offset, &reason));
+            }
+        };
         let Some(partition) = self.existing() else { return Ok(()) };
         let marks = partition.watermarks_now();
         let mut offset = marks.log_start;
@@ -190,13 +195,13 @@ impl StateTopic {
                 return Err(self.unreadable(offset, &"no batch begins there"));
             }
         }
-        Ok(())
+        broken.map_or(Ok(()), Err)
     }
 
     fn take_batch(
         &self,
         batch: &Batch,
-        take: &mut impl FnMut(StateEntry),
+        take: &mut impl FnMut(i64, StateEntry),
     ) -> Result<(), CoordinatorError> {
         let header = &batch.header;
         let broken = |error| self.unreadable(header.base_offset, &error);
@@ -208,7 +213,8 @@ impl StateTopic {
             }
             let Record { offset, key: Some(key), value, .. } = record else { continue };
             let transaction = header.is_transactional().then_some(header.producer_id);
-            take(StateEntry::Record { offset, record: StateRecord { key, value }, transaction });
+            let record = StateRecord { key, value };
+            take(offset, StateEntry::Record { offset, record, transaction });
         }
         Ok(())
     }
@@ -218,18 +224,18 @@ impl StateTopic {
     }
 }
 
-fn take_marker(producer_id: i64, record: &Record, take: &mut impl FnMut(StateEntry)) {
+fn take_marker(producer_id: i64, record: &Record, take: &mut impl FnMut(i64, StateEntry)) {
     let committed = match record.key.as_deref().and_then(Marker::parse) {
         Some(Marker::Commit) => true,
         Some(Marker::Abort) => false,
         Some(Marker::Other(_)) | None => return,
     };
-    take(StateEntry::Marker { producer_id, committed });
+    take(record.offset, StateEntry::Marker { producer_id, committed });
 }
 
 impl Written {
     /// The offset of its first record.
-    pub(crate) fn first_offset(&self) -> i64 {
+    fn first_offset(&self) -> i64 {
         self.appended.base_offset
     }
 
@@ -260,7 +266,12 @@ mod tests {
 
     fn all(topic: &StateTopic) -> Vec<StateEntry> {
         let mut entries = Vec::new();
-        topic.read_back(|entry| entries.push(entry)).unwrap();
+        topic
+            .read_back(|entry| {
+                entries.push(entry);
+                Ok(())
+            })
+            .unwrap();
         entries
     }
 

@@ -56,7 +56,7 @@ pub(crate) enum NotWritten {
 
 /// Where entries are handed in.
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct WriteQueue {
     entries: UnboundedSender<(Entry, usize)>,
     waiting: Arc<AtomicUsize>,
 }
@@ -96,15 +96,15 @@ impl From<CoordinatorError> for NotWritten {
     }
 }
 
-/// A journal of a topic.
-pub(crate) fn journal(topic: StateTopic, clock: Clock) -> (Journal, Writer) {
+/// Creates the write queue of a topic, and the writer that drains it.
+pub(crate) fn write_queue(topic: StateTopic, clock: Clock) -> (WriteQueue, Writer) {
     let (sender, entries) = unbounded_channel();
     let waiting = Arc::new(AtomicUsize::new(0));
-    let journal = Journal { entries: sender, waiting: Arc::clone(&waiting) };
-    (journal, Writer { topic, clock, entries, waiting })
+    let write_queue = WriteQueue { entries: sender, waiting: Arc::clone(&waiting) };
+    (write_queue, Writer { topic, clock, entries, waiting })
 }
 
-impl Journal {
+impl WriteQueue {
     /// Whether so much waits to be written that no more may come.
     pub(crate) fn is_full(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > WAITING_BYTES

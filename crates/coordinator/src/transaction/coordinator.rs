@@ -1,7 +1,7 @@
 //! The transaction coordinator: who has which transactional id, and how its transaction stands.
 //!
 //! What a client is answered stands in `__transaction_state` and is on disk. A transaction that is to end is
-//! ended in every partition by a task of its own (see `completion.rs`), after a crash too.
+//! ended in every partition by a task of its own (see `markers.rs`), after a crash too.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::transactional_id::TransactionalId;
 use crate::blocking::blocking;
 use crate::state_topic::is_storable;
 use crate::tasks::{Spawner, Tasks};
-use crate::{CoordinatorError, Groups, StateRecord, StateTopic, Written};
+use crate::{CoordinatorError, GroupRegistry, StateRecord, StateTopic, Written};
 
 /// Where transactional ids stand.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
@@ -64,7 +64,7 @@ impl Default for TransactionsConfig {
 
 /// The transaction coordinator. Clones share it; its tasks end with the last one.
 #[derive(Clone, Debug)]
-pub struct Transactions {
+pub struct TransactionCoordinator {
     pub(crate) shared: Arc<Shared>,
     pub(crate) tasks: Arc<Tasks>,
 }
@@ -72,7 +72,7 @@ pub struct Transactions {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) log: Log,
-    pub(crate) groups: Arc<Groups>,
+    pub(crate) groups: Arc<GroupRegistry>,
     pub(crate) topic: StateTopic,
     pub(crate) config: TransactionsConfig,
     pub(crate) spawner: Spawner,
@@ -101,9 +101,9 @@ impl Entry {
     }
 }
 
-impl Transactions {
+impl TransactionCoordinator {
     /// Reads back how transactions stand, in the background, and ends those that were ending.
-    pub(crate) fn start(log: Log, groups: Arc<Groups>, config: TransactionsConfig) -> Self {
+    pub(crate) fn start(log: Log, groups: Arc<GroupRegistry>, config: TransactionsConfig) -> Self {
         let tasks = Tasks::new();
         let shared = Arc::new(Shared {
             topic: StateTopic::new(log.clone(), TRANSACTION_STATE),
@@ -335,7 +335,7 @@ impl Shared {
     }
 
     /// Plans a change, writes it and, once it is safe on disk, takes it up. None: there is nothing to write.
-    pub(crate) async fn change(
+    pub(super) async fn change(
         self: &Arc<Self>,
         entry: Arc<Entry>,
         plan: impl FnOnce(&mut TransactionalId) -> Result<Option<TransactionMetadata>, ErrorCode>
@@ -360,7 +360,7 @@ impl Shared {
         Ok(Some(next))
     }
 
-    pub(crate) fn plan_and_append(
+    pub(super) fn plan_and_append(
         &self,
         entry: &Entry,
         plan: impl FnOnce(&mut TransactionalId) -> Result<Option<TransactionMetadata>, ErrorCode>,

@@ -18,7 +18,7 @@ pub(crate) fn describe() {
 }
 
 /// A transaction began or is complete.
-pub(crate) fn moved(was_open: bool, is_open: bool) {
+pub(super) fn moved(was_open: bool, is_open: bool) {
     match (was_open, is_open) {
         (false, true) => gauge!("highwater_kafka_transactions_open").increment(1.0),
         (true, false) => gauge!("highwater_kafka_transactions_open").decrement(1.0),
@@ -27,7 +27,7 @@ pub(crate) fn moved(was_open: bool, is_open: bool) {
 }
 
 /// How many transactional ids there are.
-pub(crate) fn ids(count: usize) {
+pub(super) fn ids(count: usize) {
     #[allow(clippy::cast_precision_loss, reason = "there are far fewer than 2^52")]
     gauge!("highwater_kafka_transactional_ids").set(count as f64);
 }
@@ -41,7 +41,7 @@ pub(crate) fn ended(result: TransactionResult) {
 }
 
 /// A transaction was open for too long.
-pub(crate) fn timed_out() {
+pub(super) fn timed_out() {
     count("timeout");
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use highwater_log::now_ms;
 use highwater_protocol::ErrorCode;
 
-use super::coordinator::Transactions;
+use super::coordinator::TransactionCoordinator;
 use super::metadata::{TransactionMetadata, TransactionState};
 
 /// Which transactional ids are wanted; an empty list wants them all.
@@ -37,7 +37,7 @@ impl TransactionFilter {
     }
 }
 
-impl Transactions {
+impl TransactionCoordinator {
     /// The transactional ids that the filter wants, by name, each with its producer's id and its state.
     ///
     /// # Errors

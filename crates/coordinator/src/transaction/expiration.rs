@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_log::now_ms;
+use highwater_net::Backoff;
 use tokio::time::sleep;
 
 use super::coordinator::{Entry, Ids, Shared, refused};
@@ -14,10 +15,6 @@ use super::record::{self, Logged};
 use super::transactional_id::TransactionalId;
 use crate::blocking::blocking;
 use crate::{CoordinatorError, StateEntry};
-
-/// The first pause before the state is read back again after an error, and the longest.
-const PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ids forgotten with one batch.
 const FORGOTTEN_AT_ONCE: usize = 1000;
@@ -33,7 +30,7 @@ impl Shared {
     }
 
     async fn load(self: &Arc<Self>) {
-        let mut pause = PAUSE;
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
         loop {
             let shared = Arc::clone(self);
             match blocking(move || shared.read_back()).await {
@@ -43,37 +40,25 @@ impl Shared {
                     tracing::error!(code, %error, "transactions cannot go on: their state cannot be read");
                 }
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            backoff.wait().await;
         }
     }
 
     /// Blocks on the disk.
     fn read_back(&self) -> Result<Ids, CoordinatorError> {
         let mut ids = Ids::new();
-        let mut broken = None;
         self.topic.read_back(|entry| {
-            let StateEntry::Record { offset, record, .. } = entry else { return };
-            match record::parse(&record) {
-                Ok(Some(Logged { transactional_id, metadata: Some(metadata) })) => {
-                    let slot = TransactionalId::stored(metadata);
-                    ids.insert(transactional_id.clone(), Entry::new(transactional_id, slot));
-                }
-                Ok(Some(Logged { transactional_id, metadata: None })) => {
-                    ids.remove(&transactional_id);
-                }
-                Ok(None) => {}
-                Err(reason) => {
-                    broken.get_or_insert((offset, reason));
-                }
-            }
+            let StateEntry::Record { record, .. } = entry else { return Ok(()) };
+            let Some(Logged { transactional_id: id, metadata }) = record::parse(&record)? else {
+                return Ok(());
+            };
+            match metadata.map(TransactionalId::stored) {
+                Some(slot) => ids.insert(id.clone(), Entry::new(id, slot)),
+                None => ids.remove(&id),
+            };
+            Ok(())
         })?;
-        match broken {
-            None => Ok(ids),
-            Some((offset, reason)) => {
-                Err(CoordinatorError::Unreadable { topic: self.topic.name(), offset, reason })
-            }
-        }
+        Ok(ids)
     }
 
     /// What was ending goes on to its end.
@@ -100,7 +85,7 @@ impl Shared {
     }
 
     /// Aborts what is open for too long and forgets what is idle.
-    pub(crate) async fn sweep(self: &Arc<Self>, now_ms: i64) {
+    pub(super) async fn sweep(self: &Arc<Self>, now_ms: i64) {
         let since_ms = now_ms.saturating_sub(millis(self.config.id_expiration));
         let mut idle = Vec::new();
         let mut bytes = 0;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use highwater_log::{EndMarker, now_ms};
 use highwater_protocol::ErrorCode;
 
-use super::coordinator::Transactions;
+use super::coordinator::TransactionCoordinator;
 use crate::CoordinatorError;
 use crate::blocking::blocking;
 use crate::group::registry::CONSUMER_OFFSETS;
 
-impl Transactions {
+impl TransactionCoordinator {
     /// WriteTxnMarkers: writes a marker to one partition, and answers once it is on disk. Whether the
     /// coordinator knows the transaction is not asked: that is why it is called.
     ///

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_log::{Appended, EndMarker, LogError, MarkerKind, Partition, now_ms};
+use highwater_net::Backoff;
 use highwater_protocol::TopicPartition;
-use tokio::time::sleep;
 
 use super::coordinator::{Entry, Shared};
 use super::metadata::{TransactionMetadata, TransactionResult};
@@ -18,10 +18,6 @@ use super::transactional_id::TransactionalId;
 use crate::CoordinatorError;
 use crate::blocking::blocking;
 use crate::group::registry::CONSUMER_OFFSETS;
-
-/// The first pause before markers are tried again, and the longest.
-const PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Rounds after which it is said that a transaction cannot end.
 const QUIET_ROUNDS: u32 = 5;
@@ -45,14 +41,14 @@ impl From<TransactionResult> for MarkerKind {
 
 impl Shared {
     /// Ends the transaction, in a task of its own.
-    pub(crate) fn complete_later(self: &Arc<Self>, entry: &Arc<Entry>) {
+    pub(super) fn complete_later(self: &Arc<Self>, entry: &Arc<Entry>) {
         let (shared, entry) = (Arc::clone(self), Arc::clone(entry));
         self.spawner.spawn(async move { shared.complete(&entry).await });
     }
 
     async fn complete(self: Arc<Self>, entry: &Arc<Entry>) {
-        let mut pause = PAUSE;
-        for round in 0_u32.. {
+        let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+        loop {
             let Some(stands) = entry.slot.lock().stands().cloned() else { return };
             let Some(result) = stands.state.ending() else { return };
             let mut failure = self.mark_all(entry, &stands, result.into()).await;
@@ -62,7 +58,7 @@ impl Shared {
                     Err(error) => failure = Some(error),
                 }
             }
-            if let Some(reason) = failure.filter(|_| round == QUIET_ROUNDS) {
+            if let Some(reason) = failure.filter(|_| backoff.attempts() == QUIET_ROUNDS) {
                 let transactional_id = &entry.transactional_id;
                 tracing::warn!(
                     transactional_id,
@@ -70,8 +66,7 @@ impl Shared {
                     "a transaction cannot end yet: it is tried on"
                 );
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            backoff.wait().await;
         }
     }
 
@@ -115,7 +110,7 @@ impl Shared {
     }
 
     /// The coordinator's epoch: that of the partition it keeps its state in.
-    pub(crate) fn epoch(&self) -> i32 {
+    pub(super) fn epoch(&self) -> i32 {
         self.topic.existing().map_or(0, |partition| partition.watermarks_now().leader_epoch)
     }
 

@@ -13,10 +13,10 @@ use highwater_protocol::{ErrorCode, TopicPartition};
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// Where Kafka's formats say that there is no epoch.
-pub(crate) const NO_EPOCH: i16 = -1;
+pub(super) const NO_EPOCH: i16 = -1;
 
 /// Where Kafka's formats say that there is no time.
-pub(crate) const NO_TIME: i64 = -1;
+const NO_TIME: i64 = -1;
 
 /// A producer as it names itself in a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,16 +79,16 @@ impl TransactionState {
     }
 
     /// Whether Kafka has a state of this name.
-    pub(crate) fn is_known(name: &str) -> bool {
+    pub(super) fn is_known(name: &str) -> bool {
         UNSEEN.contains(&name) || Self::ALL.iter().any(|state| state.name() == name)
     }
 
-    pub(crate) fn from_id(id: i8) -> Option<Self> {
+    pub(super) fn from_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|state| *state as i8 == id)
     }
 
     /// What the markers say, while they are on their way.
-    pub(crate) fn ending(self) -> Option<TransactionResult> {
+    pub(super) fn ending(self) -> Option<TransactionResult> {
         match self {
             Self::PrepareCommit => Some(TransactionResult::Commit),
             Self::PrepareAbort => Some(TransactionResult::Abort),
@@ -154,7 +154,7 @@ impl TransactionMetadata {
     /// Gives the transactional id to a producer: `Empty` under its epoch, or, if a transaction is open,
     /// `PrepareAbort` under an epoch that nobody is told. `new_id` makes a producer id where the epochs of
     /// this one are used up.
-    pub(crate) fn init(
+    pub(super) fn init(
         &self,
         init: Init,
         new_id: impl FnOnce() -> Result<i64, ErrorCode>,
@@ -234,7 +234,7 @@ impl TransactionMetadata {
     }
 
     /// Whether the transactional id is this producer's.
-    pub(crate) fn check_producer(&self, producer: Producer) -> Result<(), ErrorCode> {
+    pub(super) fn check_producer(&self, producer: Producer) -> Result<(), ErrorCode> {
         if producer.id != self.producer.id {
             return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
         }
@@ -273,7 +273,7 @@ impl TransactionMetadata {
     }
 
     /// The transaction is to end. None: it ended so before, and its producer asks again.
-    pub(crate) fn end(
+    pub(super) fn end(
         &self,
         result: TransactionResult,
         now_ms: i64,
@@ -297,7 +297,7 @@ impl TransactionMetadata {
     }
 
     /// Every partition has its marker.
-    pub(crate) fn complete(&self, now_ms: i64) -> Option<Self> {
+    pub(super) fn complete(&self, now_ms: i64) -> Option<Self> {
         let state = match self.state.ending()? {
             TransactionResult::Commit => TransactionState::CompleteCommit,
             TransactionResult::Abort => TransactionState::CompleteAbort,
@@ -306,7 +306,7 @@ impl TransactionMetadata {
     }
 
     /// Whether the producer's transaction is open and has this partition (KIP-890, part 1).
-    pub(crate) fn verify(
+    pub(super) fn verify(
         &self,
         producer: Producer,
         partition: &TopicPartition,
@@ -322,13 +322,13 @@ impl TransactionMetadata {
     }
 
     /// Whether a transaction is open for longer than its producer allowed.
-    pub(crate) fn is_timed_out(&self, now_ms: i64) -> bool {
+    pub(super) fn is_timed_out(&self, now_ms: i64) -> bool {
         let deadline = self.start_ms.saturating_add(self.timeout_ms.into());
         self.state == TransactionState::Ongoing && deadline < now_ms
     }
 
     /// Whether nothing happened for so long that the transactional id may be forgotten.
-    pub(crate) fn is_idle(&self, since_ms: i64) -> bool {
+    pub(super) fn is_idle(&self, since_ms: i64) -> bool {
         let at_rest = matches!(
             self.state,
             TransactionState::Empty

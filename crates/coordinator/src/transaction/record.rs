@@ -19,7 +19,7 @@ const VERSION: i16 = 0;
 /// Bytes that the state of one transactional id may take: it has to fit a batch of
 /// `max.message.bytes`. Room for 200,000 partitions of one topic, or for 4,000 topics with the longest
 /// names.
-pub(crate) const MAX_STATE_BYTES: usize = 1_000_000;
+pub(super) const MAX_STATE_BYTES: usize = 1_000_000;
 
 /// What is read back of a transactional id.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(crate) fn record(transactional_id: &str, metadata: &TransactionMetadata) -> 
 }
 
 /// The record that forgets a transactional id.
-pub(crate) fn tombstone(transactional_id: &str) -> StateRecord {
+pub(super) fn tombstone(transactional_id: &str) -> StateRecord {
     StateRecord { key: key(transactional_id), value: None }
 }
 

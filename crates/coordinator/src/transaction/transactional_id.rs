@@ -32,7 +32,7 @@ impl TransactionalId {
     }
 
     /// How it stands, if a producer has it.
-    pub(crate) fn stands(&self) -> Option<&TransactionMetadata> {
+    pub(super) fn stands(&self) -> Option<&TransactionMetadata> {
         self.stands.as_ref()
     }
 
@@ -46,7 +46,7 @@ impl TransactionalId {
     }
 
     /// Whether it was taken off the list; who holds it has to look it up again.
-    pub(crate) fn is_forgotten(&self) -> bool {
+    pub(super) fn is_forgotten(&self) -> bool {
         self.forgotten
     }
 
@@ -55,7 +55,7 @@ impl TransactionalId {
         self.stands.is_none() && self.change.is_none()
     }
 
-    pub(crate) fn init(
+    pub(super) fn init(
         &mut self,
         init: Init,
         new_id: impl FnOnce() -> Result<i64, ErrorCode>,
@@ -80,7 +80,7 @@ impl TransactionalId {
     }
 
     /// None: there is nothing to write.
-    pub(crate) fn end(
+    pub(super) fn end(
         &mut self,
         producer: Producer,
         result: TransactionResult,
@@ -91,21 +91,21 @@ impl TransactionalId {
     }
 
     /// Aborts a transaction that is open for too long, and fences its producer.
-    pub(crate) fn time_out(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
+    pub(super) fn time_out(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
         let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
         let next = stands.is_timed_out(now_ms).then(|| stands.fenced(now_ms))?;
         Some(self.begin(next))
     }
 
     /// Every partition has its marker.
-    pub(crate) fn complete(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
+    pub(super) fn complete(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
         let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
         let next = stands.complete(now_ms)?;
         Some(self.begin(next))
     }
 
     /// A partition has its marker, or is no more.
-    pub(crate) fn marked(&mut self, partition: &TopicPartition) {
+    pub(super) fn marked(&mut self, partition: &TopicPartition) {
         if let Some(stands) = self.stands.as_mut().filter(|stands| stands.state.ending().is_some())
         {
             stands.partitions.remove(partition);
@@ -135,18 +135,18 @@ impl TransactionalId {
     }
 
     /// The change is not on disk, and will not be.
-    pub(crate) fn lost(&mut self) {
+    pub(super) fn lost(&mut self) {
         self.change = None;
     }
 
     /// Takes it off the list if nobody has it.
-    pub(crate) fn forget_unused(&mut self) -> bool {
+    pub(super) fn forget_unused(&mut self) -> bool {
         self.forgotten |= self.is_unused();
         self.forgotten
     }
 
     /// Whether the producer's transaction is open and has this partition.
-    pub(crate) fn verify(
+    pub(super) fn verify(
         &self,
         producer: Producer,
         partition: &TopicPartition,
@@ -176,7 +176,7 @@ impl TransactionalId {
     }
 
     /// Whether a transaction is open, or on its way to its end.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(super) fn is_open(&self) -> bool {
         self.stands.as_ref().is_some_and(|stands| {
             stands.state == TransactionState::Ongoing || stands.state.ending().is_some()
         })

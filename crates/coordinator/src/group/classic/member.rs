@@ -57,7 +57,7 @@ impl Member {
     }
 
     /// Takes over what a request to join says.
-    pub(crate) fn update(&mut self, request: &JoinGroupRequest) {
+    pub(super) fn update(&mut self, request: &JoinGroupRequest) {
         self.session_timeout_ms = request.session_timeout_ms;
         // Version 0 has no time-out of its own for rebalances.
         self.rebalance_timeout_ms = match request.rebalance_timeout_ms {
@@ -104,7 +104,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn supports(&self, protocol: &str) -> bool {
+    pub(super) fn supports(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|known| known.name == protocol)
     }
 
@@ -116,7 +116,7 @@ impl Member {
 
     /// A waiting request is a sign of life, save that of a member that never was in a generation: its
     /// client may be gone, and nobody would know (KAFKA-7610).
-    pub(crate) fn is_heard_of(&self) -> bool {
+    pub(super) fn is_heard_of(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 

@@ -1,8 +1,7 @@
-//! A group of the classic protocol: its members, its generation, its state. Pure: time is passed in, what
-//! is to be answered or stored comes out as [`Effects`].
+//! The state machine of a group in the classic protocol. It does no I/O and uses only the group
+//! settings: a [`Step`] passes the time in and collects the responses and writes.
 //!
-//! The rules are Apache Kafka's (KIP-62, KIP-345, KIP-394, KIP-429, KIP-559, KIP-814). `join.rs`, `sync.rs`,
-//! `leave.rs` and `time_out.rs` hold what happens on each occasion.
+//! The rules are Apache Kafka's (KIP-62, KIP-345, KIP-394, KIP-429, KIP-559, KIP-814).
 
 pub(crate) mod join;
 mod leave;
@@ -69,6 +68,13 @@ pub(crate) struct Group {
     pub(crate) initial_delay_left_ms: Option<i32>,
     /// Whether somebody joined during that wait.
     pub(crate) joined_meanwhile: bool,
+}
+
+/// The inputs and the results of one step of the state machine.
+pub(crate) struct Step<'a> {
+    pub(crate) settings: &'a GroupSettings,
+    pub(crate) now: Now,
+    pub(crate) effects: Effects,
 }
 
 /// What comes of a step.
@@ -184,7 +190,7 @@ impl Group {
         self.state == GroupState::Empty && self.members.is_empty() && self.pending.is_empty()
     }
 
-    pub(crate) fn is_leader(&self, member_id: &str) -> bool {
+    fn is_leader(&self, member_id: &str) -> bool {
         self.leader.as_deref() == Some(member_id)
     }
 
@@ -200,12 +206,12 @@ impl Group {
         }
     }
 
-    pub(crate) fn static_member(&self, instance_id: &str) -> Option<&Member> {
+    fn static_member(&self, instance_id: &str) -> Option<&Member> {
         let named = |member: &&Member| member.instance_id.as_deref() == Some(instance_id);
         self.members.values().find(named)
     }
 
-    pub(crate) fn size_in_bytes(&self) -> usize {
+    fn size_in_bytes(&self) -> usize {
         self.members.values().map(Member::size).sum()
     }
 
@@ -217,11 +223,7 @@ impl Group {
     }
 
     /// Refuses who is no member, or no more.
-    pub(crate) fn check_member(
-        &self,
-        member_id: &str,
-        instance_id: Option<&str>,
-    ) -> Result<(), ErrorCode> {
+    fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_member(instance_id) {
                 None => return Err(ErrorCode::UNKNOWN_MEMBER_ID),
@@ -239,7 +241,7 @@ impl Group {
     }
 
     /// As [`Group::check_member`], for requests that name a generation.
-    pub(crate) fn check_generation(
+    fn check_generation(
         &self,
         generation: i32,
         member_id: &str,
@@ -319,7 +321,7 @@ impl Group {
         }
     }
 
-    pub(crate) fn elect_any_leader(&mut self) {
+    fn elect_any_leader(&mut self) {
         let known = self.leader.as_ref().is_some_and(|leader| self.members.contains_key(leader));
         if !known {
             self.leader = self.members.keys().next().cloned();
@@ -327,7 +329,7 @@ impl Group {
     }
 
     /// What consumers are subscribed to, from their metadata.
-    pub(crate) fn subscriptions(&self) -> Option<BTreeSet<String>> {
+    fn subscriptions(&self) -> Option<BTreeSet<String>> {
         if !self.uses_consumer_protocol() {
             return None;
         }
@@ -345,12 +347,12 @@ impl Group {
     }
 
     /// How long a rebalance waits: as long as the most patient member asks.
-    pub(crate) fn patience_ms(&self) -> i64 {
+    fn patience_ms(&self) -> i64 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).into()
     }
 
     /// The members as their leader sees them.
-    pub(crate) fn for_leader(&self) -> Vec<JoinGroupResponseMember> {
+    fn for_leader(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let shown = |member: &Member| JoinGroupResponseMember {
             member_id: member.id.clone(),
@@ -374,7 +376,7 @@ impl Group {
     }
 
     /// Whether a group with these members besides can agree on a protocol.
-    pub(crate) fn can_agree(&self, request: &highwater_protocol::JoinGroupRequest) -> bool {
+    fn can_agree(&self, request: &highwater_protocol::JoinGroupRequest) -> bool {
         if request.protocol_type.is_empty() || request.protocols.is_empty() {
             return false;
         }
@@ -391,7 +393,7 @@ impl Group {
     }
 
     /// The protocol that all know and most prefer; among equals the first by name.
-    pub(crate) fn choose_protocol(&self) -> Option<String> {
+    fn choose_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
             let mut known = member.protocols.iter().map(|protocol| protocol.name.as_str());
@@ -403,7 +405,7 @@ impl Group {
     }
 
     /// Whether a member with these protocols, in place of the one of this id, would be too much.
-    pub(crate) fn is_too_large_with(
+    fn is_too_large_with(
         &self,
         request: &highwater_protocol::JoinGroupRequest,
         settings: &GroupSettings,
@@ -423,7 +425,7 @@ impl Group {
 
 impl Effects {
     /// Answers a request to join with an error.
-    pub(crate) fn refuse_join(&mut self, ticket: Ticket, error_code: ErrorCode, member_id: &str) {
+    fn refuse_join(&mut self, ticket: Ticket, error_code: ErrorCode, member_id: &str) {
         let member_id = member_id.to_owned();
         let protocol_name = None;
         let refusal =
@@ -432,7 +434,7 @@ impl Effects {
     }
 
     /// Answers a request for an assignment with an error.
-    pub(crate) fn refuse_sync(&mut self, ticket: Ticket, error_code: ErrorCode) {
+    fn refuse_sync(&mut self, ticket: Ticket, error_code: ErrorCode) {
         self.synced.push((ticket, SyncGroupResponse { error_code, ..Default::default() }));
     }
 }

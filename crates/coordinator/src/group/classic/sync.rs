@@ -6,36 +6,27 @@ use bytes::Bytes;
 use highwater_protocol::{ErrorCode, SyncGroupRequest, SyncGroupResponse};
 
 use super::member::{Ticket, protocols_size};
-use super::{Effects, Group, GroupState, Purpose, Store};
-use crate::clock::Now;
-use crate::group::settings::GroupSettings;
+use super::{Group, GroupState, Purpose, Step, Store};
 
 impl Group {
-    pub(crate) fn sync(
-        &mut self,
-        request: SyncGroupRequest,
-        ticket: Ticket,
-        settings: &GroupSettings,
-        now: Now,
-        effects: &mut Effects,
-    ) {
+    pub(crate) fn sync(&mut self, request: SyncGroupRequest, ticket: Ticket, step: &mut Step<'_>) {
         if let Err(error) = self.check_sync(&request) {
-            return effects.refuse_sync(ticket, error);
+            return step.effects.refuse_sync(ticket, error);
         }
         let member_id = request.member_id.as_str();
         match self.state {
             GroupState::CompletingRebalance => {
-                self.wait_for_assignment(member_id, ticket, effects);
+                self.wait_for_assignment(member_id, ticket, step);
                 if self.is_leader(member_id) {
-                    self.assign(request, settings, now, effects);
+                    self.assign(request, step);
                 }
             }
             GroupState::Stable => {
                 self.has_synced(member_id);
-                effects.synced.push((ticket, self.assigned(member_id)));
+                step.effects.synced.push((ticket, self.assigned(member_id)));
             }
             GroupState::PreparingRebalance | GroupState::Empty | GroupState::Dead => {
-                effects.refuse_sync(ticket, ErrorCode::REBALANCE_IN_PROGRESS);
+                step.effects.refuse_sync(ticket, ErrorCode::REBALANCE_IN_PROGRESS);
             }
         }
     }
@@ -57,11 +48,11 @@ impl Group {
         Ok(())
     }
 
-    fn wait_for_assignment(&mut self, member_id: &str, ticket: Ticket, effects: &mut Effects) {
+    fn wait_for_assignment(&mut self, member_id: &str, ticket: Ticket, step: &mut Step<'_>) {
         if let Some(member) = self.members.get_mut(member_id)
             && let Some(before) = member.syncing.replace(ticket)
         {
-            effects.refuse_sync(before, ErrorCode::REBALANCE_IN_PROGRESS);
+            step.effects.refuse_sync(before, ErrorCode::REBALANCE_IN_PROGRESS);
         }
         self.has_synced(member_id);
     }
@@ -73,13 +64,7 @@ impl Group {
         }
     }
 
-    fn assign(
-        &mut self,
-        request: SyncGroupRequest,
-        settings: &GroupSettings,
-        now: Now,
-        effects: &mut Effects,
-    ) {
+    fn assign(&mut self, request: SyncGroupRequest, step: &mut Step<'_>) {
         let given = request.assignments.into_iter();
         let assignments: BTreeMap<String, Bytes> = given
             .filter(|given| self.members.contains_key(&given.member_id))
@@ -88,14 +73,14 @@ impl Group {
         let assigned: usize = assignments.values().map(Bytes::len).sum();
         let metadata: usize =
             self.members.values().map(|member| protocols_size(&member.protocols)).sum();
-        if assigned + metadata > settings.max_group_bytes {
+        if assigned + metadata > step.settings.max_group_bytes {
             // What cannot be stored is not handed out.
-            self.hand_out_error(ErrorCode::UNKNOWN_SERVER_ERROR, now, effects);
-            return self.prepare_rebalance(settings, now, effects);
+            self.hand_out_error(ErrorCode::UNKNOWN_SERVER_ERROR, step);
+            return self.prepare_rebalance(step);
         }
         let value = self.to_stored(Some(&assignments));
         let purpose = Purpose::Assignment { generation: self.generation, assignments };
-        effects.stores.push(Store { value, purpose });
+        step.effects.stores.push(Store { value, purpose });
     }
 
     fn assigned(&self, member_id: &str) -> SyncGroupResponse {
@@ -113,9 +98,7 @@ impl Group {
         &mut self,
         purpose: Purpose,
         stored: Result<(), ErrorCode>,
-        settings: &GroupSettings,
-        now: Now,
-        effects: &mut Effects,
+        step: &mut Step<'_>,
     ) {
         match purpose {
             Purpose::Assignment { generation, assignments } => {
@@ -124,15 +107,15 @@ impl Group {
                     return;
                 }
                 match stored {
-                    Ok(()) => self.hand_out(assignments, now, effects),
+                    Ok(()) => self.hand_out(assignments, step),
                     Err(error) => {
-                        self.hand_out_error(error, now, effects);
-                        self.prepare_rebalance(settings, now, effects);
+                        self.hand_out_error(error, step);
+                        self.prepare_rebalance(step);
                     }
                 }
             }
             Purpose::Replaced { member_id, former_leader, skips_assignment } => {
-                self.answer_replaced(&member_id, former_leader, skips_assignment, stored, effects);
+                self.answer_replaced(&member_id, former_leader, skips_assignment, stored, step);
             }
             // Without members nobody waits. A restart finds the generation before, whose members are
             // then missed.
@@ -140,29 +123,24 @@ impl Group {
         }
     }
 
-    fn hand_out(
-        &mut self,
-        mut assignments: BTreeMap<String, Bytes>,
-        now: Now,
-        effects: &mut Effects,
-    ) {
+    fn hand_out(&mut self, mut assignments: BTreeMap<String, Bytes>, step: &mut Step<'_>) {
         for member in self.members.values_mut() {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
         }
         for (member_id, ticket) in self.take_syncing() {
-            effects.synced.push((ticket, self.assigned(&member_id)));
-            self.renew(&member_id, now);
+            step.effects.synced.push((ticket, self.assigned(&member_id)));
+            self.renew(&member_id, step.now);
         }
-        self.move_to(GroupState::Stable, now);
+        self.move_to(GroupState::Stable, step.now);
     }
 
-    pub(crate) fn hand_out_error(&mut self, error: ErrorCode, now: Now, effects: &mut Effects) {
+    pub(super) fn hand_out_error(&mut self, error: ErrorCode, step: &mut Step<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
         for (member_id, ticket) in self.take_syncing() {
-            effects.refuse_sync(ticket, error);
-            self.renew(&member_id, now);
+            step.effects.refuse_sync(ticket, error);
+            self.renew(&member_id, step.now);
         }
     }
 
@@ -178,7 +156,7 @@ impl Group {
         former_leader: Option<String>,
         skips_assignment: bool,
         stored: Result<(), ErrorCode>,
-        effects: &mut Effects,
+        step: &mut Step<'_>,
     ) {
         if self.state != GroupState::Stable {
             return;
@@ -189,7 +167,7 @@ impl Group {
         };
         if let Err(error) = stored {
             // The member asks again, without an id, and is replaced once more.
-            return effects.refuse_join(ticket, error, "");
+            return step.effects.refuse_join(ticket, error, "");
         }
         let mut answer = self.joined(member_id);
         if skips_assignment {
@@ -200,6 +178,6 @@ impl Group {
             answer.leader = former_leader.unwrap_or_default();
             answer.members = Vec::new();
         }
-        effects.joined.push((ticket, answer));
+        step.effects.joined.push((ticket, answer));
     }
 }

@@ -13,7 +13,7 @@ use highwater_protocol::{
 use crate::clock::Now;
 use crate::group::classic::join::Join;
 use crate::group::classic::member::{Caller, Ticket};
-use crate::group::classic::{Effects, Group, Purpose};
+use crate::group::classic::{Effects, Group, Purpose, Step};
 use crate::group::settings::GroupSettings;
 
 pub(crate) const SESSION_MS: i32 = 10_000;
@@ -58,13 +58,11 @@ impl Stage {
         self.storing.extend(effects.stores.into_iter().map(|store| (store.value, store.purpose)));
     }
 
-    fn step<T>(
-        &mut self,
-        step: impl FnOnce(&mut Group, &GroupSettings, Now, &mut Effects) -> T,
-    ) -> T {
-        let mut effects = Effects::default();
-        let answer = step(&mut self.group, &self.settings, self.now, &mut effects);
-        self.take(effects);
+    fn step<T>(&mut self, run: impl FnOnce(&mut Group, &mut Step<'_>) -> T) -> T {
+        let mut step =
+            Step { settings: &self.settings, now: self.now, effects: Effects::default() };
+        let answer = run(&mut self.group, &mut step);
+        self.take(step.effects);
         answer
     }
 
@@ -84,7 +82,7 @@ impl Stage {
             returns_with_id: version >= 4,
             skips_assignment: version >= 9,
         };
-        self.step(|group, settings, now, effects| group.join(join, settings, now, effects));
+        self.step(|group, step| group.join(join, step));
         ticket
     }
 
@@ -94,9 +92,7 @@ impl Stage {
 
     pub(crate) fn sync(&mut self, request: SyncGroupRequest) -> Ticket {
         let ticket = self.ticket();
-        self.step(|group, settings, now, effects| {
-            group.sync(request, ticket, settings, now, effects);
-        });
+        self.step(|group, step| group.sync(request, ticket, step));
         ticket
     }
 
@@ -111,8 +107,7 @@ impl Stage {
             reason: None,
         });
         let members = members.collect();
-        self.step(|group, settings, now, effects| group.leave(members, settings, now, effects))
-            .unwrap_or_default()
+        self.step(|group, step| group.leave(members, step)).unwrap_or_default()
     }
 
     /// The next store is written, or fails.
@@ -124,9 +119,7 @@ impl Stage {
         if outcome.is_ok() {
             self.stored = Some(value);
         }
-        self.step(|group, settings, now, effects| {
-            group.stored(purpose, outcome, settings, now, effects);
-        });
+        self.step(|group, step| group.stored(purpose, outcome, step));
     }
 
     pub(crate) fn write_all(&mut self) {
@@ -140,7 +133,7 @@ impl Stage {
         let until = self.now.tick_ms + ms;
         while let Some(due) = self.group.next_deadline().filter(|due| *due <= until) {
             self.go_to(due.max(self.now.tick_ms));
-            self.step(|group, settings, now, effects| group.pass(settings, now, effects));
+            self.step(|group, step| group.pass(step));
         }
         self.go_to(until);
     }

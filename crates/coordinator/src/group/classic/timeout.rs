@@ -1,32 +1,30 @@
 //! What happens when time is up.
 
 use super::member::Member;
-use super::{Effects, Group, GroupState};
-use crate::clock::Now;
-use crate::group::settings::GroupSettings;
+use super::{Group, GroupState, Step};
 
 impl Group {
     /// Does everything that is due.
-    pub(crate) fn pass(&mut self, settings: &GroupSettings, now: Now, effects: &mut Effects) {
-        self.end_pending(now, effects);
-        self.end_sessions(settings, now, effects);
-        self.end_join(settings, now, effects);
-        self.end_sync(settings, now, effects);
+    pub(crate) fn pass(&mut self, step: &mut Step<'_>) {
+        self.end_pending(step);
+        self.end_sessions(step);
+        self.end_join(step);
+        self.end_sync(step);
     }
 
     /// Ids that were given out and not used in time.
-    fn end_pending(&mut self, now: Now, effects: &mut Effects) {
+    fn end_pending(&mut self, step: &mut Step<'_>) {
         let before = self.pending.len();
-        self.pending.retain(|_, until| *until > now.tick_ms);
+        self.pending.retain(|_, until| *until > step.now.tick_ms);
         if self.pending.len() < before {
-            self.complete_if_all_joined(now, effects);
+            self.complete_if_all_joined(step);
         }
     }
 
     /// Members that were silent for too long.
-    fn end_sessions(&mut self, settings: &GroupSettings, now: Now, effects: &mut Effects) {
+    fn end_sessions(&mut self, step: &mut Step<'_>) {
         let over = |member: &&mut Member| {
-            member.expires_at.is_some_and(|expires_at| expires_at <= now.tick_ms)
+            member.expires_at.is_some_and(|expires_at| expires_at <= step.now.tick_ms)
         };
         let mut dead = Vec::new();
         for member in self.members.values_mut().filter(over) {
@@ -38,32 +36,32 @@ impl Group {
             }
         }
         for member_id in &dead {
-            self.remove_member(member_id, effects);
+            self.remove_member(member_id, step);
         }
         if !dead.is_empty() {
-            self.members_left(settings, now, effects);
+            self.members_left(step);
         }
     }
 
     /// Members have had their time to join.
-    pub(crate) fn end_join(&mut self, settings: &GroupSettings, now: Now, effects: &mut Effects) {
-        if self.join_deadline.is_none_or(|deadline| deadline > now.tick_ms) {
+    pub(super) fn end_join(&mut self, step: &mut Step<'_>) {
+        if self.join_deadline.is_none_or(|deadline| deadline > step.now.tick_ms) {
             return;
         }
         match self.initial_delay_left_ms {
             Some(left) if left > 0 && self.joined_meanwhile => {
-                let delay = left.min(settings.initial_rebalance_delay_ms);
+                let delay = left.min(step.settings.initial_rebalance_delay_ms);
                 self.joined_meanwhile = false;
                 self.initial_delay_left_ms = Some(left - delay);
-                self.join_deadline = Some(now.tick_ms + i64::from(delay));
+                self.join_deadline = Some(step.now.tick_ms + i64::from(delay));
             }
-            _ => self.complete_join(now, effects),
+            _ => self.complete_join(step),
         }
     }
 
     /// Members have had their time to ask for their assignment.
-    fn end_sync(&mut self, settings: &GroupSettings, now: Now, effects: &mut Effects) {
-        if self.sync_deadline.is_none_or(|deadline| deadline > now.tick_ms) {
+    fn end_sync(&mut self, step: &mut Step<'_>) {
+        if self.sync_deadline.is_none_or(|deadline| deadline > step.now.tick_ms) {
             return;
         }
         self.sync_deadline = None;
@@ -72,9 +70,9 @@ impl Group {
         let late = std::mem::take(&mut self.unsynced);
         if in_generation && !late.is_empty() {
             for member_id in &late {
-                self.remove_member(member_id, effects);
+                self.remove_member(member_id, step);
             }
-            self.prepare_rebalance(settings, now, effects);
+            self.prepare_rebalance(step);
         }
     }
 }

@@ -11,12 +11,13 @@ use highwater_protocol::{
 };
 
 use super::CommittedOffset;
+use crate::group::counters;
 use crate::group::record;
-use crate::group::registry::{Groups, Slot, State};
-use crate::pending::Waiting;
+use crate::group::registry::{GroupRegistry, Slot, State};
+use crate::pending::Pending;
 use crate::state_topic::writer::{NotWritten, Write};
 use crate::state_topic::{StateRecord, Transaction};
-use crate::{CoordinatorError, Now, counters};
+use crate::{CoordinatorError, Now};
 
 /// The first version that is told that a group does not exist.
 const KNOWS_MISSING_GROUPS: i16 = 9;
@@ -47,15 +48,15 @@ struct Commit {
     answers: Vec<OffsetCommitResponseTopic>,
 }
 
-impl Groups {
+impl GroupRegistry {
     /// Commits offsets. Answered once they are safe.
     pub fn commit(
         self: &Arc<Self>,
         version: i16,
         request: OffsetCommitRequest,
-    ) -> Waiting<OffsetCommitResponse> {
+    ) -> Pending<OffsetCommitResponse> {
         if !self.has_any(&request.topics) {
-            return Waiting::ready(response(self.refused(request.topics, ErrorCode::NONE)));
+            return Pending::ready(response(self.refused(request.topics, ErrorCode::NONE)));
         }
         let mut state = self.state.lock();
         let topics = request.topics.clone();
@@ -68,9 +69,9 @@ impl Groups {
         });
         let commit = match commit {
             Ok(commit) => commit,
-            Err(error) => return Waiting::ready(response(self.refused(topics, error))),
+            Err(error) => return Pending::ready(response(self.refused(topics, error))),
         };
-        let (sender, waiting) = Waiting::channel();
+        let (sender, waiting) = Pending::channel();
         let answer = move |topics| drop(sender.send(response(topics)));
         self.submit(request.group_id, commit, None, answer);
         waiting
@@ -102,7 +103,7 @@ impl Groups {
         if state.total.bytes > self.settings.max_total_bytes {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
-        if self.journal.is_full() {
+        if self.write_queue.is_full() {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         Ok(())
@@ -114,20 +115,20 @@ impl Groups {
         self: &Arc<Self>,
         commit: TransactionalCommit,
         still_open: StillOpen,
-    ) -> Waiting<Vec<OffsetCommitResponseTopic>> {
+    ) -> Pending<Vec<OffsetCommitResponseTopic>> {
         if !self.has_any(&commit.topics) {
-            return Waiting::ready(self.refused(commit.topics, ErrorCode::NONE));
+            return Pending::ready(self.refused(commit.topics, ErrorCode::NONE));
         }
         // Apache Kafka looks at the producer before it looks at the group.
         let open = if commit.group_id.is_empty() { Ok(()) } else { still_open() };
         let state = self.state.lock();
         let checked = state.check_ready().and(open);
         if let Err(error) = checked.and_then(|()| self.check_transactional(&state, &commit)) {
-            return Waiting::ready(self.refused(commit.topics, error));
+            return Pending::ready(self.refused(commit.topics, error));
         }
         let TransactionalCommit { group_id, transaction, topics, .. } = commit;
         let commit = self.prepare(&state, &group_id, topics, None, self.clock.now());
-        let (sender, waiting) = Waiting::channel();
+        let (sender, waiting) = Pending::channel();
         let answer = move |topics| drop(sender.send(topics));
         self.submit(group_id, commit, Some((transaction, still_open)), answer);
         waiting
@@ -262,7 +263,7 @@ impl Groups {
             }
             answer(answers);
         };
-        self.journal.submit(write, Box::new(done));
+        self.write_queue.submit(write, Box::new(done));
     }
 
     /// The offsets are safe, the first of them at this place of the topic.
@@ -305,7 +306,7 @@ impl Groups {
         if self.state.lock().check_ready().is_err() {
             return Err(CoordinatorError::Loading { topic: self.topic.name() });
         }
-        let (sender, waiting) = Waiting::channel();
+        let (sender, waiting) = Pending::channel();
         let groups = Arc::clone(self);
         let done = move |written: Result<i64, NotWritten>| {
             let ended = match written {
@@ -319,7 +320,7 @@ impl Groups {
             };
             let _ = sender.send(ended);
         };
-        self.journal.submit(Write::Marker(marker), Box::new(done));
+        self.write_queue.submit(Write::Marker(marker), Box::new(done));
         waiting.answer().await.unwrap_or(Err(highwater_log::LogError::Closed.into()))
     }
 

@@ -1,4 +1,5 @@
-//! The offsets of a group: those that count, and those of transactions that have not ended.
+//! A group's committed offsets and those of open transactions. `commits` serves requests through
+//! the registry, and `expiry` reads the group's state in `classic`.
 
 pub(crate) mod commits;
 pub(crate) mod expiry;

@@ -1,12 +1,11 @@
-//! What the coordinators count, through the `metrics` facade.
+//! The metrics of groups.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use crate::group::registry::State;
 
 /// Tells the recorder what the numbers mean.
-pub fn describe_metrics() {
-    crate::transaction::counters::describe();
+pub(crate) fn describe() {
     describe_gauge!("highwater_kafka_groups", "Groups with members or committed offsets");
     describe_gauge!("highwater_kafka_group_members", "Members of all groups");
     describe_gauge!("highwater_kafka_group_offsets", "Committed offsets of all groups");
@@ -22,7 +21,7 @@ pub fn describe_metrics() {
 }
 
 /// Generations of a group began.
-pub(crate) fn rebalances(generations: u64) {
+pub(super) fn rebalances(generations: u64) {
     if generations > 0 {
         counter!("highwater_kafka_group_rebalances_total").increment(generations);
     }
