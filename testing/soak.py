@@ -24,6 +24,7 @@ PARTS = {
     "replay": (1_000_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::a_restart"]),
     "snapshots": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::snapshot_and"]),
     "driver": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "--", "both_hold", "a_fault_at"]),
+    "conformance": (2_000, ["-p", "highwater-oracle", "-p", "highwater-postgres", "--test", "oracle", "--test", "real", "conformance::any_history"]),
     "servicenow": (20_000, ["-p", "highwater-servicenow", "--test", "servicenow", "invariants::i"]),
     "differential": (100_000, ["-p", "highwater-broker", "--test", "broker", "answered_as_apache"]),
 }

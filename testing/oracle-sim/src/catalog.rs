@@ -3,9 +3,9 @@
 use highwater_oracle::{ClientSession, LogQuery, RedoLog, Scn, TableLayout};
 
 use crate::database;
-use crate::schema;
 use crate::simulation::Simulation;
-use crate::table::{Kind, Table};
+use crate::storage::schema;
+use crate::storage::table::{Kind, Table};
 
 /// A table in the dictionary.
 #[derive(Clone, PartialEq, Eq, Debug)]

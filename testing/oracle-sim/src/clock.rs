@@ -58,6 +58,13 @@ impl Clock {
         self.note();
     }
 
+    /// Advances the time by a fixed amount, and the SCN by one.
+    pub(crate) fn wait(&mut self, milliseconds: i64) {
+        self.time_ms += milliseconds;
+        self.advance();
+        self.note();
+    }
+
     /// The SCN of a redo record: often that of the record before it.
     pub(crate) fn tick(&mut self, random: &mut Random) -> Scn {
         if !random.one_in(3) {

@@ -6,19 +6,19 @@ use highwater_oracle::{
     ClientSession, Identity, LogPlace, LogQuery, RedoLog, RedoPoint, RedoThread, Scn,
 };
 
-use crate::archive::{Archive, DESTINATIONS};
-use crate::client::{Client, OpenTransaction};
+use crate::activity::client::{Client, OpenTransaction};
 use crate::clock::Clock;
-use crate::dictionary::Build;
+use crate::logs::archive::{Archive, DESTINATIONS};
+use crate::logs::dictionary::Build;
+use crate::logs::record::{Actor, Content, Form, Record};
+use crate::logs::redo::{Log, RedoLogs};
 use crate::quirk::Quirk;
 use crate::random::Random;
-use crate::record::{Actor, Content, Form, Record};
-use crate::redo::{Log, RedoLogs};
-use crate::schema;
 use crate::settings::SimulationSettings;
-use crate::table::{StoredRow, Table};
+use crate::storage::schema;
+use crate::storage::table::{StoredRow, Table};
+use crate::storage::undo::UndoSegments;
 use crate::truth::{Definition, Entry};
-use crate::undo::UndoSegments;
 
 /// Sequence of the first log of thread 1. Other threads are a little behind, so that sequences overlap.
 const FIRST_SEQUENCE: u64 = 44;

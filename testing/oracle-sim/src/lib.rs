@@ -18,54 +18,33 @@
 //! assert!(!simulation.history()[0].transactions.is_empty());
 //! ```
 
-mod archive;
-mod capture;
+mod activity;
 mod catalog;
-mod client;
 mod clock;
-mod column;
-mod commit;
 mod database;
-mod ddl;
-mod dictionary;
-mod dml;
-mod event;
 mod fault;
-mod flashback;
 mod folder;
 mod json;
-mod lob;
-mod lob_dml;
-mod lob_value;
-mod partition;
-mod query;
+mod logminer;
+mod logs;
 mod quirk;
 mod random;
-mod reader;
-mod record;
-mod redo;
-mod render;
-mod rollback;
-mod schema;
 mod settings;
 mod simulation;
-mod statement;
-mod table;
+mod storage;
 mod truth;
-mod undo;
-mod value;
-mod workload;
 
-pub use capture::SimSession;
+pub use activity::script::{Dml, Script};
 pub use catalog::CatalogTable;
 pub use fault::{Call, FaultPlan, Moment, ora};
-pub use flashback::PastRow;
 pub use folder::{FolderDatabase, FolderSettings, actions_of};
 pub use json::row_json;
+pub use logminer::capture::SimSession;
 pub use quirk::{Quirk, Quirks};
-pub use schema::CAPTURED_OWNER;
 pub use settings::{Definitions, SimulationSettings};
 pub use simulation::Simulation;
+pub use storage::flashback::PastRow;
+pub use storage::schema::CAPTURED_OWNER;
 pub use truth::{
     CommittedChange, CommittedTransaction, Definition, OpenNow, RowImage, ThreadHistory,
 };

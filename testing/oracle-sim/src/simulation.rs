@@ -7,12 +7,12 @@ use std::sync::Arc;
 use highwater_oracle::{RedoThread, Scn, SessionError, TableName};
 use parking_lot::Mutex;
 
-use crate::capture::SimSession;
-use crate::client::Done;
+use crate::activity::client::Done;
 use crate::database::Database;
 use crate::fault::{Call, FaultPlan, Faults, Moment};
+use crate::logminer::capture::SimSession;
 use crate::settings::SimulationSettings;
-use crate::table::{StoredRow, Table};
+use crate::storage::table::{StoredRow, Table};
 use crate::truth::{self, Definition, OpenNow, RowImage, ThreadHistory};
 
 /// A simulated database. Clones are the same one.
@@ -121,7 +121,7 @@ impl Simulation {
     /// newest logs are listed.
     pub fn is_readable(&self) -> bool {
         let database = self.database.lock();
-        let is_listed = |redo: &crate::redo::RedoLogs| redo.hidden_until <= database.actions;
+        let is_listed = |redo: &crate::logs::redo::RedoLogs| redo.hidden_until <= database.actions;
         database.check_pdbs().is_ok() && database.threads.iter().all(is_listed)
     }
 
@@ -156,7 +156,7 @@ impl Simulation {
     pub fn history(&self) -> Vec<ThreadHistory> {
         let database = self.database.lock();
         let of_thread =
-            |(redo, book): (&crate::redo::RedoLogs, &Vec<truth::Entry>)| ThreadHistory {
+            |(redo, book): (&crate::logs::redo::RedoLogs, &Vec<truth::Entry>)| ThreadHistory {
                 thread: redo.thread,
                 transactions: database.captured(book).map(truth::Entry::committed).collect(),
             };

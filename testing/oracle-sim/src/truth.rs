@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use highwater_oracle::{RedoPoint, RedoThread, Scn, TableName, TransactionKey, Verb};
 
-use crate::record::RowChange;
-use crate::table::Layout;
-use crate::value::Value;
+use crate::logs::record::RowChange;
+use crate::storage::table::Layout;
+use crate::storage::value::Value;
 
 /// Values by column; `None` is NULL. A column that is not here is not told by the redo.
 pub type RowImage = BTreeMap<String, Option<String>>;

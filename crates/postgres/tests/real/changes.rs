@@ -1,5 +1,6 @@
 //! What the operations of a database give.
 
+use highwater_testkit::PostgresServer;
 use serde_json::json;
 
 use crate::rig::Rig;
@@ -112,7 +113,7 @@ async fn p10_logical_messages_are_covered_and_move_no_index() {
 async fn p13_interleaved_transactions_come_whole_and_in_commit_order() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("select 1").await;
-    let mut other = crate::server::server().client(&rig.database).await;
+    let mut other = PostgresServer::shared().client(&rig.database).await;
     let a = other.transaction().await.unwrap();
     a.batch_execute("insert into t values(100)").await.unwrap();
     rig.sql("insert into t values(200)").await;

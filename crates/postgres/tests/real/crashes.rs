@@ -2,6 +2,7 @@
 
 use highwater_connector::SourceOffset;
 use highwater_postgres::Lsn;
+use highwater_testkit::PostgresServer;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -33,7 +34,7 @@ fn store_first(rig: &Rig, trail: &[Event], count: usize) {
 async fn p13_a_kill_between_two_interleaved_transactions_loses_neither() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("select 1").await;
-    let mut other = crate::server::server().client(&rig.database).await;
+    let mut other = PostgresServer::shared().client(&rig.database).await;
     let a = other.transaction().await.unwrap();
     a.batch_execute("insert into t values(100)").await.unwrap();
     rig.stream("insert into t values(200)").await;

@@ -9,10 +9,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_connector::OffsetVerdict;
 use highwater_postgres::code;
+use highwater_testkit::PostgresServer;
 use serde_json::Value;
 
 use crate::rig::{Event, Rig};
-use crate::server::Server;
 
 /// Partitions of the topics that a key chooses among.
 const PARTITIONS: u32 = 7;
@@ -138,7 +138,7 @@ async fn slot(rig: &Rig, name: &str) {
 }
 
 /// A rig whose slots stand before the rows of all types.
-async fn rig(server: &Server) -> Rig {
+async fn rig(server: &PostgresServer) -> Rig {
     let mut rig = Rig::on(server, include_str!("keys_schema.sql")).await;
     rig.sql("CREATE TABLE z_last (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR ALL TABLES")
         .await;
@@ -210,7 +210,7 @@ fn compare(ours: &Event, judged: &Judged, form: usize, differences: &mut Vec<Str
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_and_values_are_debeziums_under_each_mode() {
     // Its slots are many, and all at once.
-    let server = Server::start();
+    let server = PostgresServer::start();
     let mut rig = rig(&server).await;
     let judged = judge(&rig);
     let mut differences = Vec::new();

@@ -8,12 +8,12 @@ use std::time::Instant;
 
 use highwater_connector::{ConnectorError, Retry};
 use highwater_postgres::code;
+use highwater_testkit::PostgresServer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::rig::{PATIENCE, Rig};
-use crate::server::Server;
 
 impl Rig {
     /// Polls; where that fails in a way that may pass, starts again as a worker would.
@@ -45,9 +45,9 @@ impl Rig {
 }
 
 /// Ends a server while the task goes on to read, as it must for an end in order.
-async fn halted(rig: &mut Rig, server: &Server, how: &'static str) {
+async fn halted(rig: &mut Rig, server: &PostgresServer, how: &'static str) {
     // An ordinary connection keeps a smart shutdown waiting: ours must not, nor that of the test.
-    rig.db = crate::server::server().client("postgres").await;
+    rig.db = PostgresServer::shared().client("postgres").await;
     let halting = server.halting(how);
     let error = rig.fails().await;
     assert_eq!((error.code, error.retry), (code::CONNECTION, Retry::Backoff), "{how}: {error}");
@@ -59,7 +59,7 @@ async fn halted(rig: &mut Rig, server: &Server, how: &'static str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_may_end_in_any_way_and_come_back() {
-    let server = Server::start();
+    let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key, v int)").await;
     rig.stream("insert into t values(0,0)").await;
     let mut next = 1;
@@ -80,7 +80,7 @@ async fn a_server_may_end_in_any_way_and_come_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_is_waited_for_and_once_promoted_refused_for_want_of_the_slot() {
-    let server = Server::start();
+    let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key, v int)").await;
     rig.stream("insert into t values(0,0)").await;
     rig.task.take().unwrap().stop().await;
@@ -124,7 +124,7 @@ async fn a_slot_that_is_dropped_while_it_is_read_is_named() {
 
 #[tokio::test]
 async fn a_slot_that_holds_too_much_is_warned_of_and_then_lost_by_name() {
-    let server = Server::start();
+    let server = PostgresServer::start();
     let mut rig =
         Rig::on(&server, "create table t(id int primary key); create table noisy(v text)").await;
     rig.set("table.include.list", "public.t,public.hw_mark");
@@ -310,7 +310,7 @@ fn chosen(seed: u64, below: i64) -> i64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_may_be_cut_at_any_byte() {
     let cases: i64 = highwater_testkit::rounds(12).into();
-    let server = Server::start();
+    let server = PostgresServer::start();
     for way in [Way::FromServer, Way::ToServer] {
         let proxy = Proxy::start(server.port, way, Fault::Cut).await;
         let mut rig = Rig::on(&server, "create table t(id int primary key, v int)").await;
@@ -371,7 +371,7 @@ async fn snapshot_in_the_dark(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_falls_silent_at_a_start_or_in_a_snapshot_is_given_up() {
-    let server = Server::start();
+    let server = PostgresServer::start();
     let proxy = Proxy::start(server.port, Way::FromServer, Fault::Silent).await;
     let mut rig = Rig::on(&server, "create table t(id int primary key, v text)").await;
     rig.sql("insert into t select g, repeat('v', 100) from generate_series(1, 2000) g").await;

@@ -3,9 +3,9 @@
 use std::sync::OnceLock;
 
 use highwater_postgres::code;
+use highwater_testkit::PostgresServer;
 
 use crate::rig::Rig;
-use crate::server::Server;
 
 const STORED: &str =
     "create table t(id int primary key, a int, g int generated always as (a * 2) stored);
@@ -13,8 +13,8 @@ const STORED: &str =
 
 /// Returns `None` where PostgreSQL 18 is not installed; `make test` reports that.
 async fn rig(schema: &str) -> Option<Rig> {
-    static SERVER: OnceLock<Option<Server>> = OnceLock::new();
-    let server = SERVER.get_or_init(|| Server::of_release(18)).as_ref()?;
+    static SERVER: OnceLock<Option<PostgresServer>> = OnceLock::new();
+    let server = SERVER.get_or_init(|| PostgresServer::of_release(18)).as_ref()?;
     Some(Rig::on(server, schema).await)
 }
 

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "these are tests")]
 
 mod changes;
+mod conformance;
 mod crashes;
 mod debezium;
 mod faults;
@@ -16,7 +17,6 @@ mod preflight;
 mod publication;
 mod rig;
 mod row_security;
-mod server;
 mod sessions;
 mod shapes;
 mod snapshot;

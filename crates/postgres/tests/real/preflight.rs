@@ -2,12 +2,13 @@
 
 use highwater_connector::Retry;
 use highwater_postgres::code;
+use highwater_testkit::PostgresServer;
 
 use crate::rig::Rig;
 
 /// Whether the application can change its table.
 async fn works(database: &str) -> bool {
-    let client = crate::server::server().client(database).await;
+    let client = PostgresServer::shared().client(database).await;
     client.batch_execute("update t set v=v+1; delete from t where v<0").await.is_ok()
 }
 

@@ -12,10 +12,9 @@ use highwater_connector::{
     SourceTask, Start, TableDescription, TaskStore,
 };
 use highwater_postgres::{Lsn, PostgresConnector};
+use highwater_testkit::PostgresServer;
 use serde_json::Value;
 use tokio_postgres::Client;
-
-use crate::server::{Server, server};
 
 /// Longest wait for anything.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -122,11 +121,11 @@ pub(crate) struct Rig {
 impl Rig {
     /// A rig over a new database with these tables.
     pub(crate) async fn new(schema: &str) -> Self {
-        Self::on(server(), schema).await
+        Self::on(PostgresServer::shared(), schema).await
     }
 
     /// The same on a server of its own.
-    pub(crate) async fn on(server: &Server, schema: &str) -> Self {
+    pub(crate) async fn on(server: &PostgresServer, schema: &str) -> Self {
         let (database, db) = server.database().await;
         db.batch_execute("CREATE TABLE hw_mark (n int PRIMARY KEY)").await.unwrap();
         db.batch_execute(schema).await.unwrap();

@@ -2,9 +2,9 @@
 
 use highwater_connector::Retry;
 use highwater_postgres::code;
+use highwater_testkit::PostgresServer;
 
 use crate::rig::Rig;
-use crate::server::server;
 
 #[tokio::test]
 async fn all_ways_to_log_in_work() {
@@ -20,7 +20,7 @@ async fn all_ways_to_log_in_work() {
 #[tokio::test]
 async fn a_unix_socket_works() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
-    rig.set("database.hostname", &server().dir);
+    rig.set("database.hostname", &PostgresServer::shared().dir);
     assert_eq!(rig.stream("insert into t values(1)").await, [r#"c +{"id":1}"#]);
 }
 
@@ -137,11 +137,11 @@ async fn a_large_row_of_a_table_that_is_not_captured_does_not_matter() {
 async fn a_value_that_is_no_text_stops_and_is_not_tried_again() {
     // A database in SQL_ASCII holds any bytes; the server checks what it sends.
     let name = "ascii_only";
-    let maintenance = server().client("postgres").await;
+    let maintenance = PostgresServer::shared().client("postgres").await;
     let sql = format!("create database {name} template template0 encoding 'SQL_ASCII' locale 'C'");
     maintenance.batch_execute(&sql).await.unwrap();
     let mut rig = Rig::new("select 1").await;
-    rig.db = server().client(name).await;
+    rig.db = PostgresServer::shared().client(name).await;
     rig.database = name.to_owned();
     rig.sql("create table hw_mark(n int primary key); create table t(id int primary key, v text)")
         .await;

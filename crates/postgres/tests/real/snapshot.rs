@@ -2,6 +2,7 @@
 
 use highwater_connector::SourceItem;
 use highwater_postgres::{Lsn, code};
+use highwater_testkit::PostgresServer;
 use serde_json::json;
 
 use crate::rig::{Event, Rig, replayed};
@@ -71,7 +72,7 @@ async fn p37_snapshot_and_stream_together_are_the_table() {
     rig.set("snapshot.fetch.size", "100");
     let mut writers = Vec::new();
     for writer in 0..4 {
-        let client = crate::server::server().client(&rig.database).await;
+        let client = PostgresServer::shared().client(&rig.database).await;
         writers.push(tokio::spawn(async move {
             for step in 0..15 {
                 let id = writer * 700 + step * 40 + 1;

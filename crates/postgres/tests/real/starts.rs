@@ -2,6 +2,7 @@
 
 use highwater_connector::Retry;
 use highwater_postgres::{Lsn, code};
+use highwater_testkit::PostgresServer;
 
 use crate::rig::{Event, Rig, replayed};
 
@@ -84,7 +85,7 @@ async fn a_position_without_a_slot_is_refused_and_no_slot_is_made() {
 
 #[tokio::test]
 async fn p28_a_slot_whose_log_was_removed_is_refused() {
-    let server = crate::server::Server::start();
+    let server = PostgresServer::start();
     let mut rig =
         Rig::on(&server, "create table t(id int primary key); create table noisy(v text)").await;
     rig.set("table.include.list", "public.t,public.hw_mark");
@@ -206,7 +207,7 @@ async fn a_slot_of_another_plugin_or_database_is_refused() {
     assert_eq!(rig.refused().await.code, code::SLOT_PLUGIN);
     rig.sql(&format!("select pg_drop_replication_slot('{}')", rig.slot())).await;
     let make = format!("select pg_create_logical_replication_slot('{}','pgoutput')", rig.slot());
-    crate::server::server().client("postgres").await.batch_execute(&make).await.unwrap();
+    PostgresServer::shared().client("postgres").await.batch_execute(&make).await.unwrap();
     assert_eq!(rig.refused().await.code, code::SLOT_DATABASE);
 }
 
@@ -256,7 +257,7 @@ async fn a_slot_that_somebody_reads_is_waited_for() {
 async fn an_open_transaction_that_keeps_the_slot_from_being_made_is_named() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.set("slot.create.timeout.ms", "1000");
-    let open = crate::server::server().client(&rig.database).await;
+    let open = PostgresServer::shared().client(&rig.database).await;
     open.batch_execute("begin; insert into t values(1)").await.unwrap();
     let error = rig.refused().await;
     assert_eq!((error.code, error.retry), (code::SLOT_WAITS, Retry::Backoff));

@@ -1,20 +1,20 @@
 //! A server whose history forked (rule P3).
 
 use highwater_postgres::code;
+use highwater_testkit::PostgresServer;
 
 use crate::rig::Rig;
-use crate::server::Server;
 
 impl Rig {
     /// Opens the database again after the server was away.
-    async fn reconnect(&mut self, server: &Server) {
+    async fn reconnect(&mut self, server: &PostgresServer) {
         self.db = server.client(&self.database).await;
     }
 }
 
 #[tokio::test]
 async fn a_history_is_followed_and_a_fork_before_the_position_is_refused() {
-    let server = Server::start();
+    let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     rig.task.take().unwrap().stop().await;

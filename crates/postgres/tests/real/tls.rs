@@ -6,52 +6,16 @@ use std::time::Duration;
 
 use highwater_connector::{ErrorKind, Retry};
 use highwater_postgres::code;
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, date_time_ymd,
-};
+use highwater_testkit::{Authority, Certificate, PostgresServer};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::rig::Rig;
-use crate::server::{Server, server};
-
-/// An authority that signs what a test needs.
-struct Authority(CertifiedIssuer<'static, KeyPair>);
-
-/// A certificate and its key, PEM.
-struct Signed {
-    certificate: String,
-    key: String,
-}
-
-impl Authority {
-    fn new(name: &str) -> Self {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
-    }
-
-    fn sign(&self, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Signed {
-        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let mut params = CertificateParams::new(names).unwrap();
-        change(&mut params);
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &self.0).unwrap().pem();
-        Signed { certificate, key: key.serialize_pem() }
-    }
-
-    fn pem(&self) -> String {
-        self.0.pem()
-    }
-}
 
 /// A folder of files for the connector's settings.
 struct Files(TempDir);
@@ -69,8 +33,8 @@ impl Files {
 }
 
 /// Switches TLS on, or to another certificate.
-async fn serve(server: &Server, signed: &Signed) {
-    server.put("server.crt", &signed.certificate);
+async fn serve(server: &PostgresServer, signed: &Certificate) {
+    server.put("server.crt", &signed.cert);
     server.put("server.key", &signed.key);
     let admin = server.client("postgres").await;
     admin.batch_execute("alter system set ssl = on").await.unwrap();
@@ -105,7 +69,7 @@ async fn stopped(rig: &mut Rig) {
 
 #[tokio::test]
 async fn each_mode_keeps_its_promise() {
-    let (server, files) = (Server::start(), Files::new());
+    let (server, files) = (PostgresServer::start(), Files::new());
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let (root, wrong) = (files.put("ours.pem", ours.pem()), files.put("theirs.pem", theirs.pem()));
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
@@ -123,12 +87,9 @@ async fn each_mode_keeps_its_promise() {
     stopped(&mut rig).await;
 
     // What is said of a certificate, by mode: an authority that is not ours, another host, expiry.
-    let good = ours.sign(&["localhost"], |_| {});
-    let elsewhere = ours.sign(&["db.example.com"], |_| {});
-    let expired = ours.sign(&["localhost"], |params| {
-        params.not_before = date_time_ymd(2020, 1, 1);
-        params.not_after = date_time_ymd(2021, 1, 1);
-    });
+    let good = ours.server(&["localhost"]);
+    let elsewhere = ours.server(&["db.example.com"]);
+    let expired = ours.expired_server(&["localhost"]);
     let refused = Some(code::TLS_CERTIFICATE);
     for (name, certificate, root, expected) in [
         ("good", &good, &root, [None, None, None, None]),
@@ -167,12 +128,12 @@ async fn each_mode_keeps_its_promise() {
 
 #[tokio::test]
 async fn the_words_say_what_is_wrong_with_a_certificate() {
-    let (server, files) = (Server::start(), Files::new());
+    let (server, files) = (PostgresServer::start(), Files::new());
     let ours = Authority::new("ours");
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
     ways(&mut rig, "verify-full", &files.put("root.pem", ours.pem()), "127.0.0.1");
 
-    serve(&server, &ours.sign(&["db.example.com"], |_| {})).await;
+    serve(&server, &ours.server(&["db.example.com"])).await;
     let error = rig.refused().await;
     assert!(error.what.contains("127.0.0.1") && error.what.contains("db.example.com"), "{error}");
     assert!(error.remedy.contains("subject alternative name"), "{error}");
@@ -185,7 +146,7 @@ async fn the_words_say_what_is_wrong_with_a_certificate() {
 
 #[tokio::test]
 async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
-    let (server, files) = (Server::start(), Files::new());
+    let (server, files) = (PostgresServer::start(), Files::new());
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
     ways(&mut rig, "verify-full", &files.put("root.pem", ours.pem()), "127.0.0.1");
@@ -196,24 +157,18 @@ async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
         "hostssl all open 127.0.0.1/32 cert\nhost all all 127.0.0.1/32 scram-sha-256\n",
     );
     rig.sql("alter system set ssl_ca_file = 'clients.pem'").await;
-    serve(&server, &ours.sign(&["127.0.0.1"], |_| {})).await;
-    let client = |authority: &Authority, name: &str| {
-        authority.sign(&[], |params| {
-            params.distinguished_name.push(DnType::CommonName, name);
-            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
-        })
-    };
-    let with = |rig: &mut Rig, signed: &Signed, key: &str| {
-        rig.set("database.sslcert", &files.put("client.pem", &signed.certificate));
+    serve(&server, &ours.server(&["127.0.0.1"])).await;
+    let with = |rig: &mut Rig, signed: &Certificate, key: &str| {
+        rig.set("database.sslcert", &files.put("client.pem", &signed.cert));
         rig.set("database.sslkey", key);
     };
 
     assert_eq!(rig.refused().await.code, code::LOGIN, "without a certificate");
 
-    let good = client(&ours, "open");
+    let good = ours.client("open");
     let pem = files.put("key.pem", &good.key);
     // pgjdbc's form.
-    let der = PrivateKeyDer::from_pem_slice(good.key.as_bytes()).unwrap();
+    let der = good.key_der();
     let der = files.put("key.pk8", der.secret_der());
     for key in [&pem, &der] {
         with(&mut rig, &good, key);
@@ -222,12 +177,12 @@ async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
         rig.task.take().unwrap().stop().await;
     }
 
-    let stranger = client(&theirs, "open");
+    let stranger = theirs.client("open");
     with(&mut rig, &stranger, &files.put("stranger.pem", &stranger.key));
     let error = rig.refused().await;
     assert_eq!((error.code, error.retry), (code::TLS_CLIENT, Retry::Never), "{error}");
 
-    let other = client(&ours, "somebody");
+    let other = ours.client("somebody");
     with(&mut rig, &other, &files.put("other.pem", &other.key));
     assert_eq!(rig.refused().await.code, code::LOGIN, "a certificate of another user");
 
@@ -239,8 +194,8 @@ async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
 #[tokio::test]
 async fn files_that_are_none_are_named_and_never_shown() {
     // The server speaks no TLS; a file is looked at only when it does.
-    let tls = Server::start();
-    serve(&tls, &Authority::new("ours").sign(&["127.0.0.1"], |_| {})).await;
+    let tls = PostgresServer::start();
+    serve(&tls, &Authority::new("ours").server(&["127.0.0.1"])).await;
     let mut rig = Rig::on(&tls, "create table t(id int primary key)").await;
     let files = Files::new();
     let secret = files.put("secret", "root:x:0:0:hush");
@@ -257,9 +212,9 @@ async fn files_that_are_none_are_named_and_never_shown() {
 
 #[tokio::test]
 async fn a_login_is_not_handed_on_by_somebody_in_between() {
-    let server = Server::start();
+    let server = PostgresServer::start();
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    serve(&server, &ours.sign(&["127.0.0.1"], |_| {})).await;
+    serve(&server, &ours.server(&["127.0.0.1"])).await;
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
     let port = man_in_the_middle(&theirs, &ours, server.port).await;
     ways(&mut rig, "require", "", "127.0.0.1");
@@ -272,24 +227,16 @@ async fn a_login_is_not_handed_on_by_somebody_in_between() {
 #[tokio::test]
 async fn tls_says_nothing_on_a_unix_socket() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
-    ways(&mut rig, "require", "", &server().dir);
+    ways(&mut rig, "require", "", &PostgresServer::shared().dir);
     rig.started().await;
 }
 
 /// Ends TLS under a certificate of its own and begins it anew with the server.
 async fn man_in_the_middle(own: &Authority, trusted: &Authority, server: u16) -> u16 {
     let provider = Arc::new(ring::default_provider());
-    let signed = own.sign(&["127.0.0.1"], |_| {});
-    let chain = vec![CertificateDer::from_pem_slice(signed.certificate.as_bytes()).unwrap()];
-    let key = PrivateKeyDer::from_pem_slice(signed.key.as_bytes()).unwrap();
-    let here = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .unwrap();
+    let here = own.server(&["127.0.0.1"]).server_config();
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(trusted.pem().as_bytes()).unwrap()).unwrap();
+    roots.add(trusted.der()).unwrap();
     let there = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -298,8 +245,7 @@ async fn man_in_the_middle(own: &Authority, trusted: &Authority, server: u16) ->
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
-        let (acceptor, connector) =
-            (TlsAcceptor::from(Arc::new(here)), TlsConnector::from(Arc::new(there)));
+        let (acceptor, connector) = (TlsAcceptor::from(here), TlsConnector::from(Arc::new(there)));
         while let Ok((mut client, _)) = listener.accept().await {
             let mut upstream = TcpStream::connect(("127.0.0.1", server)).await.unwrap();
             let mut request = [0; 8];

@@ -1,0 +1,126 @@
+//! The source conformance suite over a real server.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_conformance::{
+    Change, Database, KEY, Options, Outcome, Routing, Row, Source, TableFilter,
+};
+use highwater_postgres::PostgresConnector;
+use highwater_testkit::PostgresServer;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+highwater_conformance::suite!(Postgres);
+
+struct Postgres {
+    name: String,
+    client: Client,
+}
+
+impl Postgres {
+    async fn execute(&self, sql: &str) {
+        self.client.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    }
+}
+
+#[async_trait]
+impl Database for Postgres {
+    async fn create() -> Self {
+        let (name, client) = PostgresServer::shared().database().await;
+        Self { name, client }
+    }
+
+    async fn create_table(&mut self, table: &str, columns: &[&str]) {
+        let columns: String = columns.iter().map(|column| format!(", {column} text")).collect();
+        self.execute(&format!("CREATE TABLE {table} ({KEY} int PRIMARY KEY{columns})")).await;
+    }
+
+    async fn transact(&mut self, changes: &[Change], outcome: Outcome) {
+        let end = if outcome == Outcome::Commit { "COMMIT" } else { "ROLLBACK" };
+        self.execute(&format!("BEGIN; {}; {end}", join(changes.iter().map(statement), "; "))).await;
+    }
+
+    async fn truncate(&mut self, table: &str) {
+        self.execute(&format!("TRUNCATE {table}")).await;
+    }
+
+    async fn add_column(&mut self, table: &str, column: &str) {
+        self.execute(&format!("ALTER TABLE {table} ADD COLUMN {column} text")).await;
+    }
+
+    async fn read(&mut self, table: &str) -> Vec<Row> {
+        let messages = self.client.simple_query(&format!("SELECT * FROM {table}")).await.unwrap();
+        let row = |message| {
+            let SimpleQueryMessage::Row(row) = message else { return None };
+            let names = row.columns().iter().map(|column| column.name());
+            Some(names.map(|name| (name.to_owned(), row.get(name).map(str::to_owned))).collect())
+        };
+        messages.into_iter().filter_map(row).collect()
+    }
+
+    fn source(&mut self, options: &Options) -> Source {
+        let list = |tables: &[&str]| join(tables.iter().map(|it| format!("public.{it}")), ",");
+        let (included, excluded) = match options.tables {
+            TableFilter::All => (String::new(), String::new()),
+            TableFilter::Include(tables) => (list(tables), String::new()),
+            TableFilter::Exclude(tables) => (String::new(), list(tables)),
+        };
+        let properties = [
+            ("database.hostname", "127.0.0.1"),
+            ("database.port", &PostgresServer::shared().port.to_string()),
+            ("database.user", "postgres"),
+            ("database.password", "secret"),
+            ("database.dbname", &self.name),
+            ("slot.name", &format!("slot_{}", self.name)),
+            ("topic.prefix", "shop"),
+            ("topic.routing", if options.routing == Routing::Trail { "trail" } else { "table" }),
+            ("table.include.list", &included),
+            ("table.exclude.list", &excluded),
+            ("snapshot.mode", if options.snapshot { "initial" } else { "no_data" }),
+            ("snapshot.fetch.size", "3"),
+        ];
+        let properties = BTreeMap::from(properties.map(|(key, value)| (key.into(), value.into())));
+        Source { connector: Box::new(PostgresConnector::new()), properties }
+    }
+
+    /// Dropping the database also drops its slot, once the server has noticed that the task is gone.
+    async fn destroy(self) {
+        let admin = PostgresServer::shared().client("postgres").await;
+        let sql = format!("DROP DATABASE {} WITH (FORCE)", self.name);
+        for _ in 0..3_000 {
+            match admin.batch_execute(&sql).await {
+                Err(error) if error.code() == Some(&SqlState::OBJECT_IN_USE) => {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                result => return result.unwrap(),
+            }
+        }
+        panic!("database {} is still in use", self.name);
+    }
+}
+
+fn statement(change: &Change) -> String {
+    match change {
+        Change::Insert { table, row } => {
+            let columns = join(row.keys().cloned(), ", ");
+            let values = join(row.values().map(|value| literal(value.as_deref())), ", ");
+            format!("INSERT INTO {table} ({columns}) VALUES ({values})")
+        }
+        Change::Update { table, id, set } => {
+            let set =
+                set.iter().map(|(name, value)| format!("{name} = {}", literal(value.as_deref())));
+            format!("UPDATE {table} SET {} WHERE {KEY} = {id}", join(set, ", "))
+        }
+        Change::Delete { table, id } => format!("DELETE FROM {table} WHERE {KEY} = {id}"),
+    }
+}
+
+fn literal(value: Option<&str>) -> String {
+    value.map_or("NULL".to_owned(), |text| format!("'{}'", text.replace('\'', "''")))
+}
+
+fn join(parts: impl Iterator<Item = String>, separator: &str) -> String {
+    parts.collect::<Vec<_>>().join(separator)
+}

@@ -1,0 +1,123 @@
+//! The trait that a database under test implements.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use highwater_connector::SourceConnector;
+
+/// The name of every table's primary key column, an integer.
+pub const KEY: &str = "id";
+
+/// Values as text by column name. `None` is NULL.
+pub type Row = BTreeMap<String, Option<String>>;
+
+/// A statement that changes exactly one row.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Change {
+    /// Inserts `row`, which has every column of the table.
+    Insert { table: &'static str, row: Row },
+    /// Assigns the columns in `set` to the row with key `id`. `set` may include the key column.
+    Update { table: &'static str, id: u32, set: Row },
+    /// Deletes the row with key `id`.
+    Delete { table: &'static str, id: u32 },
+}
+
+/// The end of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// `COMMIT`.
+    Commit,
+    /// `ROLLBACK`.
+    Rollback,
+}
+
+/// The topics that receive the changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Routing {
+    /// One trail for all tables.
+    #[default]
+    Trail,
+    /// One topic per table, with tombstones.
+    Tables,
+}
+
+/// The tables to capture.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum TableFilter {
+    /// Every table.
+    #[default]
+    All,
+    /// Only these tables, selected with the source's include list.
+    Include(&'static [&'static str]),
+    /// All but these tables, selected with the source's exclude list.
+    Exclude(&'static [&'static str]),
+}
+
+/// The settings that scenarios vary. [`Database::source`] maps them to the source's own keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// The topics that receive the changes.
+    pub routing: Routing,
+    /// Whether the first start reads the existing rows. Use chunks of a few rows, so that crashes fall between them.
+    pub snapshot: bool,
+    /// The tables to capture.
+    pub tables: TableFilter,
+    /// A column to leave out of every table. Only the optional scenario `column_filter` sets it.
+    pub excluded_column: Option<&'static str>,
+}
+
+impl Options {
+    pub(crate) fn captures(&self, table: &str) -> bool {
+        match self.tables {
+            TableFilter::All => true,
+            TableFilter::Include(tables) => tables.contains(&table),
+            TableFilter::Exclude(tables) => !tables.contains(&table),
+        }
+    }
+}
+
+/// A connector and the properties that configure it.
+pub struct Source {
+    /// The connector.
+    pub connector: Box<dyn SourceConnector>,
+    /// Its configuration, without the keys that belong to the worker.
+    pub properties: BTreeMap<String, String>,
+}
+
+/// A database under test. Every method panics if the database rejects the request.
+///
+/// Table and column names are lower-case identifiers that need no quotes. The database may fold them to upper case.
+///
+/// The suite learns that a snapshot is complete from a row of the table whose name sorts last. A source that streams
+/// changes during its snapshot must therefore read the tables in the order of their names.
+#[async_trait]
+pub trait Database: Send + Sized {
+    /// Whether the source reads table layouts from the current catalog instead of the log. Such a source may stop
+    /// if a table is altered or truncated before its first description is stored, so the suite stores that first.
+    const READS_LAYOUTS_FROM_CATALOG: bool = false;
+
+    /// Creates a database without tables. Several exist at the same time and must be independent.
+    async fn create() -> Self;
+
+    /// Creates a table with the primary key [`KEY`] and nullable text columns. No source is running yet.
+    async fn create_table(&mut self, table: &str, columns: &[&str]);
+
+    /// Runs the changes in one transaction, in order.
+    async fn transact(&mut self, changes: &[Change], outcome: Outcome);
+
+    /// Runs `TRUNCATE`.
+    async fn truncate(&mut self, table: &str);
+
+    /// Adds a nullable text column without a default.
+    async fn add_column(&mut self, table: &str, column: &str);
+
+    /// Returns the committed rows in any order, without using the source.
+    async fn read(&mut self, table: &str) -> Vec<Row>;
+
+    /// Returns the source that captures this database. The suite calls it before every start.
+    fn source(&mut self, options: &Options) -> Source;
+
+    /// Frees the database's resources on a shared server. The source has been stopped.
+    async fn destroy(self) {}
+}

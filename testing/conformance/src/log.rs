@@ -1,0 +1,140 @@
+//! An in-memory stand-in for the topics and the offset that a worker keeps for a task.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    ConnectorError, OwnRecord, Position, RecordKind, SourceItem, SourceOffset, SourceRecord,
+    TableDescription, TaskStore, Topics,
+};
+use parking_lot::Mutex;
+
+use crate::event::{Delivered, Event, unqualified};
+
+/// The decoded content of an [`Entry`].
+pub(crate) enum Content {
+    Event(Box<Delivered>),
+    Description(TableDescription),
+    /// An idle position, or a record of one of the source's side topics.
+    Other,
+}
+
+/// One item that a task yielded.
+pub(crate) struct Entry {
+    pub(crate) content: Content,
+    pub(crate) record: Option<SourceRecord>,
+    position: Arc<dyn Position>,
+    /// Whether the entry survived a crash although no stored offset covered it. The source may repeat it.
+    pub(crate) is_uncovered: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Log {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) offset: Option<SourceOffset>,
+    /// The number of entries that no crash can remove. The running task yielded all the others.
+    durable: usize,
+}
+
+impl Log {
+    pub(crate) fn append(&mut self, item: SourceItem, topics: &Topics) {
+        let (content, position, record) = match item {
+            SourceItem::Idle(position) => (Content::Other, position, None),
+            SourceItem::Record(record) => {
+                (decode(&record, topics), Arc::clone(&record.position), Some(record))
+            }
+            SourceItem::Values(record) => panic!("expected an encoded record, got {record:?}"),
+        };
+        self.entries.push(Entry { content, record, position, is_uncovered: false });
+    }
+
+    /// Returns the number of entries after the stored offset.
+    pub(crate) fn pending(&self) -> usize {
+        self.entries.len() - self.durable
+    }
+
+    /// Returns the number of pending entries up to the table's first description, if there is one.
+    pub(crate) fn pending_until_described(&self, table: &str) -> Option<usize> {
+        let describes = |entry: &Entry| match &entry.content {
+            Content::Description(description) => unqualified(&description.table) == table,
+            _ => false,
+        };
+        Some((self.entries.iter().position(describes)? + 1).saturating_sub(self.durable))
+    }
+
+    /// Stores the offset that covers the first `count` pending entries, and returns its position.
+    pub(crate) fn store(&mut self, count: usize) -> Option<Arc<dyn Position>> {
+        let position = Arc::clone(&self.entries[self.durable + count.checked_sub(1)?].position);
+        self.durable += count;
+        self.offset = Some(position.offset());
+        Some(position)
+    }
+
+    /// Keeps the first `kept` pending entries, and stores the offset that covers the first `stored` of them.
+    pub(crate) fn crash(&mut self, kept: usize, stored: usize) {
+        self.entries.truncate(self.durable + kept);
+        self.store(stored);
+        self.entries[self.durable..].iter_mut().for_each(|entry| entry.is_uncovered = true);
+        self.durable = self.entries.len();
+    }
+
+    /// Returns the events, each with its entry.
+    pub(crate) fn events(&self) -> impl Iterator<Item = (&Entry, &Delivered)> {
+        self.entries.iter().filter_map(|entry| match &entry.content {
+            Content::Event(delivered) => Some((entry, &**delivered)),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn descriptions(&self) -> Vec<TableDescription> {
+        let description = |entry: &Entry| match &entry.content {
+            Content::Description(description) => Some(description.clone()),
+            _ => None,
+        };
+        self.entries.iter().filter_map(description).collect()
+    }
+}
+
+fn decode(record: &SourceRecord, topics: &Topics) -> Content {
+    if record.kind == RecordKind::TableDescription {
+        assert_eq!(Some(&*record.topic), topics.schema.as_deref(), "the topic of a description");
+        let value = record.value.as_deref().expect("a description has a value");
+        return Content::Description(serde_json::from_slice(value).expect("a table description"));
+    }
+    if topics.side.iter().any(|side| side.name == *record.topic) {
+        return Content::Other;
+    }
+    let hw = record.hw.clone().expect("an event has an hw header");
+    let (event, topic) = (Event::decode(record), record.topic.to_string());
+    Content::Event(Box::new(Delivered { event, hw, topic }))
+}
+
+/// The log as the task sees it.
+#[derive(Default)]
+pub(crate) struct SharedLog(pub(crate) Mutex<Log>);
+
+#[async_trait]
+impl TaskStore for SharedLog {
+    async fn store(&self, offset: &SourceOffset) -> Result<(), ConnectorError> {
+        let mut log = self.0.lock();
+        log.durable = log.entries.len();
+        log.offset = Some(offset.clone());
+        Ok(())
+    }
+
+    async fn read_back(
+        &self,
+        topic: &str,
+        from: i64,
+        take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> Result<(), ConnectorError> {
+        let log = self.0.lock();
+        let records = log.entries.iter().filter_map(|entry| entry.record.as_ref());
+        for (offset, record) in (0..).zip(records.filter(|record| &*record.topic == topic)) {
+            if offset >= from {
+                take(OwnRecord { offset, key: record.key.clone(), value: record.value.clone() });
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+//! A database, its source, and the part of a worker that starts, polls and acknowledges the task.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_connector::{
+    ConnectorError, Generation, Retry, SourceTask, Start, TaskStore, Topics,
+};
+use parking_lot::MutexGuard;
+
+use crate::event::{Delivered, Op};
+use crate::fault::{Fault, FaultyTask};
+use crate::log::{Log, SharedLog};
+use crate::model::{ADDED, COLUMNS, Model, TABLES};
+use crate::verify::{self, Violation};
+use crate::{Change, Database, KEY, Options, Outcome, Row, Source};
+
+/// The table whose rows show how far the source has read. Its name sorts last, and the checks ignore it.
+pub(crate) const MARKERS: &str = "zz_markers";
+
+/// Ends a test whose source hangs. No result depends on a shorter wait.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) struct Pipeline<D> {
+    database: D,
+    options: Options,
+    pub(crate) model: Model,
+    /// A fault to inject into the task.
+    pub(crate) fault: Option<Fault>,
+    log: Arc<SharedLog>,
+    task: Option<Box<dyn SourceTask>>,
+    /// The connector's topics, known from the first start on.
+    topics: Option<Topics>,
+    next_marker: u32,
+}
+
+impl<D: Database> Pipeline<D> {
+    /// Creates a database with empty tables. The source is not started.
+    pub(crate) async fn new(options: Options) -> Self {
+        let mut database = D::create().await;
+        for table in TABLES {
+            database.create_table(table, &COLUMNS).await;
+        }
+        database.create_table(MARKERS, &[]).await;
+        let (model, log) = (Model::new(options), Arc::default());
+        let (fault, task, topics) = (None, None, None);
+        let mut pipeline =
+            Self { database, options, model, fault, log, task, topics, next_marker: 0 };
+        pipeline.insert_marker().await;
+        pipeline
+    }
+
+    /// Commits the statements that `build` makes with the model.
+    pub(crate) async fn commit(&mut self, build: impl FnOnce(&mut Model) -> Vec<Change>) {
+        let changes = build(&mut self.model);
+        self.database.transact(&changes, Outcome::Commit).await;
+    }
+
+    /// Runs the statements that `build` makes with a copy of the model, and rolls them back.
+    pub(crate) async fn roll_back(&mut self, build: impl FnOnce(&mut Model) -> Vec<Change>) {
+        let changes = build(&mut self.model.clone());
+        self.database.transact(&changes, Outcome::Rollback).await;
+    }
+
+    /// Commits the rows with the keys 1 to `rows` to every table.
+    pub(crate) async fn fill(&mut self, rows: u32) {
+        for table in TABLES {
+            self.commit(|model| (1..=rows).map(|id| model.insert(table, id)).collect()).await;
+        }
+    }
+
+    pub(crate) async fn truncate(&mut self, table: &str) {
+        self.prepare_ddl(table).await;
+        self.model.truncate(table);
+        self.database.truncate(table).await;
+    }
+
+    pub(crate) async fn add_column(&mut self, table: &str) {
+        self.prepare_ddl(table).await;
+        self.model.add_column(table);
+        self.database.add_column(table, ADDED).await;
+    }
+
+    /// See [`Database::READS_LAYOUTS_FROM_CATALOG`].
+    async fn prepare_ddl(&mut self, table: &str) {
+        if D::READS_LAYOUTS_FROM_CATALOG && self.log().pending_until_described(table) != Some(0) {
+            self.catch_up().await;
+            let count = self.log().pending_until_described(table);
+            self.acknowledge(count.unwrap_or_default()).await;
+        }
+    }
+
+    /// Starts the task at the stored offset unless it is running. Retries as a worker does.
+    pub(crate) async fn start(&mut self) {
+        if self.topics.is_none() {
+            // Earlier changes are in the snapshot, or are not captured at all.
+            self.model.expected.clear();
+        }
+        let began = Instant::now();
+        while self.task.is_none() {
+            if let Err(error) = self.try_start().await {
+                let is_retried = error.retry == Retry::Backoff && began.elapsed() < TIMEOUT;
+                assert!(is_retried, "the task does not start: {error}");
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+    }
+
+    async fn try_start(&mut self) -> Result<(), ConnectorError> {
+        let Source { connector, properties } = self.database.source(&self.options);
+        let config = connector.config().parse(&properties, &[]).expect("a valid configuration");
+        self.topics = Some(connector.topics(&config));
+        let mut task = connector.task(&config)?;
+        if let Some(fault) = self.fault {
+            task = Box::new(FaultyTask::new(task, fault));
+        }
+        let (offset, tables) = {
+            let log = self.log();
+            (log.offset.clone(), log.descriptions())
+        };
+        let start = Start { offset, generation: Generation::from_bits(1), tables };
+        task.start(start, Arc::clone(&self.log) as Arc<dyn TaskStore>).await?;
+        self.task = Some(task);
+        Ok(())
+    }
+
+    /// Starts the task if necessary, and polls until it has delivered the snapshot and every committed change.
+    /// Acknowledges nothing.
+    pub(crate) async fn catch_up(&mut self) {
+        self.start().await;
+        if self.options.snapshot {
+            self.poll_until_marker(0).await;
+        }
+        // A marker that arrives in a snapshot does not show that the earlier changes have arrived.
+        loop {
+            let marker = self.insert_marker().await;
+            if self.poll_until_marker(marker).await == Op::Create {
+                return;
+            }
+        }
+    }
+
+    async fn insert_marker(&mut self) -> u32 {
+        let marker = self.next_marker;
+        self.next_marker += 1;
+        let row = Row::from([(KEY.to_owned(), Some(marker.to_string()))]);
+        self.database.transact(&[Change::Insert { table: MARKERS, row }], Outcome::Commit).await;
+        marker
+    }
+
+    async fn poll_until_marker(&mut self, marker: u32) -> Op {
+        let began = Instant::now();
+        loop {
+            let arrived = self.log().events().find_map(|(entry, Delivered { event, .. })| {
+                let is_marker = event.table == MARKERS && event.key == Some(marker);
+                (is_marker && !entry.is_uncovered).then_some(event.op)
+            });
+            if let Some(op) = arrived {
+                return op;
+            }
+            let task = self.task.as_mut().expect("the task is running");
+            assert!(began.elapsed() < TIMEOUT, "marker {marker} is missing: {}", task.activity());
+            match task.poll().await {
+                Ok(items) => {
+                    let topics = self.topics.as_ref().expect("the task has started");
+                    items.into_iter().for_each(|item| self.log().append(item, topics));
+                }
+                Err(error) => self.recover(&error).await,
+            }
+        }
+    }
+
+    /// Restarts the task after an error that a worker would retry, such as a `TRUNCATE` during a snapshot.
+    async fn recover(&mut self, error: &ConnectorError) {
+        assert_eq!(error.retry, Retry::Backoff, "the task failed: {error}");
+        self.task.take().expect("the task is running").stop().await;
+        let pending = self.log().pending();
+        self.crash(pending, pending);
+        self.start().await;
+    }
+
+    /// Stores the offset that covers the first `count` pending entries, and reports it to the task.
+    pub(crate) async fn acknowledge(&mut self, count: usize) {
+        let stored = self.log().store(count);
+        if let (Some(position), Some(task)) = (stored, &mut self.task) {
+            task.committed(&*position).await.expect("the task accepts a stored position");
+        }
+    }
+
+    /// Drops the task without stopping it. See [`Log::crash`] for the arguments.
+    pub(crate) fn crash(&mut self, kept: usize, stored: usize) {
+        self.task = None;
+        self.log().crash(kept, stored);
+    }
+
+    pub(crate) fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.0.lock()
+    }
+
+    /// Returns the delivered events of one table, including repeated ones.
+    pub(crate) fn delivered(&self, table: &str) -> Vec<Delivered> {
+        let log = self.log();
+        let events = log.events().map(|(_, delivered)| delivered);
+        events.filter(|delivered| delivered.event.table == table).cloned().collect()
+    }
+
+    /// Catches up, stops the task, destroys the database and checks everything that was delivered.
+    pub(crate) async fn finish(mut self) -> Result<(), Violation> {
+        self.catch_up().await;
+        self.task.take().expect("the task is running").stop().await;
+        let mut tables = Vec::new();
+        for table in TABLES.into_iter().filter(|table| self.options.captures(table)) {
+            tables.push((table, self.database.read(table).await));
+        }
+        self.database.destroy().await;
+        let topics = self.topics.expect("the task has started");
+        verify::all(&self.log.0.lock(), &self.options, &topics, &self.model.expected, &tables)
+    }
+}

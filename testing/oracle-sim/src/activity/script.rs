@@ -1,0 +1,199 @@
+//! Statements that a test chooses, instead of the random workload.
+
+use std::sync::Arc;
+
+use highwater_oracle::{RedoThread, SupplementalLogging, TableName, Verb};
+
+use crate::activity::client::{Client, Done, OpenTransaction};
+use crate::database::Database;
+use crate::logs::record::{Form, RowChange};
+use crate::settings::SimulationSettings;
+use crate::simulation::Simulation;
+use crate::storage::column::{Column, ColumnType};
+use crate::storage::schema::{CAPTURED_OWNER, FIRST_OBJECT};
+use crate::storage::table::{Kind, Layout, StoredRow, Table};
+use crate::storage::value::Row;
+use crate::truth::RowImage;
+
+/// The type of every column but the key.
+const TEXT: ColumnType = ColumnType::Varchar2(30);
+
+/// The simulated time that an action takes.
+const ACTION_MS: i64 = 20;
+/// The simulated time after `CREATE TABLE`. A source cannot tell whether a DDL in the last few seconds came before
+/// or after its start position.
+const SETTLE_MS: i64 = 60_000;
+
+/// A statement that changes one row of a table of [`CAPTURED_OWNER`].
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Dml {
+    /// Inserts `row`. Columns that it does not name are NULL.
+    Insert { table: String, row: RowImage },
+    /// Assigns the columns in `set` to the row with key `id`.
+    Update { table: String, id: u64, set: RowImage },
+    /// Deletes the row with key `id`.
+    Delete { table: String, id: u64 },
+}
+
+/// A simulated database that changes only when a test runs a statement.
+///
+/// The methods panic if a statement names a table, column or row that does not exist.
+pub struct Script(Simulation);
+
+impl Script {
+    /// Creates a database without tables whose redo starts with a dictionary.
+    pub fn new(seed: u64) -> Self {
+        // Small logs, so that a few transactions cause a log switch.
+        let settings = SimulationSettings { log_bytes: 6_000, ..SimulationSettings::seeded(seed) };
+        let simulation = Simulation::new(settings);
+        simulation.advance_scn_on_read();
+        let script = Self(simulation);
+        script.act(|database| {
+            database.tables.clear();
+            database.build_dictionary();
+            // A source mines from the start of a log, and needs a dictionary that was archived before that.
+            database.switch(RedoThread(1));
+            database.actions += 2 * database.settings.archive_delay;
+        });
+        script
+    }
+
+    /// Returns the database, to open sessions and to read its tables.
+    pub fn simulation(&self) -> &Simulation {
+        &self.0
+    }
+
+    /// Creates a table with the primary key `ID` and text columns. All columns are supplementally logged.
+    pub fn create_table(&self, table: &str, columns: &[String]) {
+        let key = Column::required("ID", ColumnType::NumberOf(10, 0));
+        let layout = Layout {
+            name: TableName { pdb: None, owner: CAPTURED_OWNER.into(), table: table.into() },
+            version: 1,
+            columns: [key]
+                .into_iter()
+                .chain(columns.iter().map(|it| Column::new(it, TEXT)))
+                .collect(),
+            key: vec![0],
+            logging: SupplementalLogging::All,
+            kind: Kind::Heap,
+        };
+        let columns: String = columns.iter().map(|it| format!(", {it} VARCHAR2(30)")).collect();
+        self.act(|database| {
+            let object = database.new_object(0).max(FIRST_OBJECT);
+            let table = Table::new(0, layout, object, vec![object]);
+            let name = table.sql_name();
+            database.tables.push(table);
+            let text = format!("CREATE TABLE {name} (ID NUMBER(10) PRIMARY KEY{columns})");
+            database.alter(database.tables.len() - 1, &text, Vec::new());
+            database.clock.wait(SETTLE_MS);
+        });
+    }
+
+    /// Adds a text column.
+    pub fn add_column(&self, table: &str, column: &str) {
+        self.act(|database| database.add_text_column(database.table_number(table), column));
+    }
+
+    /// Truncates a table.
+    pub fn truncate(&self, table: &str) {
+        self.act(|database| database.truncate(database.table_number(table)));
+    }
+
+    /// Runs the statements in one transaction and commits it.
+    pub fn commit(&self, statements: &[Dml]) {
+        self.transact(statements, Database::commit);
+    }
+
+    /// Runs the statements in one transaction and rolls it back.
+    pub fn roll_back(&self, statements: &[Dml]) {
+        self.transact(statements, Database::roll_back);
+    }
+
+    fn transact(&self, statements: &[Dml], end: fn(&mut Database, &Client, OpenTransaction)) {
+        self.act(|database| {
+            let client = database.clients[0].clone();
+            let mut open = database.begin(&client);
+            for statement in statements {
+                let done = database.execute(&client, statement);
+                database.record(&client, &mut open, vec![done], Form::default());
+            }
+            end(database, &client, open);
+        });
+    }
+
+    /// Runs one action. Logs are archived and switched as in the random workload.
+    fn act(&self, action: impl FnOnce(&mut Database)) {
+        let database = &mut *self.0.database.lock();
+        database.actions += 1;
+        database.clock.wait(ACTION_MS);
+        database.archive_logs();
+        action(database);
+        database.switch_full_logs();
+    }
+}
+
+impl Database {
+    fn table_number(&self, name: &str) -> usize {
+        let number = self.tables.iter().position(|table| table.layout.name.table == name);
+        number.unwrap_or_else(|| panic!("table {name} does not exist"))
+    }
+
+    fn execute(&mut self, client: &Client, statement: &Dml) -> Done {
+        let (Dml::Insert { table, .. } | Dml::Update { table, .. } | Dml::Delete { table, .. }) =
+            statement;
+        let (number, changed) = (self.table_number(table), self.clock.scn());
+        let (table, locked_by) = (&mut self.tables[number], Some(client.number));
+        let (change, place, before) = match statement {
+            Dml::Insert { row, .. } => {
+                let (image, _) =
+                    assigned(table, &vec![None; table.layout.columns.len()].into(), row);
+                let place = table.fresh_place();
+                let (object, row_id) = table.place(table.key_number(&image), place);
+                let after = Some(Arc::clone(&image));
+                let row =
+                    StoredRow { row_id, object, image, locked_by, changed, is_excluded: false };
+                let change =
+                    RowChange { after, ..RowChange::of(number, table, &row, Verb::Insert) };
+                table.rows.insert(place, row);
+                (change, place, None)
+            }
+            Dml::Update { id, set, .. } => {
+                let (place, old) = take_row(table, *id);
+                let (image, set) = assigned(table, &old.image, set);
+                let after = Some(Arc::clone(&image));
+                let change =
+                    RowChange { after, set, ..RowChange::of(number, table, &old, Verb::Update) };
+                table.rows.insert(place, StoredRow { image, locked_by, ..old.clone() });
+                (change, place, Some(old))
+            }
+            Dml::Delete { id, .. } => {
+                let (place, old) = take_row(table, *id);
+                (RowChange::of(number, table, &old, Verb::Delete), place, Some(old))
+            }
+        };
+        let image = before.as_ref().map(|row| Arc::clone(&row.image));
+        Done { change: Arc::new(RowChange { before: image, ..change }), place, before }
+    }
+}
+
+/// Removes the row with a key from its table, and returns it with its place.
+fn take_row(table: &mut Table, id: u64) -> (u64, StoredRow) {
+    let found = table.rows.iter().find(|(_, row)| table.key_number(&row.image) == id);
+    let place = found.map(|(place, _)| *place);
+    let row = place.and_then(|place| table.rows.remove_entry(&place));
+    row.unwrap_or_else(|| panic!("{} has no row {id}", table.sql_name()))
+}
+
+/// Returns `row` with the given values, and the places of their columns.
+fn assigned(table: &Table, row: &Row, values: &RowImage) -> (Row, Vec<usize>) {
+    let (mut row, mut places) = (row.to_vec(), Vec::new());
+    for (place, column) in table.layout.columns.iter().enumerate() {
+        if let Some(value) = values.get(&column.name) {
+            row[place] = value.as_deref().map(Into::into);
+            places.push(place);
+        }
+    }
+    assert_eq!(places.len(), values.len(), "{} lacks a column of {values:?}", table.sql_name());
+    (row.into(), places)
+}

@@ -1,0 +1,9 @@
+//! Tables, their columns and values, undo segments, and flashback queries.
+
+pub(crate) mod column;
+pub(crate) mod flashback;
+mod lob_value;
+pub(crate) mod schema;
+pub(crate) mod table;
+pub(crate) mod undo;
+pub(crate) mod value;

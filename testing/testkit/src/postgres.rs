@@ -1,0 +1,114 @@
+//! A PostgreSQL server, run by `testing/postgres/server.sh`.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use tokio::task::JoinHandle;
+use tokio_postgres::{Client, NoTls};
+
+/// A running server with logical decoding on. It stops when the value is dropped or the test process ends.
+///
+/// The superuser is `postgres`, with the password `secret`.
+pub struct PostgresServer {
+    /// Its port on 127.0.0.1.
+    pub port: u16,
+    /// The folder with its Unix socket. The data directory is `data` in it.
+    pub dir: String,
+    /// Stops the server when its standard input closes.
+    _holder: Child,
+}
+
+impl PostgresServer {
+    /// Starts a server for a test that stops it or needs its own settings.
+    pub fn start() -> Self {
+        Self::hold(&mut script())
+    }
+
+    /// Returns the server that all tests of this program share. Each must use its own [`Self::database`].
+    pub fn shared() -> &'static Self {
+        static SERVER: LazyLock<PostgresServer> = LazyLock::new(PostgresServer::start);
+        &SERVER
+    }
+
+    /// Starts a server of this major release, if one is installed.
+    pub fn of_release(release: u32) -> Option<Self> {
+        let found = script().args(["find", &release.to_string()]).output().expect("server.sh runs");
+        let programs = String::from_utf8_lossy(&found.stdout);
+        found.status.success().then(|| Self::hold(script().env("PG_BIN", programs.trim())))
+    }
+
+    fn hold(script: &mut Command) -> Self {
+        script.arg("hold").stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut holder = script.spawn().expect("server.sh runs");
+        let mut line = String::new();
+        let output = holder.stdout.take().expect("the output is piped");
+        BufReader::new(output).read_line(&mut line).expect("server.sh prints a line");
+        let mut fields = line.split_whitespace();
+        let mut next = || fields.next().expect("PostgreSQL starts").to_owned();
+        Self { port: next().parse().expect("a port"), dir: next(), _holder: holder }
+    }
+
+    /// Runs a command of `server.sh`, such as `pause`, `resume` or `reload`, and waits for it.
+    pub fn command(&self, command: &str) {
+        run([command, &self.dir, &self.port.to_string()]);
+    }
+
+    /// Stops the server. `mode` is `smart`, `fast`, `immediate` or `kill`.
+    pub fn halt(&self, mode: &str) {
+        run(["halt", &self.dir, mode]);
+    }
+
+    /// Stops the server in the background, because an orderly shutdown waits for its clients.
+    pub fn halting(&self, mode: &'static str) -> JoinHandle<()> {
+        let dir = self.dir.clone();
+        tokio::task::spawn_blocking(move || run(["halt", &dir, mode]))
+    }
+
+    /// Starts a standby and returns its port.
+    pub fn follow(&self) -> u16 {
+        let output = script().args(["follow", &self.dir, &self.port.to_string()]).output();
+        let output = output.expect("server.sh runs").stdout;
+        String::from_utf8_lossy(&output).trim().parse().expect("the standby's port")
+    }
+
+    /// Writes a file in the data directory.
+    pub fn put(&self, name: &str, content: &str) {
+        let child = script().args(["put", &self.dir, name]).stdin(Stdio::piped()).spawn();
+        let mut child = child.expect("server.sh runs");
+        let input = child.stdin.take();
+        input.expect("the input is piped").write_all(content.as_bytes()).expect("server.sh reads");
+        assert!(child.wait().expect("server.sh ends").success(), "{name} was not written");
+    }
+
+    /// Connects to a database as the superuser.
+    pub async fn client(&self, database: &str) -> Client {
+        let port = self.port;
+        let config =
+            format!("host=127.0.0.1 port={port} user=postgres password=secret dbname={database}");
+        let connected = tokio_postgres::connect(&config, NoTls).await;
+        let (client, connection) = connected.expect("PostgreSQL accepts the connection");
+        tokio::spawn(connection);
+        client
+    }
+
+    /// Creates an empty database, and returns its name and a connection to it.
+    pub async fn database(&self) -> (String, Client) {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let name = format!("db{}", NEXT.fetch_add(1, Ordering::Relaxed));
+        let create = format!("CREATE DATABASE {name} TEMPLATE template0");
+        self.client("postgres").await.batch_execute(&create).await.expect("a new database");
+        let client = self.client(&name).await;
+        (name, client)
+    }
+}
+
+fn script() -> Command {
+    Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../postgres/server.sh"))
+}
+
+fn run(arguments: [&str; 3]) {
+    let status = script().args(arguments).status().expect("server.sh runs");
+    assert!(status.success(), "server.sh {arguments:?} failed");
+}
