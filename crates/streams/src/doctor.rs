@@ -2,7 +2,7 @@
 
 use highwater_connector::{Finding, Severity};
 
-use crate::api::error::Refusal;
+use crate::api_error::ApiError;
 use crate::service::Service;
 use crate::source::log::TopicPartition;
 
@@ -31,7 +31,7 @@ pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
         findings.push(finding.about(format!("stream {}", stream.name)));
     }
     findings.extend(service.registry.unreadable().iter().map(|unreadable| {
-        let Refusal { code, what, remedy, .. } = Refusal::stream_unreadable(unreadable);
+        let ApiError { code, what, remedy, .. } = unreadable.error();
         let effect = "nobody can connect to it; all other streams work";
         Finding::new(Severity::Error, code, what, effect, remedy)
             .about(format!("stream {}", unreadable.stream))

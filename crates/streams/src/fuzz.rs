@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use crate::position::query::ConnectionRequest;
 use crate::position::token::{self, Sealer};
+use crate::registry::store;
 use crate::resource::qos::QualityOfService;
-use crate::resource::store;
 use crate::resource::{Resource, is_stream_name, merge};
 use crate::source::log::{TopicPartition, decode};
 
@@ -33,19 +33,19 @@ fn token(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
     // Sealed by nobody who knows the key, it opens only when it is one of ours.
-    if let Ok((place, marks)) = sealer.open(text) {
-        assert_eq!(sealer.seal(&place, &marks), text);
+    if let Ok((place, dedup)) = sealer.open(text) {
+        assert_eq!(sealer.seal(&place, &dedup), text);
     }
 }
 
 /// What is inside of a token.
 fn body(input: &[u8]) {
-    let Some((place, marks)) = token::decode(input) else { return };
-    assert_eq!(token::decode(&token::encode(&place, &marks)), Some((place, marks.clone())));
+    let Some((place, dedup)) = token::decode(input) else { return };
+    assert_eq!(token::decode(&token::encode(&place, &dedup)), Some((place, dedup.clone())));
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
-    let token = sealer.seal(&place, &marks);
+    let token = sealer.seal(&place, &dedup);
     if token.len() <= token::LONGEST {
-        assert!(matches!(sealer.open(&token), Ok(opened) if opened == (place, marks)));
+        assert!(matches!(sealer.open(&token), Ok(opened) if opened == (place, dedup)));
     }
 }
 
@@ -100,9 +100,9 @@ fn record(input: &[u8]) {
     let record = read(parts.get(2).copied(), headers);
     let Ok(change) = decode(&record) else { return };
     let _ = (change.qualified_table(), change.table_key(), change.commit_time_us());
-    let mut marks = DedupState::default();
-    marks.advance(&change.hw);
-    let _ = marks.is_duplicate(&change.hw);
+    let mut dedup = DedupState::default();
+    dedup.advance(&change.hw);
+    let _ = dedup.is_duplicate(&change.hw);
 }
 
 fn read(value: Option<&[u8]>, headers: Vec<(String, Bytes)>) -> ReadRecord {

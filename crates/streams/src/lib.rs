@@ -7,12 +7,13 @@
 //! be refused is refused before the upgrade, with a typed answer (rule S2), duplicates of a
 //! re-append are suppressed (rules P4 to P6), and a gap is never silent (rule S3).
 //!
-//! The way of a record through the files: `cursor` reads it from the log, `change` decodes it,
-//! `marks` decides whether it is new, `rules` whether it is wanted, `transaction` where it stands among those that
-//! are, `position` seals its `pos`, `format` writes its JSON, `batch` joins it with others. That makes a `passage`,
-//! which an `audience` shares; each connection's `pump` sends it to its `outlet`, until its `session` ends. `rest` keeps
-//! the resources; `upgrade`, `opening`, `resume` and `lookup` decide where a connection begins. `screen` hides what a client
-//! may not see, and `permit` and `lease` end a connection that has lost its login or its name.
+//! `source` fetches a record, and `highwater_cdc::decode` decodes it. `pipeline` decides whether it
+//! is new and wanted, `position` seals its `pos`, and `format` writes its JSON. `fanout` shares the
+//! result among connections, and each `session` sends it to its client. `api` serves the REST
+//! interface, `resource` parses a stream's configuration, and `registry` stores the streams.
+//!
+//! A folder uses only those before it in this order: `source`, `resource`, `format`, `position`,
+//! `pipeline`, `fanout`, `registry`, `session`, `api`.
 //!
 //! ```no_run
 //! use highwater_streams::{Streams, StreamsConfig};
@@ -27,6 +28,7 @@
 //! ```
 
 mod api;
+mod api_error;
 mod config;
 mod counters;
 mod doctor;
@@ -37,10 +39,14 @@ mod format;
 pub mod fuzz;
 mod pipeline;
 mod position;
+mod registry;
 mod resource;
+mod retention;
 mod service;
 mod session;
 mod source;
+mod streams;
+mod time;
 
 #[cfg(test)]
 mod tests;
@@ -48,5 +54,5 @@ mod tests;
 pub use config::{Limits, StreamsConfig, WriterOf};
 pub use counters::describe_metrics;
 pub use error::StreamsError;
-pub use service::Streams;
-pub use source::retention::Retention;
+pub use retention::Retention;
+pub use streams::Streams;

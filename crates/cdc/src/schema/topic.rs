@@ -21,8 +21,7 @@ pub fn read(
     Ok(Some((key, value.map(from_slice).transpose()?)))
 }
 
-/// Collects every table version in a schema topic. Record keys and tombstones are ignored, because
-/// a source must never reuse a version number.
+/// Collects every table version in a schema topic. Record keys and tombstones are ignored.
 #[derive(Debug, Default)]
 pub struct History {
     versions: BTreeMap<TableKey, TableDescription>,

@@ -1,45 +1,14 @@
 //! The AsyncAPI 3.0 document of a stream, as its client sees it: one channel, from which it receives.
 
-use axum::http::uri::Authority;
-use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::rest::BASE;
 use crate::format::cloud_event;
 use crate::format::schema;
-use crate::resource::Resource;
-use crate::resource::fields::Fields;
-
-/// What may be edited, as behind a proxy: each member with where it stands. All else follows from the stream.
-pub(crate) const EDITABLE: [(&str, &str); 5] = [
-    ("title", "/info"),
-    ("description", "/info"),
-    ("host", "/servers/highwater"),
-    ("protocol", "/servers/highwater"),
-    ("address", "/channels/stream"),
-];
-
-/// The attribute `asyncApi`: the members that were edited.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct Edits(Value);
-
-impl Edits {
-    pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
-        let edits =
-            EDITABLE.iter().filter_map(|(name, _)| Some((*name, fields.text(name, 1..=4_096)?)));
-        let edits: Value = edits.collect();
-        if !matches!(edits["protocol"].as_str(), None | Some("ws" | "wss")) {
-            fields.wrong("protocol", "must be ws or wss");
-        }
-        if edits["host"].as_str().is_some_and(|host| host.parse::<Authority>().is_err()) {
-            fields.wrong("host", "must be HOST or HOST:PORT");
-        }
-        Self(edits)
-    }
-}
+use crate::resource::edits::EDITABLE;
+use crate::resource::{BASE, Resource};
 
 /// What of one document is another in the second, as a merge patch of `asyncApi`; `None` where more is than may be.
-pub(crate) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
+pub(super) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
     let mut patch = json!({});
     for (name, place) in EDITABLE {
         let take =

@@ -1,6 +1,7 @@
-pub(crate) mod asyncapi;
-pub(crate) mod bounds;
-pub(crate) mod error;
+//! The REST routes: stream resources, their status and their AsyncAPI documents. No other folder
+//! uses it.
+
+mod asyncapi;
 pub(crate) mod rest;
 mod status;
 mod yaml;

@@ -10,16 +10,15 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use serde_json::{Value, json};
 
-use super::error::Refusal;
 use super::{asyncapi, status, yaml};
+use crate::api_error::ApiError;
+use crate::registry::Stream;
+use crate::registry::{store, validate_topic};
+use crate::resource::edits::EDITABLE;
 use crate::resource::fields::Problem;
-use crate::resource::registry::Stream;
-use crate::resource::{Resource, is_stream_name, merge};
-use crate::resource::{store, validate_topic};
+use crate::resource::{BASE, Resource, is_stream_name, merge};
 use crate::service::Service;
 use crate::session::upgrade;
-
-pub(crate) const BASE: &str = "/services/v2/stream";
 
 pub(crate) fn router(service: Arc<Service>) -> Router {
     Router::new()
@@ -51,7 +50,7 @@ async fn list(State(service): State<Arc<Service>>, headers: HeaderMap) -> Respon
         streams.iter().map(|stream| item(&stream.name, "running", stream.resource.to_json()));
     let unreadable = service.registry.unreadable();
     let unreadable = unreadable.iter().map(|unreadable| {
-        let details = Refusal::stream_unreadable(unreadable).to_json();
+        let details = unreadable.error().to_json();
         item(&unreadable.stream, "unreadable", details)
     });
     let items: Vec<Value> = readable.chain(unreadable).collect();
@@ -65,7 +64,7 @@ async fn describe(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     Ok(as_yaml(&document(&service, &*service.registry.get(&name)?, &headers)))
 }
 
@@ -75,11 +74,11 @@ async fn edit(
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     check_media(&headers, &[YAML])?;
     let malformed = |what| {
-        let editable = asyncapi::EDITABLE.map(|(name, place)| format!("{place}/{name}")).join(", ");
-        Refusal::bad_request(
+        let editable = EDITABLE.map(|(name, place)| format!("{place}/{name}")).join(", ");
+        ApiError::bad_request(
             "body_malformed",
             what,
             format!("send YAML that changes only {editable}"),
@@ -110,7 +109,7 @@ async fn show_or_connect(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let stream = service.registry.get(&name)?;
     if upgrade::is_asked_for(request.headers()) {
         return upgrade::connect(&service, &stream, request).await;
@@ -123,25 +122,25 @@ async fn create(
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     if !is_stream_name(&name) {
-        return Err(Refusal::bad_request(
+        return Err(ApiError::bad_request(
             "stream_name_invalid",
             format!("{name:?} cannot name a stream"),
             "use 1 to 32 letters, digits, dashes, underscores and dots, a letter first",
         ));
     }
     let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
-    let _one_at_a_time = service.turn().await.map_err(|error| not_stored(&error))?;
+    let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     if service.registry.known(&name).is_ok() {
-        return Err(Refusal::conflict(
+        return Err(ApiError::conflict(
             "stream_exists",
             format!("a stream named {name} exists"),
             "PATCH it, DELETE it first, or choose another name",
         ));
     }
     if service.registry.is_full() {
-        return Err(Refusal::conflict(
+        return Err(ApiError::conflict(
             "too_many_streams",
             format!("there are {} streams, and no more may be made", service.config.limits.streams),
             "delete a stream that nobody reads",
@@ -162,7 +161,7 @@ async fn change(
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let patch = json_body(&headers, &body, &[JSON, "application/merge-patch+json"])?;
     Ok(shown(
         &base_url(&service, &headers),
@@ -172,8 +171,8 @@ async fn change(
 }
 
 /// Applies a merge patch. Connections end when it changes anything.
-async fn apply(service: &Service, name: &str, patch: &Value) -> Result<Arc<Stream>, Refusal> {
-    let _one_at_a_time = service.turn().await.map_err(|error| not_stored(&error))?;
+async fn apply(service: &Service, name: &str, patch: &Value) -> Result<Arc<Stream>, ApiError> {
+    let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     let stream = service.registry.get(name)?;
     let mut document = stream.resource.to_json();
     merge(&mut document, patch);
@@ -188,48 +187,45 @@ async fn apply(service: &Service, name: &str, patch: &Value) -> Result<Arc<Strea
 async fn remove(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
-) -> Result<Response, Refusal> {
-    let _one_at_a_time = service.turn().await.map_err(|error| not_stored(&error))?;
+) -> Result<Response, ApiError> {
+    let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     service.registry.known(&name)?;
-    let removed = store::remove(service.log.as_ref(), &service.config.state_topic, &name).await;
-    removed.map_err(|error| not_stored(&error))?;
+    store::remove(service.log.as_ref(), &service.config.state_topic, &name)
+        .await
+        .map_err(not_stored)?;
     service.registry.remove(&name);
     Ok(envelope(StatusCode::OK, json!([]), Value::Null))
 }
 
 /// Stores a stream, then lets it take effect.
-async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, Refusal> {
+async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
     let topic = &service.config.state_topic;
-    let stored = store::store(service.log.as_ref(), topic, name, &resource).await;
-    stored.map_err(|error| not_stored(&error))?;
+    store::store(service.log.as_ref(), topic, name, &resource).await.map_err(not_stored)?;
     let stream = Stream::new(name, resource);
     service.registry.put(stream.clone());
     Ok(stream)
 }
 
-fn not_stored(error: &highwater_kafka::KafkaError) -> Refusal {
-    Refusal::log_unavailable(error).keeping("the stream as it was, as far as is known")
+fn not_stored(error: highwater_kafka::KafkaError) -> ApiError {
+    ApiError::from(error).keeping("the stream as it was, as far as is known")
 }
 
-fn checked(document: &Value) -> Result<Resource, Refusal> {
+fn checked(document: &Value) -> Result<Resource, ApiError> {
     Resource::parse(document).map_err(|problems| {
         let all_later = problems.iter().all(|problem| problem.later);
         let code = if all_later { "not_available_yet" } else { "configuration_invalid" };
-        let told: Vec<String> = problems
-            .iter()
-            .map(|Problem { attribute, message, .. }| format!("{attribute} {message}"))
-            .collect();
-        Refusal::bad_request(code, told.join("; "), "mend the attributes named and send it again")
+        let what = Problem::summary(&problems);
+        ApiError::bad_request(code, what, "mend the attributes named and send it again")
             .keeping("everything: no stream was made or changed")
     })
 }
 
 /// A body must say what it is (rule A3).
-fn check_media(headers: &HeaderMap, types: &[&str]) -> Result<(), Refusal> {
+fn check_media(headers: &HeaderMap, types: &[&str]) -> Result<(), ApiError> {
     let given = headers.get(header::CONTENT_TYPE).and_then(|given| given.to_str().ok());
     let media = given.and_then(|given| given.split(';').next()).unwrap_or_default().trim();
     if !types.iter().any(|known| media.eq_ignore_ascii_case(known)) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "media_type_unsupported",
             format!("the body is of type {media:?}"),
@@ -239,11 +235,11 @@ fn check_media(headers: &HeaderMap, types: &[&str]) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn json_body(headers: &HeaderMap, body: &[u8], types: &[&str]) -> Result<Value, Refusal> {
+fn json_body(headers: &HeaderMap, body: &[u8], types: &[&str]) -> Result<Value, ApiError> {
     check_media(headers, types)?;
     serde_json::from_slice(body).map_err(|error| {
         let what = format!("the body is not JSON: {error}");
-        Refusal::bad_request("body_malformed", what, "send a JSON object")
+        ApiError::bad_request("body_malformed", what, "send a JSON object")
     })
 }
 

@@ -6,11 +6,11 @@ use axum::Json;
 use axum::extract::{Path, State};
 use serde_json::{Value, json};
 
-use super::error::Refusal;
-use crate::resource::registry::{SessionStatus, Stream};
+use crate::api_error::ApiError;
+use crate::registry::{SessionStatus, Stream};
+use crate::retention::{self, Retention};
 use crate::service::Service;
 use crate::source::log::TopicPartition;
-use crate::source::retention::{self, Retention};
 
 /// All streams in short.
 pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
@@ -20,7 +20,7 @@ pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
         json!({
             "name": unreadable.stream,
             "activity": "refused: what is stored of it cannot be read",
-            "error": Refusal::stream_unreadable(unreadable).to_json(),
+            "error": unreadable.error().to_json(),
         })
     }));
     Json(json!({"streams": streams}))
@@ -30,7 +30,7 @@ pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
 pub(crate) async fn show(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Value>, ApiError> {
     let stream = service.registry.get(&name)?;
     let mut status = brief(&stream);
     let sessions = stream.sessions();
@@ -43,9 +43,8 @@ pub(crate) async fn show(
 pub(crate) async fn retention(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
-) -> Result<Json<Retention>, Refusal> {
-    let measured = retention::measure(service.log.as_ref(), &*service.registry.get(&name)?).await;
-    measured.map(Json).map_err(|error| Refusal::log_unavailable(&error))
+) -> Result<Json<Retention>, ApiError> {
+    Ok(Json(retention::measure(service.log.as_ref(), &*service.registry.get(&name)?).await?))
 }
 
 fn brief(stream: &Stream) -> Value {

@@ -1,59 +1,59 @@
-//! A passage: what one fetch of the trail becomes. It depends on where the reading stands and on no connection, so
-//! all that stand there can send it.
+//! A chunk is the formatted result of one fetch. It depends only on the read position, so all
+//! connections at that position can send it.
 
 use std::sync::Arc;
 
 use highwater_kafka::ReadRecord;
 use tokio::time::{Instant, timeout_at};
 
-use super::batch::{Batch, Piece};
+use crate::format::batch::{Batch, Piece};
+use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
-use crate::pipeline::processor::{Feed, Needed, Outcome};
+use crate::pipeline::processor::{Needed, Outcome, Processor};
 use crate::pipeline::transaction::{Extent, Transactions};
 use crate::resource::qos::OnGone;
-use crate::session::close_reason::Ending;
 use crate::source::cursor::{Cursor, Interruption};
 use crate::source::overlap;
-use crate::source::schema_cache::{Descriptions, Tables};
+use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 
-/// Bytes at which a passage ends, however much its records grow on the way out.
+/// Bytes at which a chunk ends, however much its records grow on the way out.
 const LONGEST: usize = 4 << 20;
 
 /// See the module.
-pub(crate) struct Passage {
+pub(crate) struct Chunk {
     pub(crate) pieces: Vec<Piece>,
     pub(crate) bytes: usize,
     /// Duplicates that were left out.
     pub(crate) suppressed: u64,
     /// Where reading stands behind it, or why it cannot go on. What stands before a fault is whole, and is sent.
-    pub(crate) next: Result<Arc<Reading>, Ending>,
+    pub(crate) next: Result<Arc<Reading>, CloseReason>,
 }
 
-/// All that decides what the next passage is.
+/// All that decides what the next chunk is.
 #[derive(Clone)]
 pub(crate) struct Reading {
     pub(crate) cursor: Cursor,
-    pub(crate) feed: Feed,
+    pub(crate) processor: Processor,
     pub(crate) on_gone: OnGone,
     /// A position that begins here, where one may be stored.
     pub(crate) pos: Option<String>,
-    pub(crate) descriptions: Arc<Descriptions>,
+    pub(crate) schemas: Arc<SchemaCache>,
     /// The descriptions used last, by the server's name.
-    pub(crate) tables: Option<(String, Arc<Tables>)>,
+    pub(crate) tables: Option<(String, Arc<SchemaTopic>)>,
 }
 
 impl Reading {
-    /// Whether two of the same audience will read the same.
+    /// Whether two of the same fan-out group will read the same.
     pub(crate) fn stands_with(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || (self.cursor.stands_with(&other.cursor)
                 && self.pos == other.pos
-                && self.feed.stands_with(&other.feed))
+                && self.processor.stands_with(&other.processor))
     }
 
-    /// Waits for records, and makes a passage of those below the offset that `end` chooses for the end of the fetch.
-    pub(crate) async fn read(mut self, end: impl FnOnce(i64) -> i64) -> Passage {
-        let mut batch = self.feed.begin_batch();
+    /// Waits for records, and makes a chunk of those below the offset that `end` chooses for the end of the fetch.
+    pub(crate) async fn read(mut self, end: impl FnOnce(i64) -> i64) -> Chunk {
+        let mut batch = self.processor.begin_batch();
         let mut suppressed = 0;
         let read = match self.cursor.read().await {
             Ok(records) => {
@@ -63,7 +63,7 @@ impl Reading {
             Err(interruption) => self.interrupted(interruption, &mut batch).await,
         };
         let (bytes, next) = (batch.bytes(), read.map(|()| Arc::new(self)));
-        Passage { pieces: batch.into_pieces(), bytes, suppressed, next }
+        Chunk { pieces: batch.into_pieces(), bytes, suppressed, next }
     }
 
     async fn take_all(
@@ -72,17 +72,17 @@ impl Reading {
         end: i64,
         batch: &mut Batch,
         suppressed: &mut u64,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), CloseReason> {
         let (mut rest, mut last) = (records, None);
         while let [record, behind @ ..] = rest {
             if last.is_some() && (record.offset >= end || batch.bytes() >= LONGEST) {
                 break;
             }
-            match self.feed.take(record, batch)? {
+            match self.processor.take(record, batch)? {
                 Outcome::NeedsTable(needed) => self.describe(&needed, batch).await?,
                 Outcome::NeedsOverlap(from) => self.read_back(record.offset, from).await?,
                 Outcome::NeedsEnd(mut extent) => {
-                    self.feed.extend(&mut extent, behind)?;
+                    self.processor.extend(&mut extent, behind)?;
                     // What stands before a transaction does not wait for its end.
                     if extent.is_open() && last.is_some() {
                         break;
@@ -96,22 +96,22 @@ impl Reading {
             }
         }
         let Some(last) = last else { return Ok(()) };
-        self.pos = self.feed.pos_behind(last);
+        self.pos = self.processor.pos_behind(last);
         if let Some(next) = rest.first() {
             self.cursor.go_back(last, next.offset);
         }
         Ok(())
     }
 
-    async fn read_back(&mut self, offset: i64, from: i64) -> Result<(), Ending> {
+    async fn read_back(&mut self, offset: i64, from: i64) -> Result<(), CloseReason> {
         let Cursor { log, source, limits, .. } = &self.cursor;
         let overlap = overlap::read_back(log.as_ref(), source, (offset, from), limits.look_back);
-        self.feed.recall(overlap.await.map_err(|error| Ending::unavailable(&error))?);
+        self.processor.recall(overlap.await?);
         Ok(())
     }
 
     /// Reads on until the end of a transaction is found, or no more of it comes.
-    async fn read_ahead(&mut self, mut extent: Extent) -> Result<(), Ending> {
+    async fn read_ahead(&mut self, mut extent: Extent) -> Result<(), CloseReason> {
         let mut ahead = self.cursor.clone();
         let patience = ahead.limits.transaction_wait;
         let mut deadline = Instant::now() + patience;
@@ -120,16 +120,18 @@ impl Reading {
         while extent.is_open() {
             let reached = extent.reached();
             match timeout_at(deadline, ahead.read()).await {
-                Ok(Ok(records)) => self.feed.extend(&mut extent, &records)?,
+                Ok(Ok(records)) => self.processor.extend(&mut extent, &records)?,
                 // The reading's own cursor comes to the gap, too, and tells of it.
                 Err(_) | Ok(Err(Interruption::Purged { .. })) => break,
-                Ok(Err(interruption)) => return Err(ahead.ending(interruption)),
+                Ok(Err(interruption)) => {
+                    return Err(CloseReason::interrupted(&ahead, interruption));
+                }
             }
             if extent.reached() > reached || ahead.next() < known {
                 deadline = Instant::now() + patience;
             }
         }
-        self.feed.learn(extent);
+        self.processor.learn(extent);
         Ok(())
     }
 
@@ -138,40 +140,39 @@ impl Reading {
         &mut self,
         interruption: Interruption,
         batch: &mut Batch,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), CloseReason> {
         let until = match interruption {
             Interruption::Purged { log_start } if self.on_gone != OnGone::Fail => log_start,
-            other => return Err(self.cursor.ending(other)),
+            other => return Err(CloseReason::interrupted(&self.cursor, other)),
         };
-        while let Some(needed) = self.feed.let_go(batch)? {
+        while let Some(needed) = self.processor.let_go(batch)? {
             self.describe(&needed, batch).await?;
         }
         batch.add(
-            &Gap::Purged { after: self.cursor.next() - 1, until }.record(self.feed.encoding()),
+            &Gap::Purged { after: self.cursor.next() - 1, until }.record(self.processor.encoding()),
         );
-        self.feed.lose_track(Transactions::default());
+        self.processor.lose_track(Transactions::default());
         self.cursor.skip_to(until);
         // Who stored the old one again would take the gap for dealt with.
         self.pos = None;
         Ok(())
     }
 
-    async fn describe(&mut self, needed: &Needed, batch: &mut Batch) -> Result<(), Ending> {
+    async fn describe(&mut self, needed: &Needed, batch: &mut Batch) -> Result<(), CloseReason> {
         let Needed { key, server } = needed;
         let tables = self.tables(server).await?;
         let table = tables.get(key, self.cursor.limits.table_wait).await;
-        let table =
-            table.ok_or_else(|| Ending::undescribed(&key.table, key.version, tables.topic()))?;
-        self.feed.describe(&table, batch);
+        let table = table
+            .ok_or_else(|| CloseReason::undescribed(&key.table, key.version, tables.topic()))?;
+        self.processor.describe(&table, batch);
         Ok(())
     }
 
-    async fn tables(&mut self, server: &str) -> Result<Arc<Tables>, Ending> {
+    async fn tables(&mut self, server: &str) -> Result<Arc<SchemaTopic>, CloseReason> {
         if let Some((_, tables)) = self.tables.as_ref().filter(|(name, _)| name == server) {
             return Ok(tables.clone());
         }
-        let found = self.descriptions.of_server(server).await;
-        let found = found.map_err(|error| Ending::unavailable(&error))?;
+        let found = self.schemas.of_server(server).await?;
         self.tables = Some((server.to_owned(), found.clone()));
         Ok(found)
     }

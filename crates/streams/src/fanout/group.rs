@@ -1,7 +1,7 @@
-//! Frame once, send many: the connections to a stream that have asked for the same share their passages.
+//! Frame once, send many: the connections to a stream that have asked for the same share their chunks.
 //!
-//! A passage is made by a task of its own, so no client can hold up another. Who falls behind what is kept here has
-//! its passages made from the log again, and meets the others where one of theirs begins.
+//! A chunk is made by a task of its own, so no client can hold up another. Who falls behind what is kept here has
+//! its chunks made from the log again, and meets the others where one of theirs begins.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -15,16 +15,16 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::chunk::{Passage, Reading};
-use super::log_status::Surveys;
-use crate::pipeline::stream_context::View;
+use super::chunk::{Chunk, Reading};
+use super::log_status::LogStatusCache;
+use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{ConnectionRequest, Sending};
 use crate::resource::qos::{OnGone, QualityOfService};
 
-/// Bytes of passages that are kept for each connection but one, and at most.
+/// Bytes of chunks that are kept for each connection but one, and at most.
 const KEPT_EACH: usize = 2 << 20;
 const KEPT_MOST: usize = 32 << 20;
-/// What a passage is taken to weigh beside its text.
+/// What a chunk is taken to weigh beside its text.
 const OVERHEAD: usize = 4 << 10;
 /// Nothing is kept of a trail that is quiet for so long.
 const QUIET: Duration = Duration::from_secs(2);
@@ -40,29 +40,33 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    pub(crate) fn of(view: &View, request: &ConnectionRequest, leader_epoch: Option<i32>) -> Self {
+    pub(crate) fn of(
+        context: &StreamContext,
+        request: &ConnectionRequest,
+        leader_epoch: Option<i32>,
+    ) -> Self {
         let asked = (request.quality_of_service, request.transactions, request.on_gone);
         Self {
-            topic: (view.topic_id, view.partitions),
+            topic: (context.topic_id, context.partitions),
             leader_epoch,
-            sight: view.screen.sight.clone(),
+            sight: context.redaction.sight.clone(),
             asked,
         }
     }
 }
 
 /// Connections of the same terms; each holds it once.
-pub(crate) struct Audience {
+pub(crate) struct FanoutGroup {
     pub(crate) terms: Terms,
-    pub(crate) surveys: Surveys,
+    pub(crate) log_status: LogStatusCache,
     shelf: Mutex<Shelf>,
 }
 
-/// A passage that is made, or will be as long as somebody holds this.
+/// A chunk that is made, or will be as long as somebody holds this.
 pub(crate) struct Coming {
     pub(crate) from: Arc<Reading>,
     /// `None` where its task was ended.
-    pub(crate) passage: Shared<BoxFuture<'static, Option<Arc<Passage>>>>,
+    pub(crate) chunk: Shared<BoxFuture<'static, Option<Arc<Chunk>>>>,
 }
 
 #[derive(Default)]
@@ -76,12 +80,12 @@ struct Shelf {
     bytes: usize,
 }
 
-impl Audience {
+impl FanoutGroup {
     pub(crate) fn new(terms: Terms) -> Arc<Self> {
-        Arc::new(Self { terms, surveys: Surveys::default(), shelf: Mutex::default() })
+        Arc::new(Self { terms, log_status: LogStatusCache::default(), shelf: Mutex::default() })
     }
 
-    /// The next passage of a connection that stands there.
+    /// The next chunk of a connection that stands there.
     pub(crate) fn next(self: &Arc<Self>, from: &Arc<Reading>) -> Arc<Coming> {
         let mut shelf = self.shelf.lock();
         let known = shelf.known.get(&from.cursor.next()).into_iter().flatten().rev();
@@ -92,36 +96,36 @@ impl Audience {
     fn begin(self: &Arc<Self>, from: &Arc<Reading>, own: Weak<Coming>) -> Coming {
         let mut task = JoinSet::new();
         task.spawn(make(Arc::downgrade(self), from.clone(), own));
-        let passage = async move { task.join_next().await?.ok() };
-        Coming { from: from.clone(), passage: passage.boxed().shared() }
+        let chunk = async move { task.join_next().await?.ok() };
+        Coming { from: from.clone(), chunk: chunk.boxed().shared() }
     }
 }
 
-async fn make(audience: Weak<Audience>, from: Arc<Reading>, own: Weak<Coming>) -> Arc<Passage> {
-    let meeting = |end| audience.upgrade()?.shelf.lock().last_beginning(from.cursor.next(), end);
+async fn make(group: Weak<FanoutGroup>, from: Arc<Reading>, own: Weak<Coming>) -> Arc<Chunk> {
+    let meeting = |end| group.upgrade()?.shelf.lock().last_beginning(from.cursor.next(), end);
     let mut reading = Box::pin(Reading::clone(&from).read(|end| meeting(end).unwrap_or(end)));
-    let passage = match timeout(QUIET, &mut reading).await {
-        Ok(passage) => passage,
+    let chunk = match timeout(QUIET, &mut reading).await {
+        Ok(chunk) => chunk,
         Err(_) => {
-            if let Some(audience) = audience.upgrade() {
-                audience.shelf.lock().trim(0);
+            if let Some(group) = group.upgrade() {
+                group.shelf.lock().trim(0);
             }
             reading.await
         }
     };
-    let room = KEPT_MOST.min(audience.strong_count().saturating_sub(1) * KEPT_EACH);
-    if let Some(audience) = audience.upgrade() {
-        audience.shelf.lock().keep(&own, passage.bytes + OVERHEAD, room);
+    let room = KEPT_MOST.min(group.strong_count().saturating_sub(1) * KEPT_EACH);
+    if let Some(group) = group.upgrade() {
+        group.shelf.lock().keep(&own, chunk.bytes + OVERHEAD, room);
     }
-    Arc::new(passage)
+    Arc::new(chunk)
 }
 
 impl Coming {
     /// What has failed is tried anew.
     fn serves(&self, from: &Reading) -> bool {
-        let is_good = |passage: Arc<Passage>| passage.next.is_ok();
+        let is_good = |chunk: Arc<Chunk>| chunk.next.is_ok();
         self.from.stands_with(from)
-            && self.passage.clone().now_or_never().is_none_or(|made| made.is_some_and(is_good))
+            && self.chunk.clone().now_or_never().is_none_or(|made| made.is_some_and(is_good))
     }
 }
 
@@ -139,7 +143,7 @@ impl Shelf {
         self.known.len()
     }
 
-    /// The last offset above `from` and up to `end` at which a passage begins.
+    /// The last offset above `from` and up to `end` at which a chunk begins.
     fn last_beginning(&self, from: i64, end: i64) -> Option<i64> {
         Some(*self.known.range(..=end).next_back()?.0).filter(|offset| *offset > from)
     }

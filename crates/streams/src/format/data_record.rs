@@ -9,11 +9,10 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::json_writer::ObjectWriter;
-use super::time;
-use crate::pipeline::redaction::Screen;
-use crate::pipeline::transaction::Standing;
+use super::redaction::Redaction;
 use crate::resource::encoding::{Encoding, Model};
 use crate::resource::metafields::Meta;
+use crate::time;
 
 /// What the names of types have whose values may be of any size, whatever the source.
 const LARGE_TYPES: [&str; 7] = ["lob", "text", "bytea", "json", "xml", "long", "(max)"];
@@ -27,19 +26,32 @@ struct Omissions {
     masked: BTreeSet<String>,
 }
 
+/// What a record says of its place in its transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct TransactionInfo {
+    /// `transInd`.
+    pub(crate) indicator: Option<&'static str>,
+    /// Its number among those that rules show, from 0.
+    pub(crate) ordinal: Option<u64>,
+    /// It is the first that comes of a transaction whose beginning did not.
+    pub(crate) is_headless: bool,
+    /// The end of its transaction was not found.
+    pub(crate) is_unfinished: bool,
+}
+
 /// All that a record is made of.
-pub(crate) struct Record<'a> {
+pub(crate) struct DataRecord<'a> {
     pub(crate) encoding: &'a Encoding,
-    pub(crate) screen: &'a Screen,
+    pub(crate) redaction: &'a Redaction,
     pub(crate) change: &'a ChangeEvent<'a>,
     /// Where the encoding [reads it](Encoding::reads_tables).
     pub(crate) table: Option<&'a TableDescription>,
-    pub(crate) standing: Standing,
+    pub(crate) info: TransactionInfo,
     /// Bytes to which large values and DDL are cut so that the record fits.
     pub(crate) longest: Option<u64>,
 }
 
-impl Record<'_> {
+impl DataRecord<'_> {
     /// Appends it to `out`.
     pub(crate) fn write(&self, out: &mut Vec<u8>, pos: &str) {
         let (mut record, mut omissions) = (ObjectWriter::begin(out), Omissions::default());
@@ -64,7 +76,7 @@ impl Record<'_> {
     }
 
     fn write_meta(&self, record: &mut ObjectWriter<'_>, pos: &str) {
-        let Self { encoding, change, standing, .. } = self;
+        let Self { encoding, change, info, .. } = self;
         let hw = &change.hw;
         let time = self.name(Meta::OpTs).and_then(|_| change.commit_time_us()).and_then(time::iso);
         record.text(self.name(Meta::OpType), Some(label(encoding, change.operation)));
@@ -74,10 +86,10 @@ impl Record<'_> {
         record.text(self.name(Meta::Xid), hw.xid.as_deref());
         record.text(self.name(Meta::Csn), Some(hw.position.as_str()));
         record.optional(self.name(Meta::OpSeqno), Some(&hw.index));
-        record.optional(Some("opOrdinal"), standing.ordinal.as_ref());
-        record.text(self.name(Meta::TransInd), standing.indicator);
-        record.optional(Some("headless"), standing.is_headless.then_some(&true));
-        record.optional(Some("unfinished"), standing.is_unfinished.then_some(&true));
+        record.optional(Some("opOrdinal"), info.ordinal.as_ref());
+        record.text(self.name(Meta::TransInd), info.indicator);
+        record.optional(Some("headless"), info.is_headless.then_some(&true));
+        record.optional(Some("unfinished"), info.is_unfinished.then_some(&true));
         record.text(self.name(Meta::RecordId), Some(&change.id));
     }
 
@@ -122,7 +134,7 @@ impl Record<'_> {
         omissions: &mut Omissions,
     ) {
         let (columns, table) = (key_columns(key), self.change.qualified_table());
-        if !self.is_screened() {
+        if !self.is_redacted() {
             return match columns {
                 Some(columns) => record.raw("key_change", columns.get()),
                 None => record.value("key_change", &String::from_utf8_lossy(key)),
@@ -130,7 +142,9 @@ impl Record<'_> {
         }
         let mut object = ObjectWriter::begin(record.name("key_change"));
         let columns = columns.and_then(Image::parse).into_iter().flat_map(|image| image.0);
-        for (column, value) in columns.filter(|(column, _)| !self.screen.withholds(table, column)) {
+        for (column, value) in
+            columns.filter(|(column, _)| !self.redaction.withholds(table, column))
+        {
             self.write_value(&mut object, &column, (&column, value), omissions);
         }
         object.end();
@@ -159,7 +173,7 @@ impl Record<'_> {
         {
             let Some(image) = image else { continue };
             match self.changes_images().then(|| Image::parse(image)).flatten() {
-                None if self.is_screened() => record.raw(name, "{}"),
+                None if self.is_redacted() => record.raw(name, "{}"),
                 None => record.raw(name, image.get()),
                 Some(columns) if encoding.has_images() => {
                     let mut object = ObjectWriter::begin(record.name(name));
@@ -179,11 +193,11 @@ impl Record<'_> {
             || encoding.omit_null_column_values
             || encoding.treat_all_columns_as_strings
             || encoding.max_lob_size.or(self.longest).is_some()
-            || self.is_screened()
+            || self.is_redacted()
     }
 
-    fn is_screened(&self) -> bool {
-        self.screen.covers(self.change.qualified_table())
+    fn is_redacted(&self) -> bool {
+        self.redaction.covers(self.change.qualified_table())
     }
 
     fn write_columns(
@@ -197,7 +211,7 @@ impl Record<'_> {
         let after =
             change.envelope.after.filter(|_| !change.states.is_empty()).and_then(Image::parse);
         for (column, value) in &columns.0 {
-            if self.screen.withholds(change.qualified_table(), column) {
+            if self.redaction.withholds(change.qualified_table(), column) {
                 omissions.withheld.insert(column.to_string());
                 continue;
             }
@@ -227,7 +241,7 @@ impl Record<'_> {
         omissions: &mut Omissions,
     ) -> Option<usize> {
         let cut = || self.cut(value, self.encoding.max_lob_size).filter(|_| self.is_large(column));
-        if let Some(mask) = self.screen.mask(self.change.qualified_table(), column) {
+        if let Some(mask) = self.redaction.mask(self.change.qualified_table(), column) {
             omissions.masked.insert(column.to_owned());
             out.value(name, &mask.apply(value));
         } else if let Some((beginning, size)) = cut() {

@@ -17,7 +17,7 @@ impl<'a> ObjectWriter<'a> {
     }
 
     /// A member whose value is given as JSON text.
-    pub(crate) fn raw(&mut self, name: &str, json: &str) {
+    pub(super) fn raw(&mut self, name: &str, json: &str) {
         self.name(name).extend_from_slice(json.as_bytes());
     }
 
@@ -27,7 +27,7 @@ impl<'a> ObjectWriter<'a> {
     }
 
     /// A member that is left out without a value.
-    pub(crate) fn optional(
+    pub(super) fn optional(
         &mut self,
         name: Option<&str>,
         value: Option<&(impl Serialize + ?Sized)>,

@@ -1,9 +1,12 @@
+//! Writes the JSON that clients receive, with grants and masks applied. Uses `resource` and
+//! `source`.
+
+pub(crate) mod batch;
+pub(crate) mod close_reason;
 pub(crate) mod cloud_event;
 pub(crate) mod data_record;
 pub(crate) mod gap;
-pub(crate) mod heartbeat;
 mod json_writer;
-pub(crate) mod metadata;
 pub(crate) mod oversize;
+pub(crate) mod redaction;
 pub(crate) mod schema;
-pub(crate) mod time;

@@ -2,22 +2,22 @@
 
 use serde_json::{Value, json};
 
-use super::data_record::Record;
-use crate::fanout::batch::{Batch, Sent};
+use super::batch::{Batch, Sent};
+use super::close_reason::CloseReason;
+use super::data_record::DataRecord;
 use crate::resource::encoding::{Encoding, Oversize};
 use crate::resource::metafields::Meta;
-use crate::session::close_reason::Ending;
 
 /// More than a chunk has beside its text.
 const FRAME: usize = 1 << 10;
 
 /// Adds a record so that none has more than `most` bytes.
 pub(crate) fn add(
-    mut record: Record<'_>,
+    mut record: DataRecord<'_>,
     most: usize,
     sent: Sent,
     out: &mut Batch,
-) -> Result<(), Ending> {
+) -> Result<(), CloseReason> {
     let mut text = Vec::new();
     record.write(&mut text, &sent.pos);
     if text.len() > most && record.encoding.truncate_or_chunk == Some(Oversize::Chunk) {
@@ -27,7 +27,7 @@ pub(crate) fn add(
     }
     while text.len() > most {
         record.longest = match record.longest {
-            Some(0) => return Err(Ending::too_large(sent.offset, most)),
+            Some(0) => return Err(CloseReason::too_large(sent.offset, most)),
             longest => Some(longest.unwrap_or(most as u64) / 2),
         };
         text.clear();

@@ -10,7 +10,7 @@ use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::Hw;
 use highwater_kafka::ReadRecord;
 
-use crate::fanout::batch::Sent;
+use crate::format::batch::Sent;
 
 /// The delete of a key change whose create is still to come.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,16 +8,16 @@ use highwater_connector::{Hw, TableDescription, TableKey};
 use highwater_kafka::{ReadRecord, partition_of};
 
 use super::key_change::{Held, Part};
-use super::stream_context::View;
-use super::transaction::{self, Extent, Standing, Transactions};
-use crate::fanout::batch::{Batch, Sent};
-use crate::format::data_record::Record;
+use super::stream_context::StreamContext;
+use super::transaction::{self, Extent, Transactions};
+use crate::format::batch::{Batch, Sent};
+use crate::format::close_reason::CloseReason;
+use crate::format::data_record::{DataRecord, TransactionInfo};
 use crate::format::gap::Gap;
 use crate::format::oversize;
 use crate::position::query::Sending;
 use crate::resource::encoding::Encoding;
 use crate::resource::qos::QualityOfService;
-use crate::session::close_reason::Ending;
 use crate::source::log::decode;
 
 /// What became of a record.
@@ -31,11 +31,11 @@ pub(crate) enum Outcome {
     /// last part; or rules leave it out.
     Passed,
     /// The description of its table is needed first. Nothing changed; offer the record again
-    /// after [`Feed::describe`].
+    /// after [`Processor::describe`].
     NeedsTable(Needed),
-    /// The same of the end of its transaction, and [`Feed::learn`].
+    /// The same of the end of its transaction, and [`Processor::learn`].
     NeedsEnd(Extent),
-    /// The earlier records that were committed at this time or later are needed first: see [`Feed::recall`].
+    /// The earlier records that were committed at this time or later are needed first: see [`Processor::recall`].
     NeedsOverlap(i64),
 }
 
@@ -49,10 +49,10 @@ pub(crate) struct Needed {
 
 /// A way through the trail.
 #[derive(Clone, Debug)]
-pub(crate) struct Feed {
-    view: Arc<View>,
+pub(crate) struct Processor {
+    context: Arc<StreamContext>,
     qos: QualityOfService,
-    marks: DedupState,
+    dedup: DedupState,
     /// None until a record asks for it.
     overlap: Option<Overlap>,
     /// The tables of the batch that is being written.
@@ -62,17 +62,17 @@ pub(crate) struct Feed {
     transactions: Transactions,
 }
 
-impl Feed {
+impl Processor {
     pub(crate) fn new(
-        view: impl Into<Arc<View>>,
+        context: impl Into<Arc<StreamContext>>,
         qos: QualityOfService,
-        marks: DedupState,
+        dedup: DedupState,
     ) -> Self {
         let (sending, transactions) = (Sending::AsTheyCome, Transactions::default());
         Self {
-            view: view.into(),
+            context: context.into(),
             qos,
-            marks,
+            dedup,
             overlap: None,
             described: HashMap::new(),
             held: None,
@@ -88,7 +88,7 @@ impl Feed {
     /// The client has not had what lies before the next record, of which the server knows this much.
     pub(crate) fn lose_track(&mut self, known: Transactions) {
         if self.reads_ahead() {
-            self.transactions = known.unseen(&self.marks);
+            self.transactions = known.unseen(&self.dedup);
         }
     }
 
@@ -103,46 +103,50 @@ impl Feed {
     }
 
     fn reads_ahead(&self) -> bool {
-        self.view.counts || self.sending == Sending::Whole
+        self.context.counts || self.sending == Sending::Whole
     }
 
     /// The position behind the record that was offered last, unless one before it is still to be sent, or a
     /// client may hold the part of a transaction.
     pub(crate) fn pos_behind(&self, last: &ReadRecord) -> Option<String> {
-        self.view
-            .pos_behind(last, &self.marks)
+        self.context
+            .pos_behind(last, &self.dedup)
             .filter(|_| self.held.is_none() && self.transactions.have_ended())
     }
 
-    pub(crate) fn view(&self) -> &View {
-        &self.view
+    pub(crate) fn context(&self) -> &StreamContext {
+        &self.context
     }
 
     pub(crate) fn encoding(&self) -> &Encoding {
-        &self.view.encoding
+        &self.context.encoding
     }
 
     pub(crate) fn stands_with(&self, other: &Self) -> bool {
-        (&self.marks, &self.held, &self.transactions, &self.overlap)
-            == (&other.marks, &other.held, &other.transactions, &other.overlap)
+        (&self.dedup, &self.held, &self.transactions, &self.overlap)
+            == (&other.dedup, &other.held, &other.transactions, &other.overlap)
     }
 
     /// Each batch names its tables anew: who sends it may not have sent the one before.
     pub(crate) fn begin_batch(&mut self) -> Batch {
         self.described = HashMap::new();
-        Batch::new(self.view.event_source.clone())
+        Batch::new(self.context.event_source.clone())
     }
 
-    fn decode<'a>(&self, record: &'a ReadRecord) -> Result<ChangeEvent<'a>, Ending> {
-        decode(record).map_err(|error| Ending::undecodable(&self.view.source, &error))
+    fn decode<'a>(&self, record: &'a ReadRecord) -> Result<ChangeEvent<'a>, CloseReason> {
+        decode(record).map_err(|error| CloseReason::undecodable(&self.context.source, &error))
     }
 
     /// Looks for the end of a transaction among records that lie ahead.
-    pub(crate) fn extend(&self, extent: &mut Extent, records: &[ReadRecord]) -> Result<(), Ending> {
+    pub(crate) fn extend(
+        &self,
+        extent: &mut Extent,
+        records: &[ReadRecord],
+    ) -> Result<(), CloseReason> {
         let mut records = records.iter();
         while let Some(record) = records.next().filter(|_| extent.is_open()) {
             let change = self.decode(record)?;
-            extent.take(&change.hw, || self.view.shows(&change));
+            extent.take(&change.hw, || self.context.shows(&change));
         }
         Ok(())
     }
@@ -151,7 +155,11 @@ impl Feed {
     ///
     /// # Errors
     /// When it is none of a trail of ours.
-    pub(crate) fn take(&mut self, record: &ReadRecord, out: &mut Batch) -> Result<Outcome, Ending> {
+    pub(crate) fn take(
+        &mut self,
+        record: &ReadRecord,
+        out: &mut Batch,
+    ) -> Result<Outcome, CloseReason> {
         let change = self.decode(record)?;
         if let Some(from) = change.hw.repeats_from_us.filter(|_| self.qos.suppresses()) {
             return self.show_unordered(record, &change, from, out);
@@ -163,13 +171,13 @@ impl Feed {
                 Ok(Outcome::Passed)
             }
             Part::Tombstone => {
-                self.marks.advance(&change.hw);
+                self.dedup.advance(&change.hw);
                 self.held = Some(held);
                 Ok(Outcome::Passed)
             }
             Part::Create => self.join(held, record, change, out),
             // Delivery began again further back, so the delete that is held will come again too.
-            Part::Other if self.marks.is_duplicate(&change.hw) => {
+            Part::Other if self.dedup.is_duplicate(&change.hw) => {
                 let outcome = self.show(record, &change, out);
                 self.held.get_or_insert(held);
                 outcome
@@ -185,7 +193,7 @@ impl Feed {
     ///
     /// # Errors
     /// None in fact: what is held was decoded before.
-    pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<Needed>, Ending> {
+    pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<Needed>, CloseReason> {
         match self.held.take() {
             Some(held) => self.release(held, out),
             None => Ok(None),
@@ -199,7 +207,7 @@ impl Feed {
         change: &ChangeEvent<'_>,
         from: i64,
         out: &mut Batch,
-    ) -> Result<Outcome, Ending> {
+    ) -> Result<Outcome, CloseReason> {
         let outcome = match &self.overlap {
             None => Outcome::NeedsOverlap(from),
             Some(overlap) if overlap.contains(&change.hw) => Outcome::Suppressed,
@@ -217,28 +225,28 @@ impl Feed {
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
         out: &mut Batch,
-    ) -> Result<Outcome, Ending> {
-        let duplicate = self.marks.is_duplicate(&change.hw);
+    ) -> Result<Outcome, CloseReason> {
+        let duplicate = self.dedup.is_duplicate(&change.hw);
         if change.operation == Operation::Tombstone {
             // Unless compaction took the delete before it, that one has said everything.
-            if duplicate || self.marks.continues(&change.hw) {
-                self.marks.advance(&change.hw);
+            if duplicate || self.dedup.continues(&change.hw) {
+                self.dedup.advance(&change.hw);
                 return Ok(Outcome::Passed);
             }
         } else if duplicate && self.qos.suppresses() {
             return Ok(Outcome::Suppressed);
         }
         let is_followed = self.reads_ahead() && !duplicate;
-        let is_shown = self.view.shows(change);
+        let is_shown = self.context.shows(change);
         if is_followed {
             if self.transactions.are_cut_by(&change.hw) && self.sending == Sending::Whole {
                 out.add(&Gap::Cut.record(self.encoding()));
             }
             self.transactions.late_end(&change.hw, is_shown).inspect(|last| self.commit(last, out));
-            self.transactions.enter(&change.hw, &self.marks);
+            self.transactions.enter(&change.hw, &self.dedup);
         }
         if !self.awaits_create(change) && !is_shown {
-            self.marks.advance(&change.hw);
+            self.dedup.advance(&change.hw);
             return Ok(Outcome::Passed);
         }
         if let Some(needed) = self.needed(change) {
@@ -252,10 +260,13 @@ impl Feed {
             return self.show_in_transaction(record, change, out);
         }
         // Where transactions are followed, a repeat stands outside of them.
-        let standing =
-            if self.reads_ahead() { Standing::default() } else { Standing::of(&change.hw) };
+        let info = if self.reads_ahead() {
+            TransactionInfo::default()
+        } else {
+            TransactionInfo::of(&change.hw)
+        };
         let sent = self.pass(record, change);
-        self.write(change, standing, sent, out)?;
+        self.write(change, info, sent, out)?;
         Ok(Outcome::Sent)
     }
 
@@ -264,21 +275,21 @@ impl Feed {
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
         out: &mut Batch,
-    ) -> Result<Outcome, Ending> {
+    ) -> Result<Outcome, CloseReason> {
         let hw = &change.hw;
         if self.transactions.needs_extent(hw) {
             return Ok(Outcome::NeedsEnd(Extent::from(hw)));
         }
-        let standing = self.transactions.standing(hw, self.shown(hw));
+        let info = self.transactions.info(hw, self.shown(hw));
         let sent = self.pass(record, change);
-        self.write(change, standing, sent, out)?;
-        self.transactions.end(hw, standing).inspect(|last| self.commit(last, out));
+        self.write(change, info, sent, out)?;
+        self.transactions.end(hw, info).inspect(|last| self.commit(last, out));
         Ok(Outcome::Sent)
     }
 
     /// How many records of a transaction rules have shown so far, where that is counted.
     fn shown(&self, hw: &Hw) -> Option<u64> {
-        self.view.counts.then(|| self.marks.within(hw).map_or(0, |mark| mark.shown))
+        self.context.counts.then(|| self.dedup.within(hw).map_or(0, |mark| mark.shown))
     }
 
     fn commit(&self, last: &Hw, out: &mut Batch) {
@@ -294,7 +305,7 @@ impl Feed {
 
     /// Whether the record is the delete of a key change whose create will stand in this partition.
     fn awaits_create(&self, change: &ChangeEvent<'_>) -> bool {
-        let View { partitions, source, .. } = &*self.view;
+        let StreamContext { partitions, source, .. } = &*self.context;
         let new_key = change.other_key.filter(|_| change.operation == Operation::Delete);
         new_key.is_some_and(|key| partition_of(key, *partitions) == source.partition)
     }
@@ -306,7 +317,7 @@ impl Feed {
         record: &ReadRecord,
         create: ChangeEvent<'_>,
         out: &mut Batch,
-    ) -> Result<Outcome, Ending> {
+    ) -> Result<Outcome, CloseReason> {
         if let Some(needed) = self.needed(&create) {
             self.held = Some(held);
             return Ok(Outcome::NeedsTable(needed));
@@ -315,22 +326,22 @@ impl Feed {
         let mut update = ChangeEvent { operation: Operation::Update, other_key: None, ..create };
         update.envelope.before = delete.envelope.before;
         let sent = self.pass(record, &update);
-        if !self.view.shows(&update) {
+        if !self.context.shows(&update) {
             return Ok(Outcome::Passed);
         }
-        self.write(&update, Standing::of(&update.hw), sent, out)?;
+        self.write(&update, TransactionInfo::of(&update.hw), sent, out)?;
         Ok(Outcome::Sent)
     }
 
     /// Shows the delete that was held by itself, marked as one half of a key change.
-    fn release(&mut self, held: Held, out: &mut Batch) -> Result<Option<Needed>, Ending> {
+    fn release(&mut self, held: Held, out: &mut Batch) -> Result<Option<Needed>, CloseReason> {
         let delete = self.decode(&held.record)?;
         if let Some(needed) = self.needed(&delete) {
             self.held = Some(held);
             return Ok(Some(needed));
         }
-        if self.view.shows(&delete) {
-            self.write(&delete, Standing::of(&delete.hw), held.sent, out)?;
+        if self.context.shows(&delete) {
+            self.write(&delete, TransactionInfo::of(&delete.hw), held.sent, out)?;
         }
         Ok(None)
     }
@@ -338,21 +349,21 @@ impl Feed {
     /// Takes note of a record, and gives its position: marks depend on nothing but what stands
     /// before it in the log, whether it was shown or not (rule S1).
     fn pass(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
-        self.view.advance(&mut self.marks, change);
-        Sent { offset: record.offset, pos: self.view.pos(record, change, &self.marks) }
+        self.context.advance(&mut self.dedup, change);
+        Sent { offset: record.offset, pos: self.context.pos(record, change, &self.dedup) }
     }
 
     fn write(
         &self,
         change: &ChangeEvent<'_>,
-        standing: Standing,
+        info: TransactionInfo,
         sent: Sent,
         out: &mut Batch,
-    ) -> Result<(), Ending> {
-        let View { encoding, screen, .. } = &*self.view;
+    ) -> Result<(), CloseReason> {
+        let StreamContext { encoding, redaction, .. } = &*self.context;
         let key = change.table_key().filter(|_| encoding.reads_tables());
         let table = key.and_then(|(table, _)| self.described.get(table)).map(Arc::as_ref);
-        let record = Record { encoding, screen, change, table, standing, longest: None };
+        let record = DataRecord { encoding, redaction, change, table, info, longest: None };
         match encoding.max_record_size {
             Some(most) => oversize::add(record, most, sent, out)?,
             None => out.add_change(&change.id, sent, |out, pos| record.write(out, pos)),
@@ -363,12 +374,12 @@ impl Feed {
     /// The description that must be sent before the record.
     fn needed(&self, change: &ChangeEvent<'_>) -> Option<Needed> {
         let (table, version) = change.table_key().filter(|key| self.must_describe(*key))?;
-        let server = change.server().unwrap_or(&self.view.source.topic).to_owned();
+        let server = change.server().unwrap_or(&self.context.source.topic).to_owned();
         Some(Needed { key: TableKey { table: table.to_owned(), version }, server })
     }
 
     fn must_describe(&self, (table, version): (&str, u32)) -> bool {
-        let encoding = &self.view.encoding;
+        let encoding = &self.context.encoding;
         (encoding.include_json_schema_record
             || encoding.include_object_metadata_records
             || encoding.reads_tables())
@@ -377,7 +388,7 @@ impl Feed {
 
     /// Takes the description of a table, before the first row that it shapes.
     pub(crate) fn describe(&mut self, table: &Arc<TableDescription>, out: &mut Batch) {
-        out.add_table(self.view.screen.describe(table));
+        out.add_table(self.context.redaction.describe(table));
         self.described.insert(table.table.clone(), Arc::clone(table));
     }
 }

@@ -8,20 +8,19 @@ use highwater_kafka::{ReadRecord, TopicDescription};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::redaction::Screen;
-use crate::api::rest::BASE;
-use crate::fanout::batch::{Batch, Run};
+use crate::format::batch::{Batch, Run};
+use crate::format::redaction::Redaction;
 use crate::position::fingerprint::Fingerprint;
-use crate::position::token::{Place, Sealer};
-use crate::resource::Resource;
-use crate::resource::config_hash::ContractHash;
+use crate::position::token::{RecordPosition, Sealer};
+use crate::resource::contract::ContractHash;
 use crate::resource::encoding::Encoding;
 use crate::resource::rules::Rules;
+use crate::resource::{BASE, Resource};
 use crate::source::log::{TopicPartition, decode};
 
 /// Everything about a stream that shapes records and positions.
 #[derive(Clone, Debug)]
-pub(crate) struct View {
+pub(crate) struct StreamContext {
     pub(crate) stream: String,
     pub(crate) source: TopicPartition,
     pub(crate) topic_id: Uuid,
@@ -29,8 +28,8 @@ pub(crate) struct View {
     pub(crate) partitions: i32,
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
-    pub(crate) screen: Screen,
-    /// Digest of the screen's sight.
+    pub(crate) redaction: Redaction,
+    /// Digest of the redaction's sight.
     grants: Option<u64>,
     /// Whether some readers may not see all values.
     is_restricted: bool,
@@ -42,8 +41,8 @@ pub(crate) struct View {
     pub(crate) sealer: Sealer,
 }
 
-impl View {
-    /// The view of a stream.
+impl StreamContext {
+    /// The context of a stream.
     pub(crate) fn of(
         stream: &str,
         topic: &TopicDescription,
@@ -55,7 +54,7 @@ impl View {
             counts: resource.reads_trail()
                 && (resource.require_grants || !resource.rules.is_empty()),
             grants: sight.as_ref().map(Sight::digest),
-            screen: Screen { sight, masks: resource.masks.clone() },
+            redaction: Redaction { sight, masks: resource.masks.clone() },
             is_restricted: resource.is_restricted(),
             event_source: resource.cloud_events_format.then(|| format!("{BASE}/{stream}")),
             contract: resource.contract(),
@@ -63,7 +62,7 @@ impl View {
         }
     }
 
-    /// The view of all records of `partition` of a topic.
+    /// The context of all records of `partition` of a topic.
     pub(crate) fn new(
         stream: &str,
         topic: &TopicDescription,
@@ -81,7 +80,7 @@ impl View {
             encoding: Arc::new(encoding),
             rules: Arc::default(),
             counts: false,
-            screen: Screen::default(),
+            redaction: Redaction::default(),
             is_restricted: false,
             grants: None,
             event_source: None,
@@ -96,7 +95,7 @@ impl View {
     }
 
     pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
-        self.screen.shows(change) && self.rules.show(change)
+        self.redaction.shows(change) && self.rules.show(change)
     }
 
     /// A token can be opened by whoever has it, and a hash of hidden values would let them be guessed.
@@ -105,29 +104,29 @@ impl View {
     }
 
     /// Moves marks over a record.
-    pub(crate) fn advance(&self, marks: &mut DedupState, change: &ChangeEvent<'_>) {
-        let counts = self.counts && !marks.is_duplicate(&change.hw) && self.shows(change);
-        marks.advance(&change.hw);
+    pub(crate) fn advance(&self, dedup: &mut DedupState, change: &ChangeEvent<'_>) {
+        let counts = self.counts && !dedup.is_duplicate(&change.hw) && self.shows(change);
+        dedup.advance(&change.hw);
         if counts {
-            marks.count(&change.hw);
+            dedup.count(&change.hw);
         }
     }
 
     /// As [`Self::pos`], of a record that may not be one of a trail.
-    pub(crate) fn pos_behind(&self, record: &ReadRecord, marks: &DedupState) -> Option<String> {
-        Some(self.pos(record, &decode(record).ok()?, marks))
+    pub(crate) fn pos_behind(&self, record: &ReadRecord, dedup: &DedupState) -> Option<String> {
+        Some(self.pos(record, &decode(record).ok()?, dedup))
     }
 
     /// The same position, knowing that no record stands between it and offset `next`.
     pub(crate) fn pos_up_to(&self, pos: &str, next: i64) -> Option<String> {
-        let (place, marks) = self.sealer.open(pos).ok()?;
+        let (place, dedup) = self.sealer.open(pos).ok()?;
         let vacant = u32::try_from(next - place.offset - 1).unwrap_or(0).max(place.vacant);
-        Some(self.sealer.seal(&Place { vacant, ..place }, &marks))
+        Some(self.sealer.seal(&RecordPosition { vacant, ..place }, &dedup))
     }
 
     /// Whether all that was granted at a position still is.
-    pub(crate) fn has_grants_of(&self, place: &Place) -> bool {
-        self.screen
+    pub(crate) fn has_grants_of(&self, place: &RecordPosition) -> bool {
+        self.redaction
             .sight
             .as_ref()
             .is_none_or(|sight| place.grants.is_some_and(|it| sight.has_grown_from(it)))
@@ -138,9 +137,9 @@ impl View {
         &self,
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
-        marks: &DedupState,
+        dedup: &DedupState,
     ) -> String {
-        let place = Place {
+        let place = RecordPosition {
             offset: record.offset,
             leader_epoch: record.leader_epoch,
             contract: self.contract,
@@ -148,6 +147,6 @@ impl View {
             grants: self.grants,
             vacant: 0,
         };
-        self.sealer.seal(&place, marks)
+        self.sealer.seal(&place, dedup)
     }
 }

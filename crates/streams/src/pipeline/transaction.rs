@@ -9,23 +9,11 @@ use highwater_cdc::decode::DedupState;
 use highwater_connector::Hw;
 use serde_json::{Value, json};
 
+use crate::format::data_record::TransactionInfo;
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
-/// What a record says of its place in its transaction.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Standing {
-    /// `transInd`.
-    pub(crate) indicator: Option<&'static str>,
-    /// Its number among those that rules show, from 0.
-    pub(crate) ordinal: Option<u64>,
-    /// It is the first that comes of a transaction whose beginning did not.
-    pub(crate) is_headless: bool,
-    /// The end of its transaction was not found.
-    pub(crate) is_unfinished: bool,
-}
-
-impl Standing {
+impl TransactionInfo {
     /// By the record alone (rule P6). One outside every lane belongs to no transaction.
     pub(crate) fn of(hw: &Hw) -> Self {
         let indicator = hw.lane.as_ref().map(|_| indicator(hw.index == 0, is_last(hw)));
@@ -114,20 +102,20 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     /// The client has not had what lies before here: no transaction that was open may be told as whole.
-    pub(crate) fn unseen(self, marks: &DedupState) -> Self {
-        Self { headless: marks.lanes.keys().cloned().collect(), ..self }
+    pub(super) fn unseen(self, dedup: &DedupState) -> Self {
+        Self { headless: dedup.lanes.keys().cloned().collect(), ..self }
     }
 
     /// Forgets the generations before that of a new record; whether a transaction of them was sent without its end.
-    pub(crate) fn are_cut_by(&mut self, hw: &Hw) -> bool {
+    pub(super) fn are_cut_by(&mut self, hw: &Hw) -> bool {
         let earlier =
             self.extents.extract_if(|_, extent| extent.reached.generation != hw.generation);
         earlier.filter(|(_, extent)| extent.end != End::Found).count() > 0
     }
 
     /// A new record is read, shown or not; `marks` are those before it.
-    pub(crate) fn enter(&mut self, hw: &Hw, marks: &DedupState) {
-        if marks.generation != Some(hw.generation) {
+    pub(super) fn enter(&mut self, hw: &Hw, dedup: &DedupState) {
+        if dedup.generation != Some(hw.generation) {
             self.open.clear();
         }
         let Some(lane) = &hw.lane else { return };
@@ -136,7 +124,7 @@ impl Transactions {
             false => lanes.remove(lane),
         };
         note(&mut self.open, is_inside(hw));
-        if marks.within(hw).is_none() {
+        if dedup.within(hw).is_none() {
             note(&mut self.headless, hw.index > 0);
         }
     }
@@ -147,7 +135,7 @@ impl Transactions {
     }
 
     /// The last record of a transaction that was sent unfinished, if a new record ends it and cannot say so itself.
-    pub(crate) fn late_end(&mut self, hw: &Hw, is_shown: bool) -> Option<Hw> {
+    pub(super) fn late_end(&mut self, hw: &Hw, is_shown: bool) -> Option<Hw> {
         let extent = self.extents.get_mut(hw.lane.as_ref()?)?;
         if !extent.is_open() || (is_shown && extent.has(hw)) {
             return None;
@@ -162,7 +150,7 @@ impl Transactions {
     }
 
     /// Whether it has to be read ahead before a record is shown.
-    pub(crate) fn needs_extent(&self, hw: &Hw) -> bool {
+    pub(super) fn needs_extent(&self, hw: &Hw) -> bool {
         hw.lane.is_some() && self.extent(hw).is_none()
     }
 
@@ -171,18 +159,18 @@ impl Transactions {
     }
 
     /// Of a record that is shown now, behind so many others of its transaction.
-    pub(crate) fn standing(&mut self, hw: &Hw, ordinal: Option<u64>) -> Standing {
+    pub(crate) fn info(&mut self, hw: &Hw, ordinal: Option<u64>) -> TransactionInfo {
         let is_headless = hw.lane.as_ref().is_some_and(|lane| self.headless.remove(lane));
-        let Some(extent) = self.extent(hw) else { return Standing::default() };
+        let Some(extent) = self.extent(hw) else { return TransactionInfo::default() };
         let is_unfinished = extent.end != End::Found;
         let is_first = ordinal.unwrap_or(hw.index) == 0 && !is_headless;
         let indicator = Some(indicator(is_first, hw.index == extent.last_shown && !is_unfinished));
-        Standing { indicator, ordinal, is_headless, is_unfinished }
+        TransactionInfo { indicator, ordinal, is_headless, is_unfinished }
     }
 
     /// The last record of the transaction, if that is shown to its end with this one.
-    pub(crate) fn end(&self, hw: &Hw, standing: Standing) -> Option<&Hw> {
-        let extent = self.extent(hw).filter(|_| matches!(standing.indicator, Some("E" | "W")))?;
+    pub(crate) fn end(&self, hw: &Hw, info: TransactionInfo) -> Option<&Hw> {
+        let extent = self.extent(hw).filter(|_| matches!(info.indicator, Some("E" | "W")))?;
         Some(&extent.reached)
     }
 }

@@ -4,6 +4,8 @@
 use highwater_kafka::ReadRecord;
 use sha2::{Digest, Sha256};
 
+use crate::resource::contract::first;
+
 /// The first bytes of a hash over a record's identity, key and value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Fingerprint(pub(crate) [u8; 8]);
@@ -22,13 +24,6 @@ impl Fingerprint {
         }
         Self(first(&hash.finalize()))
     }
-}
-
-/// The first `N` bytes of a hash.
-pub(crate) fn first<const N: usize>(hash: &[u8]) -> [u8; N] {
-    let mut out = [0; N];
-    out.iter_mut().zip(hash).for_each(|(to, from)| *to = *from);
-    out
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::token::LONGEST;
-use crate::api::error::Refusal;
+use crate::api_error::ApiError;
+use crate::resource::fields::choose;
 use crate::resource::qos::{OnGone, QualityOfService};
 
 /// Where a connection begins.
@@ -61,9 +62,9 @@ impl ConnectionRequest {
     pub(crate) fn parse(
         pairs: &[(String, String)],
         default: QualityOfService,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, ApiError> {
         if let Some((name, _)) = pairs.iter().find(|(name, _)| !KNOWN.contains(&name.as_str())) {
-            return Err(Refusal::bad_request(
+            return Err(ApiError::bad_request(
                 "parameter_unknown",
                 format!("the query parameter {name} is not known"),
                 format!("use only {}", KNOWN.join(", ")),
@@ -85,12 +86,12 @@ const KNOWN: [&str; 6] =
     ["begin", "onGone", "qualityOfService", "transactions", "heartbeat", "consumer"];
 
 /// The value of a parameter that may stand at most once.
-fn one<'a>(pairs: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, Refusal> {
+fn one<'a>(pairs: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, ApiError> {
     let mut values = pairs.iter().filter(|(given, _)| given == name).map(|(_, value)| value);
     let first = values.next().map(String::as_str);
     match values.next() {
         None => Ok(first),
-        Some(_) => Err(Refusal::bad_request(
+        Some(_) => Err(ApiError::bad_request(
             "parameter_repeated",
             format!("the query parameter {name} stands more than once"),
             format!("give {name} once"),
@@ -98,13 +99,13 @@ fn one<'a>(pairs: &'a [(String, String)], name: &str) -> Result<Option<&'a str>,
     }
 }
 
-fn begin(value: Option<&str>) -> Result<Begin, Refusal> {
+fn begin(value: Option<&str>) -> Result<Begin, ApiError> {
     match value {
         None | Some("earliest") => Ok(Begin::Earliest),
         Some("now") => Ok(Begin::Now),
         Some(value) if looks_like_time(value) => time(value).map(Begin::Time),
         Some(value) if looks_like_token(value) => Ok(Begin::Position(value.to_owned())),
-        Some(_) => Err(Refusal::bad_request(
+        Some(_) => Err(ApiError::bad_request(
             "begin_malformed",
             "begin is neither earliest, nor now, nor a time, nor a pos as it was given out",
             "give the pos back unchanged, percent-encoded at most once, or use begin=earliest",
@@ -113,11 +114,11 @@ fn begin(value: Option<&str>) -> Result<Begin, Refusal> {
 }
 
 /// The plus of an offset that was not percent-encoded arrives as a blank.
-fn time(value: &str) -> Result<Timestamp, Refusal> {
+fn time(value: &str) -> Result<Timestamp, ApiError> {
     let with_plus =
         || value.rsplit_once(' ').and_then(|(time, zone)| format!("{time}+{zone}").parse().ok());
     value.parse().ok().or_else(with_plus).ok_or_else(|| {
-        Refusal::bad_request(
+        ApiError::bad_request(
             "begin_malformed",
             "begin looks like a time, and is none of ISO 8601 with its zone",
             "write it such as 2026-07-13T04:00:01Z or 2026-07-13T06:00:01.5%2B02:00",
@@ -125,26 +126,24 @@ fn time(value: &str) -> Result<Timestamp, Refusal> {
     })
 }
 
-fn transactions(value: Option<&str>) -> Result<Sending, Refusal> {
+fn transactions(value: Option<&str>) -> Result<Sending, ApiError> {
     match value {
         None => Ok(Sending::AsTheyCome),
         Some("whole") => Ok(Sending::Whole),
-        Some(other) => Err(one_of("transactions", other, &["whole"])),
+        Some(other) => Err(one_of("transactions", other, "whole")),
     }
 }
 
-fn heartbeat(value: &str) -> Result<Duration, Refusal> {
+fn heartbeat(value: &str) -> Result<Duration, ApiError> {
     let seconds = value.parse().ok().filter(|seconds| (1..=3_600).contains(seconds));
-    seconds
-        .map(Duration::from_secs)
-        .ok_or_else(|| one_of("heartbeat", value, &["1 to 3600 seconds"]))
+    seconds.map(Duration::from_secs).ok_or_else(|| one_of("heartbeat", value, "1 to 3600 seconds"))
 }
 
-fn consumer(name: &str) -> Result<String, Refusal> {
+fn consumer(name: &str) -> Result<String, ApiError> {
     let fits = (1..=64).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     fits.then(|| name.to_owned())
-        .ok_or_else(|| one_of("consumer", name, &["1 to 64 letters, digits and - _ ."]))
+        .ok_or_else(|| one_of("consumer", name, "1 to 64 letters, digits and - _ ."))
 }
 
 /// A date at the front: four digits, a dash, two digits, a dash.
@@ -163,12 +162,12 @@ fn looks_like_token(value: &str) -> bool {
 fn quality_of_service(
     value: Option<&str>,
     default: QualityOfService,
-) -> Result<QualityOfService, Refusal> {
+) -> Result<QualityOfService, ApiError> {
     let Some(value) = value else { return Ok(default) };
-    let wanted = QualityOfService::parse(value)
-        .ok_or_else(|| one_of("qualityOfService", value, &QualityOfService::NAMES))?;
+    let wanted = choose(QualityOfService::CHOICES, value)
+        .map_err(|names| one_of("qualityOfService", value, &names))?;
     if wanted < default {
-        return Err(Refusal::bad_request(
+        return Err(ApiError::bad_request(
             "quality_of_service_weaker",
             format!(
                 "qualityOfService={value} promises less than the stream, which is {}",
@@ -180,15 +179,15 @@ fn quality_of_service(
     Ok(wanted)
 }
 
-fn on_gone(value: Option<&str>, qos: QualityOfService) -> Result<OnGone, Refusal> {
+fn on_gone(value: Option<&str>, qos: QualityOfService) -> Result<OnGone, ApiError> {
     let Some(value) = value else { return Ok(qos.on_gone()) };
-    OnGone::parse(value).ok_or_else(|| one_of("onGone", value, &OnGone::NAMES))
+    choose(OnGone::CHOICES, value).map_err(|names| one_of("onGone", value, &names))
 }
 
-fn one_of(name: &str, value: &str, names: &[&str]) -> Refusal {
-    Refusal::bad_request(
+fn one_of(name: &str, value: &str, names: &str) -> ApiError {
+    ApiError::bad_request(
         "parameter_malformed",
         format!("{name} is {value:?}"),
-        format!("use one of {}", names.join(", ")),
+        format!("use one of {names}"),
     )
 }

@@ -3,7 +3,7 @@
 use highwater_kafka::{EpochEnd, Watermarks};
 
 use super::fingerprint::Fingerprint;
-use super::token::Place;
+use super::token::RecordPosition;
 
 /// What is known of the log; [`decide`] says which fact it lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -53,7 +53,7 @@ pub(crate) enum Decision {
 }
 
 /// Decides, or says what must be known to decide.
-pub(crate) fn decide(place: &Place, facts: &Facts) -> Decision {
+pub(crate) fn decide(place: &RecordPosition, facts: &Facts) -> Decision {
     if place.offset >= facts.edges.last_stable {
         ahead(place, facts)
     } else if place.offset < facts.edges.log_start {
@@ -64,7 +64,7 @@ pub(crate) fn decide(place: &Place, facts: &Facts) -> Decision {
 }
 
 /// Above the end: either the log was cut and went on differently, or it is late.
-fn ahead(place: &Place, facts: &Facts) -> Decision {
+fn ahead(place: &RecordPosition, facts: &Facts) -> Decision {
     let Some(Epoch { end, current }) = facts.epoch else { return Decision::AskEpoch };
     let left = current.is_some_and(|current| current > place.leader_epoch)
         || (end.end_offset >= 0 && end.end_offset < facts.edges.high_watermark);
@@ -77,14 +77,14 @@ fn ahead(place: &Place, facts: &Facts) -> Decision {
 
 /// Below the start: gone, unless the very next record is the first that is kept. A client that had
 /// come to the end of a trail whose records all aged since has missed nothing.
-fn below(place: &Place, facts: &Facts) -> Decision {
+fn below(place: &RecordPosition, facts: &Facts) -> Decision {
     let log_start = facts.edges.log_start;
     if log_start - place.offset - 1 > place.vacant.into() {
         return Decision::Gone;
     }
     match facts.epoch {
         None => Decision::AskEpoch,
-        Some(epoch) if epoch.holds(&Place { offset: log_start - 1, ..*place }) => {
+        Some(epoch) if epoch.holds(&RecordPosition { offset: log_start - 1, ..*place }) => {
             Decision::Resume(log_start)
         }
         Some(_) => Decision::Gone,
@@ -92,7 +92,7 @@ fn below(place: &Place, facts: &Facts) -> Decision {
 }
 
 /// Inside: the record itself is the proof; where compaction took it, its epoch is.
-fn inside(place: &Place, facts: &Facts) -> Decision {
+fn inside(place: &RecordPosition, facts: &Facts) -> Decision {
     match (facts.record, facts.epoch) {
         (None, _) => Decision::AskRecord,
         (Some(Found::Record(fingerprint)), _) if fingerprint == Some(place.fingerprint) => {
@@ -109,7 +109,7 @@ fn inside(place: &Place, facts: &Facts) -> Decision {
 
 impl Epoch {
     /// Whether the log had the position's epoch beyond the position's offset.
-    fn holds(&self, place: &Place) -> bool {
+    fn holds(&self, place: &RecordPosition) -> bool {
         self.end.leader_epoch == place.leader_epoch && self.end.end_offset > place.offset
     }
 }
@@ -117,13 +117,13 @@ impl Epoch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resource::config_hash::ContractHash;
+    use crate::resource::contract::ContractHash;
 
     const MINE: Fingerprint = Fingerprint([1; 8]);
     const OTHER: Fingerprint = Fingerprint([2; 8]);
 
-    fn place(offset: i64, leader_epoch: i32) -> Place {
-        Place {
+    fn place(offset: i64, leader_epoch: i32) -> RecordPosition {
+        RecordPosition {
             offset,
             leader_epoch,
             contract: ContractHash([0; 8]),

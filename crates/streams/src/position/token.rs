@@ -17,8 +17,8 @@ use highwater_connector::Generation;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::fingerprint::{Fingerprint, first};
-use crate::resource::config_hash::ContractHash;
+use super::fingerprint::Fingerprint;
+use crate::resource::contract::{ContractHash, first};
 use crate::source::log::TopicPartition;
 
 /// Version of the layout.
@@ -30,7 +30,7 @@ pub(crate) const LONGEST: usize = 16 << 10;
 
 /// Where a record stands in the log, and what it was.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct RecordPosition {
     pub(crate) offset: i64,
     pub(crate) leader_epoch: i32,
     pub(crate) contract: ContractHash,
@@ -87,8 +87,8 @@ impl Sealer {
     }
 
     /// The token of the record at `place`, with the marks that hold once it was sent.
-    pub(crate) fn seal(&self, place: &Place, marks: &DedupState) -> String {
-        let body = encode(place, marks);
+    pub(crate) fn seal(&self, place: &RecordPosition, dedup: &DedupState) -> String {
+        let body = encode(place, dedup);
         let payload = Payload { msg: &body, aad: &self.head };
         // The cipher refuses only messages of many gigabytes.
         let sealed = self.cipher.encrypt(&Nonce::default(), payload).unwrap_or_default();
@@ -102,7 +102,7 @@ impl Sealer {
     ///
     /// # Errors
     /// When it is damaged or belongs elsewhere.
-    pub(crate) fn open(&self, token: &str) -> Result<(Place, DedupState), TokenFault> {
+    pub(crate) fn open(&self, token: &str) -> Result<(RecordPosition, DedupState), TokenFault> {
         let bytes = if token.len() > LONGEST { None } else { URL_SAFE_NO_PAD.decode(token).ok() };
         let bytes = bytes.ok_or(TokenFault::Damaged)?;
         let (head, sealed) = bytes.split_first_chunk::<HEAD>().ok_or(TokenFault::Damaged)?;
@@ -136,34 +136,34 @@ fn checksum(head: &[u8; HEAD]) -> [u8; 3] {
 }
 
 /// The body: varints, fixed bytes and texts behind their length, in this order.
-pub(crate) fn encode(place: &Place, marks: &DedupState) -> Vec<u8> {
+pub(crate) fn encode(place: &RecordPosition, dedup: &DedupState) -> Vec<u8> {
     let mut out = Vec::with_capacity(96);
     varint(&mut out, place.offset as u64);
     varint(&mut out, u64::from(place.leader_epoch as u32));
     out.extend_from_slice(&place.contract.0);
     out.extend_from_slice(&place.fingerprint.0);
-    let flags = [marks.generation.is_some(), place.grants.is_some(), place.vacant > 0];
+    let flags = [dedup.generation.is_some(), place.grants.is_some(), place.vacant > 0];
     out.push(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag)));
     for number in place.grants.into_iter().chain((place.vacant > 0).then_some(place.vacant.into()))
     {
         varint(&mut out, number);
     }
-    out.extend_from_slice(&marks.generation.map_or(0, Generation::bits).to_be_bytes());
-    varint(&mut out, marks.lanes.len() as u64);
-    for (lane, mark) in &marks.lanes {
+    out.extend_from_slice(&dedup.generation.map_or(0, Generation::bits).to_be_bytes());
+    varint(&mut out, dedup.lanes.len() as u64);
+    for (lane, mark) in &dedup.lanes {
         text(&mut out, lane);
         text(&mut out, &mark.position);
         varint(&mut out, mark.index);
         varint(&mut out, u64::from(mark.part));
     }
     // Streams without rules have tokens without these.
-    if marks.lanes.values().any(|mark| mark.shown > 0) {
-        marks.lanes.values().for_each(|mark| varint(&mut out, mark.shown));
+    if dedup.lanes.values().any(|mark| mark.shown > 0) {
+        dedup.lanes.values().for_each(|mark| varint(&mut out, mark.shown));
     }
     out
 }
 
-pub(crate) fn decode(body: &[u8]) -> Option<(Place, DedupState)> {
+pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
     let mut body = Body(body);
     let offset = i64::try_from(body.varint()?).ok()?;
     let leader_epoch = u32::try_from(body.varint()?).ok()? as i32;
@@ -172,23 +172,23 @@ pub(crate) fn decode(body: &[u8]) -> Option<(Place, DedupState)> {
     let [has_generation, has_grants, has_vacant] = [1, 2, 4].map(|bit| flags & bit != 0);
     let grants = if has_grants { Some(body.varint()?) } else { None };
     let vacant = if has_vacant { u32::try_from(body.varint()?).ok()? } else { 0 };
-    let place = Place { offset, leader_epoch, contract, fingerprint, grants, vacant };
+    let place = RecordPosition { offset, leader_epoch, contract, fingerprint, grants, vacant };
     let generation = Generation::from_bits(u64::from_be_bytes(body.array()?));
-    let mut marks =
+    let mut dedup =
         DedupState { generation: has_generation.then_some(generation), lanes: Default::default() };
     for _ in 0..body.varint()? {
         let lane = body.text()?;
         let position = body.text()?;
         let index = body.varint()?;
         let part = u32::try_from(body.varint()?).ok()?;
-        marks.lanes.insert(lane, LaneMark { position, index, part, shown: 0 });
+        dedup.lanes.insert(lane, LaneMark { position, index, part, shown: 0 });
     }
     if !body.0.is_empty() {
-        for mark in marks.lanes.values_mut() {
+        for mark in dedup.lanes.values_mut() {
             mark.shown = body.varint()?;
         }
     }
-    body.0.is_empty().then_some((place, marks))
+    body.0.is_empty().then_some((place, dedup))
 }
 
 /// LEB128.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::fields::{Fields, Problem};
+use super::fields::Fields;
 use super::metafields::{Meta, MetaFields};
 
 /// Member names that data records may have besides the configurable ones.
@@ -85,16 +85,6 @@ pub(crate) enum Oversize {
     Chunk,
 }
 
-impl Oversize {
-    fn parse(text: &str) -> Option<Self> {
-        match text {
-            "truncate" => Some(Self::Truncate),
-            "chunk" => Some(Self::Chunk),
-            _ => None,
-        }
-    }
-}
-
 /// Where the columns of a row stand in its record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -103,16 +93,6 @@ pub(crate) enum Model {
     Op,
     /// Beside the metadata, of one image: that after, of a delete that before.
     Row,
-}
-
-impl Model {
-    fn parse(text: &str) -> Option<Self> {
-        match text {
-            "op" => Some(Self::Op),
-            "row" => Some(Self::Row),
-            _ => None,
-        }
-    }
 }
 
 /// Labels of the operations.
@@ -162,25 +142,19 @@ impl Default for Encoding {
 
 impl Encoding {
     /// Reads the attribute: `"json"`, or `{"json": {…}}`.
-    pub(crate) fn parse(value: &Value) -> (Self, Vec<Problem>) {
-        if value == "json" {
-            return (Self::default(), Vec::new());
-        }
-        let mut fields = Fields::of("encoding", value);
-        let mut encoding = Self::default();
-        match fields.get("json") {
-            Some(json) => {
-                let (parsed, problems) = Self::parse_json(json);
-                encoding = parsed;
-                fields.absorb(problems);
-            }
-            None => fields.wrong("json", "must be given: JSON is the only encoding"),
-        }
-        (encoding, fields.finish())
+    pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
+        let Some(value) = fields.get("encoding").filter(|value| *value != "json") else {
+            return Self::default();
+        };
+        fields.object("encoding", value, |fields| {
+            fields.nested("json", Self::parse_json).unwrap_or_else(|| {
+                fields.wrong("json", "must be given: JSON is the only encoding");
+                Self::default()
+            })
+        })
     }
 
-    fn parse_json(value: &Value) -> (Self, Vec<Problem>) {
-        let mut fields = Fields::of("encoding.json", value);
+    fn parse_json(fields: &mut Fields<'_>) -> Self {
         let mut encoding = Self::default();
         fields.constant("$schema", encoding.schema);
         for (name, attribute) in [
@@ -198,15 +172,16 @@ impl Encoding {
         ] {
             *flag = fields.flag(attribute, *flag);
         }
-        encoding.parse_layout(&mut fields);
-        encoding.parse_limits(&mut fields);
-        encoding.parse_parts(&mut fields);
-        encoding.check_names(&mut fields);
-        (encoding, fields.finish())
+        encoding.parse_layout(fields);
+        encoding.parse_limits(fields);
+        encoding.parse_parts(fields);
+        encoding.check_names(fields);
+        encoding
     }
 
     fn parse_layout(&mut self, fields: &mut Fields<'_>) {
-        self.model = fields.choice("model", &["op", "row"], Model::parse, Model::Op);
+        self.model =
+            fields.choice("model", &[("op", Model::Op), ("row", Model::Row)]).unwrap_or(Model::Op);
         self.flatten = fields.flag("flatten", false);
         if self.flatten && self.model == Model::Row {
             fields.wrong("flatten", "goes with model op: a row has no images");
@@ -223,33 +198,26 @@ impl Encoding {
     fn parse_limits(&mut self, fields: &mut Fields<'_>) {
         self.max_record_size =
             fields.optional_integer("maxRecordSize", 131_072..=10_485_760).map(|it| it as usize);
-        let oversize = |text: &str| Oversize::parse(text).map(Some);
-        self.truncate_or_chunk =
-            fields.choice("truncateOrChunk", &["truncate", "chunk"], oversize, None);
+        let oversize = &[("truncate", Oversize::Truncate), ("chunk", Oversize::Chunk)];
+        self.truncate_or_chunk = fields.choice("truncateOrChunk", oversize);
         self.max_lob_size = fields.optional_integer("maxLobSize", 1..=u64::MAX);
         self.max_ddl_text_size = fields.optional_integer("maxDDLTextSize", 1..=u32::MAX.into());
     }
 
     fn parse_parts(&mut self, fields: &mut Fields<'_>) {
-        if let Some(value) = fields.get("operationStrings") {
-            let path = fields.path_of("operationStrings");
-            fields.absorb(self.operation_strings.parse(&path, value));
-        }
+        self.operation_strings =
+            fields.nested("operationStrings", OperationStrings::parse).unwrap_or_default();
         if let Some(value) = fields.get("staticFields") {
             match static_fields(value) {
                 Ok(constants) => self.static_fields = constants,
                 Err(message) => fields.wrong("staticFields", &message),
             }
         }
-        if let Some(value) = fields.get("metaFields") {
-            let (parsed, problems) = MetaFields::parse(&fields.path_of("metaFields"), value);
-            self.meta_fields = parsed;
-            fields.absorb(problems);
-        }
+        self.meta_fields = fields.nested("metaFields", MetaFields::parse).unwrap_or_default();
     }
 
     /// What of it is in the contract. Who is stopped at a record that is too large must be able to go on from there.
-    pub(crate) fn contracted(&self) -> Self {
+    pub(super) fn contracted(&self) -> Self {
         Self { max_record_size: None, truncate_or_chunk: None, delimiter: None, ..self.clone() }
     }
 
@@ -313,25 +281,25 @@ fn static_fields(value: &Value) -> Result<Map<String, Value>, String> {
 }
 
 impl OperationStrings {
-    fn parse(&mut self, path: &str, value: &Value) -> Vec<Problem> {
-        let mut fields = Fields::of(path, value);
+    fn parse(fields: &mut Fields<'_>) -> Self {
+        let mut parsed = Self::default();
         for (label, lower, upper) in [
-            (&mut self.insert, "insert", "INSERT"),
-            (&mut self.update, "update", "UPDATE"),
-            (&mut self.delete, "delete", "DELETE"),
-            (&mut self.truncate, "truncate", "TRUNCATE"),
-            (&mut self.upsert, "upsert", "UPSERT"),
-            (&mut self.ddl, "ddl", "DDL"),
+            (&mut parsed.insert, "insert", "INSERT"),
+            (&mut parsed.update, "update", "UPDATE"),
+            (&mut parsed.delete, "delete", "DELETE"),
+            (&mut parsed.truncate, "truncate", "TRUNCATE"),
+            (&mut parsed.upsert, "upsert", "UPSERT"),
+            (&mut parsed.ddl, "ddl", "DDL"),
         ] {
             for attribute in [lower, upper] {
                 *label = fields.text(attribute, 1..=32).unwrap_or_else(|| label.clone());
             }
         }
-        let labels = self.labels();
+        let labels = parsed.labels();
         if labels.iter().collect::<HashSet<_>>().len() < labels.len() {
             fields.wrong("insert", "and the other labels must all differ");
         }
-        fields.finish()
+        parsed
     }
 
     fn labels(&self) -> Vec<&str> {

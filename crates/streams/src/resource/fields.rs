@@ -12,6 +12,15 @@ pub(crate) fn list(value: &Value) -> Option<&Vec<Value>> {
     value.as_array().filter(|items| (1..=MOST).contains(&items.len()))
 }
 
+/// The accepted names of an enumeration, with their values.
+pub(crate) type Choices<T> = &'static [(&'static str, T)];
+
+/// Looks a name up. The error lists the accepted names.
+pub(crate) fn choose<T: Copy>(choices: Choices<T>, text: &str) -> Result<T, String> {
+    let found = choices.iter().find(|(name, _)| *name == text).map(|(_, value)| *value);
+    found.ok_or_else(|| choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", "))
+}
+
 /// One thing wrong with a configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Problem {
@@ -21,6 +30,14 @@ pub(crate) struct Problem {
     pub(crate) message: String,
     /// Whether it is right but not implemented yet.
     pub(crate) later: bool,
+}
+
+impl Problem {
+    /// Joins problems into one message.
+    pub(crate) fn summary(problems: &[Self]) -> String {
+        let texts = problems.iter().map(|it| format!("{} {}", it.attribute, it.message));
+        texts.collect::<Vec<_>>().join("; ")
+    }
 }
 
 /// The attributes of one JSON object.
@@ -68,34 +85,27 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub(crate) fn integer(
+    pub(super) fn integer(
         &mut self,
         name: &'static str,
         range: RangeInclusive<u64>,
         default: u64,
     ) -> u64 {
-        let Some(value) = self.get(name) else { return default };
-        match value.as_u64().filter(|number| range.contains(number)) {
-            Some(number) => number,
-            None => {
-                let (least, greatest) = range.into_inner();
-                self.wrong(name, &format!("must be a whole number from {least} to {greatest}"));
-                default
-            }
-        }
+        self.optional_integer(name, range).unwrap_or(default)
     }
 
     /// A whole number that need not be given.
-    pub(crate) fn optional_integer(
+    pub(super) fn optional_integer(
         &mut self,
         name: &'static str,
         range: RangeInclusive<u64>,
     ) -> Option<u64> {
-        let given =
-            self.values.is_some_and(|values| values.get(name).is_some_and(|v| !v.is_null()));
-        let least = *range.start();
-        let number = self.integer(name, range, least);
-        given.then_some(number)
+        let number = self.get(name)?.as_u64().filter(|number| range.contains(number));
+        number.or_else(|| {
+            let (least, greatest) = range.into_inner();
+            self.wrong(name, &format!("must be a whole number from {least} to {greatest}"));
+            Some(least)
+        })
     }
 
     /// A text whose number of characters is in `length`.
@@ -113,19 +123,19 @@ impl<'a> Fields<'a> {
         text.map(str::to_owned)
     }
 
-    /// A text that says one of a few things.
-    pub(crate) fn choice<T>(
+    /// Reads an attribute that must be one of the names in `choices`.
+    pub(crate) fn choice<T: Copy>(&mut self, name: &'static str, choices: Choices<T>) -> Option<T> {
+        let chosen = choose(choices, self.get(name)?.as_str().unwrap_or_default());
+        chosen.inspect_err(|names| self.wrong(name, &format!("must be one of {names}"))).ok()
+    }
+
+    /// Reads an optional attribute that is an object.
+    pub(super) fn nested<T>(
         &mut self,
         name: &'static str,
-        names: &[&str],
-        parse: impl Fn(&str) -> Option<T>,
-        default: T,
-    ) -> T {
-        let Some(value) = self.get(name) else { return default };
-        value.as_str().and_then(parse).unwrap_or_else(|| {
-            self.wrong(name, &format!("must be one of {}", names.join(", ")));
-            default
-        })
+        parse: fn(&mut Fields<'_>) -> T,
+    ) -> Option<T> {
+        self.get(name).map(|value| self.object(name, value, parse))
     }
 
     /// An object with attributes of its own.
@@ -137,12 +147,12 @@ impl<'a> Fields<'a> {
     ) -> T {
         let mut own = Fields::of(&self.path_of(name), value);
         let parsed = parse(&mut own);
-        self.absorb(own.finish());
+        self.problems.extend(own.finish());
         parsed
     }
 
     /// A list of such.
-    pub(crate) fn objects<T>(
+    pub(super) fn objects<T>(
         &mut self,
         name: &'static str,
         parse: fn(&mut Fields<'_>) -> T,
@@ -160,7 +170,7 @@ impl<'a> Fields<'a> {
     }
 
     /// A discriminator: absent or exactly this text.
-    pub(crate) fn constant(&mut self, name: &'static str, text: &str) {
+    pub(super) fn constant(&mut self, name: &'static str, text: &str) {
         if self.get(name).is_some_and(|value| value != text) {
             self.wrong(name, &format!("must be {text} or left out"));
         }
@@ -177,7 +187,7 @@ impl<'a> Fields<'a> {
         self.problem(name, message, false);
     }
 
-    pub(crate) fn not_yet(&mut self, name: &str, instead: &str) {
+    fn not_yet(&mut self, name: &str, instead: &str) {
         self.problem(name, &format!("is not available in this release; {instead}"), true);
     }
 
@@ -187,17 +197,12 @@ impl<'a> Fields<'a> {
     }
 
     /// Path of an attribute of this object.
-    pub(crate) fn path_of(&self, name: &str) -> String {
+    fn path_of(&self, name: &str) -> String {
         if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) }
     }
 
-    /// Takes over the problems of an attribute's own attributes.
-    pub(crate) fn absorb(&mut self, problems: Vec<Problem>) {
-        self.problems.extend(problems);
-    }
-
     /// All problems, those with attributes that nobody asked for among them.
-    pub(crate) fn finish(mut self) -> Vec<Problem> {
+    pub(super) fn finish(mut self) -> Vec<Problem> {
         let names = self.values.into_iter().flat_map(Map::keys);
         let unknown: Vec<&String> =
             names.filter(|name| !self.known.contains(&name.as_str())).collect();

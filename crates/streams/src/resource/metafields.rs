@@ -3,7 +3,7 @@
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Value, json};
 
-use super::fields::{Fields, Problem};
+use super::fields::Fields;
 
 /// One kind of metadata.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -87,8 +87,7 @@ impl MetaFields {
     }
 
     /// Reads the attribute `metaFields`: a switch each, a new name, or `{"name": new name}`.
-    pub(crate) fn parse(path: &str, value: &Value) -> (Self, Vec<Problem>) {
-        let mut fields = Fields::of(path, value);
+    pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
         let mut parsed = Self::default();
         for ((_, attribute, default), name) in ALL.iter().zip(parsed.names.iter_mut()) {
             match fields.get(attribute).map(|value| switch(value, default)) {
@@ -104,7 +103,7 @@ impl MetaFields {
                 "no source has tokens, and the server tells nothing of its environment",
             );
         }
-        (parsed, fields.finish())
+        parsed
     }
 }
 

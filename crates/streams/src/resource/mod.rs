@@ -1,27 +1,28 @@
-//! A stream's configuration.
+//! Parses and validates a stream's configuration, without I/O. Uses only a type from `source`.
 
-pub(crate) mod config_hash;
+pub(crate) mod contract;
+pub(crate) mod edits;
 pub(crate) mod encoding;
 pub(crate) mod fields;
 pub(crate) mod masks;
 pub(crate) mod metafields;
 pub(crate) mod qos;
-pub(crate) mod registry;
 pub(crate) mod rules;
-pub(crate) mod store;
-pub(crate) mod validate_topic;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::api::asyncapi::Edits;
 use crate::source::log::TopicPartition;
-use config_hash::ContractHash;
+use contract::ContractHash;
+use edits::Edits;
 use encoding::Encoding;
 use fields::{Fields, Problem};
 use masks::Mask;
 use qos::QualityOfService;
 use rules::Rules;
+
+/// The URL path of the stream resources.
+pub(crate) const BASE: &str = "/services/v2/stream";
 
 /// A checked stream configuration, every default spelled out.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -88,22 +89,17 @@ impl Resource {
             schema: "ogg:dataStream",
             description: fields.text("description", 0..=4_096),
             source: source(&mut fields),
-            quality_of_service: fields.choice(
-                "qualityOfService",
-                &QualityOfService::NAMES,
-                QualityOfService::parse,
-                QualityOfService::ExactlyOnce,
-            ),
+            quality_of_service: fields
+                .choice("qualityOfService", QualityOfService::CHOICES)
+                .unwrap_or(QualityOfService::ExactlyOnce),
             buffer_size: fields.integer("bufferSize", 131_072..=10_485_760, 1_048_576),
             tcp_keep_alive_timeout: fields.integer("tcpKeepAliveTimeout", 1..=10_800, 120),
             cloud_events_format: fields.flag("cloudEventFormat", cloud_events),
             rules: Rules::parse(&mut fields),
             require_grants: fields.flag("requireGrants", false),
             masks: fields.objects("masks", Mask::parse),
-            async_api: fields
-                .get("asyncApi")
-                .map(|edits| fields.object("asyncApi", edits, Edits::parse)),
-            encoding: EncodingAttribute { json: encoding(&mut fields) },
+            async_api: fields.nested("asyncApi", Edits::parse),
+            encoding: EncodingAttribute { json: Encoding::parse(&mut fields) },
         };
         if resource.require_grants && !resource.reads_trail() {
             fields.wrong(
@@ -158,42 +154,34 @@ impl Resource {
     }
 }
 
-fn encoding(fields: &mut Fields<'_>) -> Encoding {
-    let Some(value) = fields.get("encoding") else { return Encoding::default() };
-    let (encoding, problems) = Encoding::parse(value);
-    fields.absorb(problems);
-    encoding
-}
-
 fn source(fields: &mut Fields<'_>) -> Source {
-    let nothing = || Source::Trail { trail: String::new(), path: None };
+    const NOTHING: Source = Source::Trail { trail: String::new(), path: None };
     let Some(value) = fields.get("source") else {
         let example = "must be given, as {\"trail\": \"NAME OF THE TOPIC\"}";
         fields.wrong("source", example);
-        return nothing();
+        return NOTHING;
     };
-    let mut source = Fields::of("source", value);
-    let partition = source.optional_integer("partition", 0..=i32::MAX as u64);
-    let partition = partition.and_then(|partition| i32::try_from(partition).ok());
-    let read = match (topic(&mut source, "trail"), topic(&mut source, "topic")) {
-        (Some(trail), None) => {
-            if partition.is_some() {
-                source.wrong("partition", "goes with source.topic: a trail has one partition");
+    fields.object("source", value, |source| {
+        let partition = source.optional_integer("partition", 0..=i32::MAX as u64);
+        let partition = partition.and_then(|partition| i32::try_from(partition).ok());
+        match (topic(source, "trail"), topic(source, "topic")) {
+            (Some(trail), None) => {
+                if partition.is_some() {
+                    source.wrong("partition", "goes with source.topic: a trail has one partition");
+                }
+                Source::Trail { trail, path: source.text("path", 1..=4_096) }
             }
-            Source::Trail { trail, path: source.text("path", 1..=4_096) }
+            (None, Some(topic)) => Source::Topic { topic, partition },
+            (Some(_), Some(_)) => {
+                source.wrong("topic", "cannot stand beside source.trail; name one of them");
+                NOTHING
+            }
+            (None, None) => {
+                source.wrong("trail", "must name a topic: letters, digits and _ # $ / - .");
+                NOTHING
+            }
         }
-        (None, Some(topic)) => Source::Topic { topic, partition },
-        (Some(_), Some(_)) => {
-            source.wrong("topic", "cannot stand beside source.trail; name one of them");
-            nothing()
-        }
-        (None, None) => {
-            source.wrong("trail", "must name a topic: letters, digits and _ # $ / - .");
-            nothing()
-        }
-    };
-    fields.absorb(source.finish());
-    read
+    })
 }
 
 /// The topic that an attribute names, if it stands there.

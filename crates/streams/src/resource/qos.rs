@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use super::fields::Choices;
+
 /// How a connection treats duplicates in the trail and a saved position that has gone; a later
 /// variant is stricter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -17,23 +19,14 @@ pub(crate) enum QualityOfService {
 }
 
 impl QualityOfService {
-    pub(crate) const NAMES: [&str; 3] = ["exactlyOnce", "atLeastOnce", "atMostOnce"];
+    pub(crate) const CHOICES: Choices<Self> = &[
+        ("exactlyOnce", Self::ExactlyOnce),
+        ("atLeastOnce", Self::AtLeastOnce),
+        ("atMostOnce", Self::AtMostOnce),
+    ];
 
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        match text {
-            "exactlyOnce" => Some(Self::ExactlyOnce),
-            "atLeastOnce" => Some(Self::AtLeastOnce),
-            "atMostOnce" => Some(Self::AtMostOnce),
-            _ => None,
-        }
-    }
-
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::ExactlyOnce => "exactlyOnce",
-            Self::AtLeastOnce => "atLeastOnce",
-            Self::AtMostOnce => "atMostOnce",
-        }
+    pub(crate) fn name(self) -> &'static str {
+        Self::CHOICES.iter().find(|(_, value)| *value == self).map_or("", |(name, _)| name)
     }
 
     pub(crate) const fn suppresses(self) -> bool {
@@ -62,14 +55,6 @@ pub(crate) enum OnGone {
 }
 
 impl OnGone {
-    pub(crate) const NAMES: [&str; 3] = ["fail", "earliest", "next"];
-
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        match text {
-            "fail" => Some(Self::Fail),
-            "earliest" => Some(Self::Earliest),
-            "next" => Some(Self::Next),
-            _ => None,
-        }
-    }
+    pub(crate) const CHOICES: Choices<Self> =
+        &[("fail", Self::Fail), ("earliest", Self::Earliest), ("next", Self::Next)];
 }

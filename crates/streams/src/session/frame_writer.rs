@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 
-use super::close_reason::Ending;
+use crate::format::close_reason::CloseReason;
 
 /// Parts that one call of the system takes.
 const AT_ONCE: usize = 64;
@@ -26,7 +26,7 @@ const AT_ONCE: usize = 64;
 const MOST_CONTROLS: usize = 256;
 
 /// The sending half of a connection, for the futures of one task. A frame whose sender gives up is ended by the next.
-pub(crate) struct Outlet(Mutex<Queue>);
+pub(crate) struct FrameWriter(Mutex<Queue>);
 
 struct Queue {
     socket: Pin<Box<dyn AsyncWrite + Send>>,
@@ -38,7 +38,7 @@ struct Queue {
     alive: Instant,
 }
 
-impl Outlet {
+impl FrameWriter {
     pub(crate) fn new(socket: impl AsyncWrite + Send + 'static) -> Self {
         let (socket, unsent) = (Box::pin(socket), VecDeque::new());
         Self(Mutex::new(Queue {
@@ -52,44 +52,44 @@ impl Outlet {
     }
 
     /// Sends the parts of a text as one message, and waits until the network took it.
-    pub(crate) async fn send(&self, parts: Vec<Bytes>) -> Result<(), Ending> {
+    pub(crate) async fn send(&self, parts: Vec<Bytes>) -> Result<(), CloseReason> {
         self.0.lock().push(OpCode::Data(Data::Text), parts);
         self.flush().await
     }
 
     /// Has a control frame sent behind what waits.
-    pub(crate) fn control(&self, kind: Control, payload: Bytes) {
+    pub(super) fn control(&self, kind: Control, payload: Bytes) {
         let mut queue = self.0.lock();
         if queue.controls < MOST_CONTROLS || kind == Control::Close {
             queue.push(OpCode::Control(kind), vec![payload]);
         }
     }
 
-    pub(crate) async fn flush(&self) -> Result<(), Ending> {
-        poll_fn(|cx| self.0.lock().poll_flush(cx)).await.map_err(|_| Ending::Left)
+    pub(super) async fn flush(&self) -> Result<(), CloseReason> {
+        poll_fn(|cx| self.0.lock().poll_flush(cx)).await.map_err(|_| CloseReason::Left)
     }
 
     /// Says that nothing more comes.
-    pub(crate) async fn shut_down(&self) -> Result<(), Ending> {
+    pub(super) async fn shut_down(&self) -> Result<(), CloseReason> {
         poll_fn(|cx| self.0.lock().socket.as_mut().poll_shutdown(cx))
             .await
-            .map_err(|_| Ending::Left)
+            .map_err(|_| CloseReason::Left)
     }
 
-    pub(crate) fn has_controls(&self) -> bool {
+    pub(super) fn has_controls(&self) -> bool {
         self.0.lock().controls > 0
     }
 
-    pub(crate) fn has_message(&self) -> bool {
+    pub(super) fn has_message(&self) -> bool {
         self.0.lock().has_message
     }
 
     /// The client has shown that it lives.
-    pub(crate) fn lives(&self) {
+    pub(super) fn lives(&self) {
         self.0.lock().alive = Instant::now();
     }
 
-    pub(crate) fn silent_for(&self) -> Duration {
+    pub(super) fn silent_for(&self) -> Duration {
         self.0.lock().alive.elapsed()
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::fanout::batch::Run;
+use crate::format::batch::Run;
 
 /// A message that is being filled.
 #[derive(Debug, Default)]

@@ -1,11 +1,12 @@
-//! One connection: pumps records until it has to end, and says why it ends.
+//! One WebSocket connection, from the upgrade to the close frame. Uses every folder except `api`.
 
-pub(crate) mod close_reason;
 pub(crate) mod frame_writer;
-pub(crate) mod lease;
+mod heartbeat;
 mod message;
+pub(crate) mod metadata;
 mod revocation;
 pub(crate) mod send_loop;
+pub(crate) mod start;
 pub(crate) mod upgrade;
 mod websocket;
 
@@ -20,18 +21,18 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::Control;
 
 use crate::config::Limits;
 use crate::fanout::chunk::Reading;
-use crate::fanout::group::Audience;
-use crate::pipeline::processor::Feed;
-use crate::pipeline::stream_context::View;
+use crate::fanout::group::FanoutGroup;
+use crate::format::close_reason::{CloseCode, CloseReason};
+use crate::pipeline::processor::Processor;
+use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{Begin, ConnectionRequest};
-use crate::position::start::Start;
-use crate::resource::registry::{Admission, Notice};
+use crate::registry::lease::Lease;
+use crate::registry::{Admission, Notice};
 use crate::service::Service;
 use crate::source::cursor::Cursor;
-use close_reason::{CloseCode, Ending};
-use frame_writer::Outlet;
-use lease::Lease;
-use send_loop::Pump;
+use frame_writer::FrameWriter;
+use send_loop::SendLoop;
+use start::Start;
 use websocket::{Inbox, Liveness};
 
 /// Everything that a connection needs once it is accepted.
@@ -39,8 +40,8 @@ pub(crate) struct Session {
     pub(crate) service: Arc<Service>,
     pub(crate) pass: Option<Pass>,
     pub(crate) admission: Admission,
-    pub(crate) view: Arc<View>,
-    pub(crate) audience: Arc<Audience>,
+    pub(crate) context: Arc<StreamContext>,
+    pub(crate) group: Arc<FanoutGroup>,
     pub(crate) start: Start,
     pub(crate) request: ConnectionRequest,
 }
@@ -49,78 +50,88 @@ impl Session {
     /// Serves the connection until it ends.
     pub(crate) async fn run(self, upgrade: OnUpgrade, lease: Option<Lease>) {
         let Ok(socket) = upgrade.await else { return };
-        let (outlet, mut inbox) = websocket::split(socket).await;
+        let (writer, mut inbox) = websocket::split(socket).await;
         let stream = &self.admission.stream;
         let mut notice = stream.notice();
         let silence = Duration::from_secs(stream.resource.tcp_keep_alive_timeout);
         let ping_every = self.service.config.limits.ping_every.min(silence / 3);
-        let ending = tokio::select! {
+        let reason = tokio::select! {
             biased;
-            ending = told(&mut notice, &stream.name) => ending,
-            ending = revocation::lapse(self.pass.as_ref(), stream, self.view.screen.sight.as_ref()) => ending,
-            ending = lease::loss(lease) => ending,
-            ending = inbox.listen(&outlet, Liveness { ping_every, silence }) => ending,
-            ending = Pump::new(&self, &outlet).run() => ending,
+            reason = told(&mut notice, &stream.name) => reason,
+            reason = revocation::lapse(self.pass.as_ref(), stream, self.context.redaction.sight.as_ref()) => reason,
+            reason = crate::registry::lease::loss(lease) => reason,
+            reason = inbox.listen(&writer, Liveness { ping_every, silence }) => reason,
+            reason = SendLoop::new(&self, &writer).run() => reason,
         };
-        self.note(&ending);
-        if let Ending::Closed { close: CloseCode::Fenced, .. } = ending {
+        self.note(&reason);
+        if let CloseReason::Closed { close: CloseCode::Fenced, .. } = reason {
             self.admission.leave();
             // A busy client that missed this would come back, and end the connection that has ended its own.
             tokio::select! {
                 biased;
-                () = self.part(&outlet, inbox, &ending, silence) => {}
+                () = self.part(&writer, inbox, &reason, silence) => {}
                 _ = told(&mut notice, &stream.name) => {}
             }
         } else {
-            self.part(&outlet, inbox, &ending, self.service.config.limits.close_wait).await;
+            self.part(&writer, inbox, &reason, self.service.config.limits.close_wait).await;
         }
     }
 
     /// The closing handshake, each half within a time: the client may be gone.
-    async fn part(&self, outlet: &Outlet, mut inbox: Inbox, ending: &Ending, patience: Duration) {
-        if timeout(patience, self.close(outlet, ending)).await == Ok(Ok(())) {
-            let _ = timeout(patience, inbox.drain(outlet)).await;
+    async fn part(
+        &self,
+        writer: &FrameWriter,
+        mut inbox: Inbox,
+        reason: &CloseReason,
+        patience: Duration,
+    ) {
+        if timeout(patience, self.close(writer, reason)).await == Ok(Ok(())) {
+            let _ = timeout(patience, inbox.drain(writer)).await;
         }
     }
 
     /// Where its reading stands at first.
-    pub(crate) async fn reading(&self) -> Result<Arc<Reading>, Ending> {
-        let Self { service, view, start, request, .. } = self;
+    pub(crate) async fn reading(&self) -> Result<Arc<Reading>, CloseReason> {
+        let Self { service, context, start, request, .. } = self;
         let (log, limits) = (&service.log, &service.config.limits);
         let buffer = u32::try_from(self.admission.stream.resource.buffer_size).unwrap_or(u32::MAX);
         let limits = Limits { fetch_bytes: limits.fetch_bytes.min(buffer), ..limits.clone() };
-        let cursor = Cursor::new(log.clone(), view, limits, start.begin.offset, start.last).await;
-        let feed = Feed::new(view.clone(), request.quality_of_service, start.marks.clone());
-        let mut feed = feed.sending(request.transactions);
+        let (source, next) = (context.source.clone(), start.begin.offset);
+        let cursor =
+            Cursor::new(log.clone(), source, context.topic_id, limits, next, start.last).await?;
+        let processor =
+            Processor::new(context.clone(), request.quality_of_service, start.dedup.clone());
+        let mut processor = processor.sending(request.transactions);
         if start.gap.is_some() || !matches!(request.begin, Begin::Position(_)) {
-            feed.lose_track(start.transactions.clone());
+            processor.lose_track(start.transactions.clone());
         }
         Ok(Arc::new(Reading {
-            cursor: cursor.map_err(|error| Ending::unavailable(&error))?,
-            feed,
+            cursor,
+            processor,
             on_gone: request.on_gone,
             pos: start.pos.clone(),
-            descriptions: service.descriptions.clone(),
+            schemas: service.schemas.clone(),
             tables: None,
         }))
     }
 
     /// Sends the last message and the close frame.
-    async fn close(&self, outlet: &Outlet, ending: &Ending) -> Result<(), Ending> {
-        if let Some(last) = ending.record(&self.view.encoding).and_then(|it| self.view.run_of(&it))
+    async fn close(&self, writer: &FrameWriter, reason: &CloseReason) -> Result<(), CloseReason> {
+        if let Some(last) =
+            reason.record(&self.context.encoding).and_then(|it| self.context.run_of(&it))
         {
-            outlet.send(vec![last.text]).await?;
+            writer.send(vec![last.text]).await?;
         }
-        if let Ending::Closed { close, code, .. } = ending {
-            outlet.control(Control::Close, websocket::close_payload(*close as u16, code));
+        if let CloseReason::Closed { close, code, .. } = reason {
+            writer.control(Control::Close, websocket::close_payload(*close as u16, code));
         }
-        outlet.flush().await
+        writer.flush().await
     }
 
-    fn note(&self, ending: &Ending) {
-        let (code, what) = match ending {
-            Ending::Left => ("client_left", "the client closed the connection"),
-            Ending::Closed { code, what, .. } => (*code, what.as_str()),
+    fn note(&self, reason: &CloseReason) {
+        let (code, what) = match reason {
+            CloseReason::Left => ("client_left", "the client closed the connection"),
+            CloseReason::Closed { code, what, .. } => (*code, what.as_str()),
         };
         let stream = &self.admission.stream.name;
         tracing::info!(stream, session = self.admission.status.id, code, what, "connection ends");
@@ -130,10 +141,10 @@ impl Session {
 }
 
 /// Waits until the stream tells its connections to end.
-async fn told(notice: &mut watch::Receiver<Notice>, stream: &str) -> Ending {
+async fn told(notice: &mut watch::Receiver<Notice>, stream: &str) -> CloseReason {
     match notice.wait_for(|notice| *notice != Notice::Open).await.as_deref() {
-        Ok(Notice::Stopping) | Err(_) => Ending::shutdown(),
-        Ok(Notice::Deleted) => Ending::deleted(stream),
-        Ok(Notice::Open | Notice::Reconfigured) => Ending::reconfigured(stream),
+        Ok(Notice::Stopping) | Err(_) => CloseReason::shutdown(),
+        Ok(Notice::Deleted) => CloseReason::deleted(stream),
+        Ok(Notice::Open | Notice::Reconfigured) => CloseReason::reconfigured(stream),
     }
 }

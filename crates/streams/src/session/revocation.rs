@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use highwater_access::{Operation, Pass, Principal, Resource, Sight};
 
-use super::close_reason::{CloseCode, Ending};
-use crate::resource::registry::Stream;
+use crate::format::close_reason::{CloseCode, CloseReason};
+use crate::registry::Stream;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -15,34 +15,48 @@ pub(crate) fn sight(pass: &Pass, stream: &Stream) -> Option<Sight> {
 }
 
 /// Waits until a connection that was opened with this sight may not go on.
-pub(crate) async fn lapse(pass: Option<&Pass>, stream: &Stream, had: Option<&Sight>) -> Ending {
+pub(super) async fn lapse(
+    pass: Option<&Pass>,
+    stream: &Stream,
+    had: Option<&Sight>,
+) -> CloseReason {
     let Some(pass) = pass.filter(|pass| matches!(pass.principal(), Principal::User(_))) else {
         return std::future::pending().await;
     };
     loop {
         match check(pass, stream, had) {
             Ok(()) => tokio::time::sleep(CHECK_EVERY).await,
-            Err(ending) => return ending,
+            Err(reason) => return reason,
         }
     }
 }
 
-fn check(pass: &Pass, stream: &Stream, had: Option<&Sight>) -> Result<(), Ending> {
+fn check(pass: &Pass, stream: &Stream, had: Option<&Sight>) -> Result<(), CloseReason> {
     let (who, name, has) = (pass.principal(), &stream.name, sight(pass, stream));
     if !pass.holds() {
         let what = format!("the password, token or certificate of {who} is no longer good");
         let remedy = "get a new one, then reconnect with the last pos";
-        return Err(Ending::closed(CloseCode::CredentialEnded, "credential_ended", what, remedy));
+        return Err(CloseReason::closed(
+            CloseCode::CredentialEnded,
+            "credential_ended",
+            what,
+            remedy,
+        ));
     }
     let has_all = has.as_ref().is_none_or(|has| had.is_some_and(|had| has.includes(had)));
     if !has_all || !pass.allows(Operation::Read, Resource::Stream(name)) {
         let what = format!("{who} has lost a grant with which it opened stream {name}");
         let remedy = "ask for the grant again; or reconnect with onGone=next to go on with what is granted now";
-        return Err(Ending::closed(CloseCode::GrantWithdrawn, "grant_withdrawn", what, remedy));
+        return Err(CloseReason::closed(
+            CloseCode::GrantWithdrawn,
+            "grant_withdrawn",
+            what,
+            remedy,
+        ));
     }
     if has.as_ref() != had {
         let what = format!("{who} was granted more of stream {name}");
-        return Err(Ending::closed(
+        return Err(CloseReason::closed(
             CloseCode::Reconfigured,
             "grant_added",
             what,

@@ -1,4 +1,4 @@
-//! From passages to one client: joins their runs into messages, with what this client alone is told.
+//! From chunks to one client: joins their runs into messages, with what this client alone is told.
 //!
 //! A message goes out when nothing more is at hand, when it is full, or when its first record has
 //! waited for the linger (rule S4). So a single record is sent at once, messages grow with the load,
@@ -13,22 +13,22 @@ use metrics::{Counter, counter};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use super::close_reason::Ending;
-use super::frame_writer::Outlet;
+use super::frame_writer::FrameWriter;
+use super::heartbeat::{self, Heartbeats};
 use super::message::Message;
-use crate::fanout::batch::{Piece, Run};
-use crate::fanout::chunk::{Passage, Reading};
+use super::metadata;
+use crate::fanout::chunk::{Chunk, Reading};
 use crate::fanout::group::Coming;
+use crate::format::batch::{Piece, Run};
+use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
-use crate::format::heartbeat::{self, Heartbeats};
-use crate::format::metadata;
 use crate::session::Session;
 
-/// Moves records to the client. It holds two passages, of which the second is made while the first is sent, and one
+/// Moves records to the client. It holds two chunks, of which the second is made while the first is sent, and one
 /// message.
-pub(crate) struct Pump<'a> {
+pub(crate) struct SendLoop<'a> {
     session: &'a Session,
-    outlet: &'a Outlet,
+    writer: &'a FrameWriter,
     message: Message,
     heartbeats: Option<Heartbeats>,
     /// The version of each table that the client was told last.
@@ -37,12 +37,12 @@ pub(crate) struct Pump<'a> {
     bytes: Counter,
 }
 
-impl<'a> Pump<'a> {
-    pub(crate) fn new(session: &'a Session, outlet: &'a Outlet) -> Self {
-        let stream = &session.view.stream;
+impl<'a> SendLoop<'a> {
+    pub(crate) fn new(session: &'a Session, writer: &'a FrameWriter) -> Self {
+        let stream = &session.context.stream;
         Self {
             session,
-            outlet,
+            writer,
             message: Message::default(),
             heartbeats: session
                 .request
@@ -54,25 +54,25 @@ impl<'a> Pump<'a> {
         }
     }
 
-    pub(crate) async fn run(mut self) -> Ending {
-        let Err(ending) = self.pump().await;
-        self.flush().await.err().unwrap_or(ending)
+    pub(crate) async fn run(mut self) -> CloseReason {
+        let Err(reason) = self.send_all().await;
+        self.flush().await.err().unwrap_or(reason)
     }
 
-    async fn pump(&mut self) -> Result<Infallible, Ending> {
-        let Session { audience, view, start, admission, .. } = self.session;
-        let mut coming = audience.next(&self.session.reading().await?);
+    async fn send_all(&mut self) -> Result<Infallible, CloseReason> {
+        let Session { group, context, start, admission, .. } = self.session;
+        let mut coming = group.next(&self.session.reading().await?);
         admission.status.progress.lock().next = start.begin.offset;
         *admission.status.edges.lock() = Some(coming.from.cursor.edges());
-        self.tell(metadata::preamble(view, &start.begin)).await?;
+        self.tell(metadata::preamble(context, &start.begin)).await?;
         for gap in [start.gap, start.lacks_grant.then_some(Gap::Withdrawn)] {
-            self.tell(gap.map(|gap| gap.record(&view.encoding))).await?;
+            self.tell(gap.map(|gap| gap.record(&context.encoding))).await?;
         }
         loop {
-            let passage = self.wait_for(coming).await?;
-            let next = passage.next.as_ref().map(|next| audience.next(next));
-            self.send(&passage).await?;
-            coming = next.map_err(Ending::clone)?;
+            let chunk = self.wait_for(coming).await?;
+            let next = chunk.next.as_ref().map(|next| group.next(next));
+            self.send(&chunk).await?;
+            coming = next.map_err(CloseReason::clone)?;
         }
     }
 
@@ -82,27 +82,27 @@ impl<'a> Pump<'a> {
     }
 
     /// Meanwhile a message and a heartbeat go out when their time has come.
-    async fn wait_for(&mut self, coming: Arc<Coming>) -> Result<Arc<Passage>, Ending> {
+    async fn wait_for(&mut self, coming: Arc<Coming>) -> Result<Arc<Chunk>, CloseReason> {
         let cursor = &coming.from.cursor;
         self.session.admission.status.progress.lock().reach(cursor.next(), cursor.is_drained());
-        let passage = loop {
+        let chunk = loop {
             self.beat(&coming.from).await?;
             if cursor.is_drained() || self.deadline().is_some_and(|over| over <= Instant::now()) {
                 self.flush().await?;
             }
             let Some(due) = self.deadline().or(self.heartbeats.as_ref().map(Heartbeats::due))
             else {
-                break coming.passage.clone().await;
+                break coming.chunk.clone().await;
             };
-            if let Ok(passage) = timeout_at(due, coming.passage.clone()).await {
-                break passage;
+            if let Ok(chunk) = timeout_at(due, coming.chunk.clone()).await {
+                break chunk;
             }
         };
-        passage.ok_or_else(Ending::shutdown)
+        chunk.ok_or_else(CloseReason::shutdown)
     }
 
     /// Adds a heartbeat, if one is due.
-    async fn beat(&mut self, reading: &Reading) -> Result<(), Ending> {
+    async fn beat(&mut self, reading: &Reading) -> Result<(), CloseReason> {
         let Some(heartbeats) = &mut self.heartbeats else { return Ok(()) };
         let edges = heartbeats.edges(*reading.cursor.edges().borrow());
         let Some(op_type) = heartbeats.take(edges.last_stable <= reading.cursor.next()) else {
@@ -110,18 +110,19 @@ impl<'a> Pump<'a> {
         };
         // No record waits for what the log is asked.
         self.flush().await?;
-        let Session { audience, service, view, .. } = self.session;
-        let survey = audience.surveys.get(service, view, edges).await;
-        self.tell([heartbeat::record(op_type, reading, edges, &survey)]).await
+        let Session { group, service, context, .. } = self.session;
+        let status =
+            group.log_status.get(&*service.log, &service.config.writer_of, context, edges).await;
+        self.tell([heartbeat::record(op_type, reading, edges, &status)]).await
     }
 
-    async fn send(&mut self, passage: &Passage) -> Result<(), Ending> {
-        if passage.suppressed > 0 {
-            self.session.admission.status.progress.lock().suppressed += passage.suppressed;
-            counter!("highwater_stream_suppressed_total", "stream" => self.session.view.stream.clone())
-                .increment(passage.suppressed);
+    async fn send(&mut self, chunk: &Chunk) -> Result<(), CloseReason> {
+        if chunk.suppressed > 0 {
+            self.session.admission.status.progress.lock().suppressed += chunk.suppressed;
+            counter!("highwater_stream_suppressed_total", "stream" => self.session.context.stream.clone())
+                .increment(chunk.suppressed);
         }
-        for piece in &passage.pieces {
+        for piece in &chunk.pieces {
             match piece {
                 Piece::Run(run) => self.add(run).await?,
                 Piece::Table(table) => self.describe(table).await?,
@@ -130,18 +131,18 @@ impl<'a> Pump<'a> {
         Ok(())
     }
 
-    async fn describe(&mut self, table: &TableDescription) -> Result<(), Ending> {
+    async fn describe(&mut self, table: &TableDescription) -> Result<(), CloseReason> {
         if self.described.get(&table.table) == Some(&table.version) {
             return Ok(());
         }
         self.described.insert(table.table.clone(), table.version);
-        self.tell(metadata::table(&self.session.view, table)).await
+        self.tell(metadata::table(&self.session.context, table)).await
     }
 
     /// Adds records that are none of the trail.
-    async fn tell(&mut self, records: impl IntoIterator<Item = Value>) -> Result<(), Ending> {
+    async fn tell(&mut self, records: impl IntoIterator<Item = Value>) -> Result<(), CloseReason> {
         for record in records {
-            if let Some(run) = self.session.view.run_of(&record) {
+            if let Some(run) = self.session.context.run_of(&record) {
                 self.add(&run).await?;
             }
         }
@@ -149,7 +150,7 @@ impl<'a> Pump<'a> {
     }
 
     /// Only a single record makes a message larger than `bufferSize`: the default of that is the limit of some clients.
-    async fn add(&mut self, run: &Run) -> Result<(), Ending> {
+    async fn add(&mut self, run: &Run) -> Result<(), CloseReason> {
         let most = self.session.admission.stream.resource.buffer_size;
         if self.message.bytes + run.text.len() as u64 > most {
             self.flush().await?;
@@ -158,15 +159,15 @@ impl<'a> Pump<'a> {
         if self.message.bytes >= most { self.flush().await } else { Ok(()) }
     }
 
-    async fn flush(&mut self) -> Result<(), Ending> {
+    async fn flush(&mut self) -> Result<(), CloseReason> {
         let Message { parts, bytes, records, last, .. } = std::mem::take(&mut self.message);
         if records == 0 {
             return Ok(());
         }
-        self.outlet.send(parts).await?;
+        self.writer.send(parts).await?;
         // The buffers of the network take heartbeats for hours, whether anybody reads them or not.
         if last.is_some() {
-            self.outlet.lives();
+            self.writer.lives();
         }
         self.records.increment(records);
         self.bytes.increment(bytes);

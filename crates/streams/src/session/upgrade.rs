@@ -9,15 +9,15 @@ use axum::response::Response;
 use highwater_access::Pass;
 use highwater_kafka::{OffsetSpec, TopicDescription};
 
-use super::lease::Lease;
+use super::start::StartResolver;
 use super::{revocation, websocket};
-use crate::api::error::Refusal;
+use crate::api_error::ApiError;
 use crate::fanout::group::Terms;
-use crate::pipeline::stream_context::View;
+use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{ConnectionRequest, Sending};
-use crate::position::start::Opening;
+use crate::registry::Stream;
+use crate::registry::lease::Lease;
 use crate::resource::Resource;
-use crate::resource::registry::Stream;
 use crate::service::Service;
 use crate::session::Session;
 use crate::source::log::TopicPartition;
@@ -31,7 +31,7 @@ pub(crate) async fn connect(
     service: &Arc<Service>,
     stream: &Arc<Stream>,
     http: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let answer = websocket::accept(&http)?;
     let request = asked(http.uri(), &stream.resource)?;
     let session = open(service, stream, request, http.extensions().get().cloned()).await?;
@@ -41,15 +41,15 @@ pub(crate) async fn connect(
     Ok(answer)
 }
 
-fn asked(uri: &Uri, resource: &Resource) -> Result<ConnectionRequest, Refusal> {
+fn asked(uri: &Uri, resource: &Resource) -> Result<ConnectionRequest, ApiError> {
     let Query(pairs) = Query::<Vec<_>>::try_from_uri(uri).map_err(|rejection| {
         let what = format!("the query cannot be read: {rejection}");
-        Refusal::bad_request("parameter_malformed", what, "percent-encode the value of begin")
+        ApiError::bad_request("parameter_malformed", what, "percent-encode the value of begin")
     })?;
     let request = ConnectionRequest::parse(&pairs, resource.quality_of_service)?;
     if request.transactions == Sending::Whole && !resource.reads_trail() {
         let what = "transactions is whole, and the topic of a table has only a part of each";
-        return Err(Refusal::bad_request("parameter_malformed", what, "use a stream of a trail"));
+        return Err(ApiError::bad_request("parameter_malformed", what, "use a stream of a trail"));
     }
     Ok(request)
 }
@@ -59,34 +59,30 @@ pub(crate) async fn open(
     stream: &Arc<Stream>,
     request: ConnectionRequest,
     pass: Option<Pass>,
-) -> Result<Session, Refusal> {
+) -> Result<Session, ApiError> {
     let admission = service.registry.admit(stream, &request)?;
     let topic = topic(service, stream.resource.source()).await?;
     let sight = pass.as_ref().and_then(|pass| revocation::sight(pass, stream));
-    let view = Arc::new(View::of(&stream.name, &topic, &stream.resource, sight));
+    let context = Arc::new(StreamContext::of(&stream.name, &topic, &stream.resource, sight));
     let (log, limits) = (&service.log, &service.config.limits);
-    let start = Opening::new(log, &view, limits, &service.scans).await?.start(&request).await?;
-    let end = log.list_offset(&view.source, OffsetSpec::Latest).await;
-    let end = end.map_err(|error| Refusal::log_unavailable(&error))?;
-    let audience = stream.audience(Terms::of(&view, &request, end.and_then(|it| it.leader_epoch)));
-    Ok(Session { service: service.clone(), pass, admission, view, audience, start, request })
+    let start =
+        StartResolver::new(log, &context, limits, &service.scans).await?.start(&request).await?;
+    let end = log.list_offset(&context.source, OffsetSpec::Latest).await?;
+    let group = stream.group(Terms::of(&context, &request, end.and_then(|it| it.leader_epoch)));
+    Ok(Session { service: service.clone(), pass, admission, context, group, start, request })
 }
 
 /// A name is its user's own: nobody can end the connections of another.
-async fn claim(session: &Session) -> Result<Option<Lease>, Refusal> {
-    let Session { service, pass, view, request, .. } = session;
+async fn claim(session: &Session) -> Result<Option<Lease>, ApiError> {
+    let Session { service, pass, context, request, .. } = session;
     let Some(consumer) = &request.consumer else { return Ok(None) };
     let user = pass.as_ref().map(|pass| pass.principal().to_string()).unwrap_or_default();
-    let lease = service
-        .leases
-        .claim(service.log.as_ref(), &format!("{}/{consumer}/{user}", view.stream))
-        .await;
-    lease.map(Some).map_err(|error| Refusal::log_unavailable(&error))
+    let name = format!("{}/{consumer}/{user}", context.stream);
+    Ok(Some(service.leases.claim(service.log.as_ref(), &name).await?))
 }
 
-async fn topic(service: &Service, source: TopicPartition) -> Result<TopicDescription, Refusal> {
-    let topic = service.log.topic(&source.topic).await;
-    let topic = topic.map_err(|error| Refusal::log_unavailable(&error))?;
+async fn topic(service: &Service, source: TopicPartition) -> Result<TopicDescription, ApiError> {
+    let topic = service.log.topic(&source.topic).await?;
     let topic = topic.filter(|topic| source.partition < topic.partitions);
-    topic.ok_or_else(|| Refusal::trail_missing(&source.topic))
+    topic.ok_or_else(|| ApiError::trail_missing(&source.topic))
 }

@@ -21,9 +21,9 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::Control;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::close_reason::{CloseCode, Ending};
-use super::frame_writer::Outlet;
-use crate::api::error::{Refusal, UPGRADE_MALFORMED};
+use super::frame_writer::FrameWriter;
+use crate::api_error::{ApiError, UPGRADE_MALFORMED};
+use crate::format::close_reason::{CloseCode, CloseReason};
 
 /// Largest message taken from a client, which has none to send. Memory is made for a frame before it comes.
 const LARGEST_MESSAGE: usize = 64 << 10;
@@ -31,10 +31,10 @@ const LARGEST_MESSAGE: usize = 64 << 10;
 const READ_BUFFER: usize = 256;
 
 /// The answer that takes an upgrade.
-pub(crate) fn accept(request: &Request) -> Result<Response, Refusal> {
+pub(super) fn accept(request: &Request) -> Result<Response, ApiError> {
     let refused = |why: String| {
         let what = format!("the upgrade is not a WebSocket's: {why}");
-        Refusal::bad_request(UPGRADE_MALFORMED, what, "connect with a WebSocket client")
+        ApiError::bad_request(UPGRADE_MALFORMED, what, "connect with a WebSocket client")
     };
     let key = request.headers().get(SEC_WEBSOCKET_KEY).and_then(|key| STANDARD.decode(key).ok());
     if key.is_none_or(|key| key.len() != 16) {
@@ -52,10 +52,10 @@ pub(crate) struct Liveness {
     pub(crate) silence: Duration,
 }
 
-/// Where frames come from. The library's own answers go nowhere: they could fall inside of a frame of the [`Outlet`].
+/// Where frames come from. The library's own answers go nowhere: they could fall inside of a frame of the [`FrameWriter`].
 pub(crate) struct Inbox(WebSocketStream<Join<ReadHalf<TokioIo<Upgraded>>, Sink>>);
 
-pub(crate) async fn split(socket: Upgraded) -> (Outlet, Inbox) {
+pub(crate) async fn split(socket: Upgraded) -> (FrameWriter, Inbox) {
     let (reading, writing) = io::split(TokioIo::new(socket));
     let config = WebSocketConfig::default()
         .max_message_size(Some(LARGEST_MESSAGE))
@@ -63,56 +63,56 @@ pub(crate) async fn split(socket: Upgraded) -> (Outlet, Inbox) {
         .read_buffer_size(READ_BUFFER);
     let frames =
         WebSocketStream::from_raw_socket(io::join(reading, io::sink()), Role::Server, Some(config));
-    (Outlet::new(writing), Inbox(frames.await))
+    (FrameWriter::new(writing), Inbox(frames.await))
 }
 
 impl Inbox {
     /// Listens until the connection has to end.
-    pub(crate) async fn listen(&mut self, outlet: &Outlet, liveness: Liveness) -> Ending {
+    pub(super) async fn listen(&mut self, writer: &FrameWriter, liveness: Liveness) -> CloseReason {
         let mut ticks = interval(liveness.ping_every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let step = tokio::select! {
                 biased;
-                flushed = outlet.flush(), if outlet.has_controls() => flushed,
-                frame = self.0.next() => answer(frame, outlet),
-                _ = ticks.tick() => ping(outlet, liveness.silence),
+                flushed = writer.flush(), if writer.has_controls() => flushed,
+                frame = self.0.next() => answer(frame, writer),
+                _ = ticks.tick() => ping(writer, liveness.silence),
             };
-            if let Err(ending) = step {
-                return ending;
+            if let Err(reason) = step {
+                return reason;
             }
         }
     }
 
     /// Reads to the end. What is unread at the end of a TCP connection resets it, and with that takes away what the
     /// client has not read yet.
-    pub(crate) async fn drain(&mut self, outlet: &Outlet) {
+    pub(super) async fn drain(&mut self, writer: &FrameWriter) {
         while let Some(Ok(_)) = self.0.next().await {}
-        if outlet.shut_down().await.is_ok() {
+        if writer.shut_down().await.is_ok() {
             let _ = io::copy(self.0.get_mut(), &mut io::sink()).await;
         }
     }
 }
 
 /// The payload of a close frame.
-pub(crate) fn close_payload(code: u16, reason: &str) -> Bytes {
+pub(super) fn close_payload(code: u16, reason: &str) -> Bytes {
     [&code.to_be_bytes(), reason.as_bytes()].concat().into()
 }
 
 /// A client sends nothing but control frames.
-fn answer(frame: Option<Result<Message, Error>>, outlet: &Outlet) -> Result<(), Ending> {
-    outlet.lives();
-    match frame.ok_or(Ending::Left)?.map_err(broken)? {
-        Message::Ping(payload) => outlet.control(Control::Pong, payload),
+fn answer(frame: Option<Result<Message, Error>>, writer: &FrameWriter) -> Result<(), CloseReason> {
+    writer.lives();
+    match frame.ok_or(CloseReason::Left)?.map_err(broken)? {
+        Message::Ping(payload) => writer.control(Control::Pong, payload),
         Message::Pong(_) => {}
         Message::Close(frame) => {
             let echo = frame.map(|frame| close_payload(frame.code.into(), ""));
-            outlet.control(Control::Close, echo.unwrap_or_default());
-            return Err(Ending::Left);
+            writer.control(Control::Close, echo.unwrap_or_default());
+            return Err(CloseReason::Left);
         }
         _ => {
             let what = "the client sent a message; a stream takes none";
-            return Err(Ending::closed(
+            return Err(CloseReason::closed(
                 CloseCode::Unexpected,
                 "message_unexpected",
                 what,
@@ -125,30 +125,35 @@ fn answer(frame: Option<Result<Message, Error>>, outlet: &Outlet) -> Result<(), 
 
 const BE_QUIET: &str = "send nothing but control frames after the upgrade";
 
-fn broken(error: Error) -> Ending {
+fn broken(error: Error) -> CloseReason {
     let (close, code) = match error {
-        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => return Ending::Left,
+        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => return CloseReason::Left,
         Error::Capacity(_) => (CloseCode::TooLarge, "message_too_large"),
         Error::Utf8(_) => (CloseCode::NotText, "frame_malformed"),
         Error::Protocol(_) => (CloseCode::ProtocolError, "frame_malformed"),
-        _ => return Ending::Left,
+        _ => return CloseReason::Left,
     };
-    Ending::closed(close, code, format!("what the client sent cannot be taken: {error}"), BE_QUIET)
+    CloseReason::closed(
+        close,
+        code,
+        format!("what the client sent cannot be taken: {error}"),
+        BE_QUIET,
+    )
 }
 
-fn ping(outlet: &Outlet, silence: Duration) -> Result<(), Ending> {
-    if outlet.silent_for() <= silence {
-        outlet.control(Control::Ping, Bytes::new());
+fn ping(writer: &FrameWriter, silence: Duration) -> Result<(), CloseReason> {
+    if writer.silent_for() <= silence {
+        writer.control(Control::Ping, Bytes::new());
         return Ok(());
     }
-    let (close, code) = match outlet.has_message() {
+    let (close, code) = match writer.has_message() {
         true => (CloseCode::Slow, "client_slow"),
         false => (CloseCode::Liveness, "client_silent"),
     };
     let what = format!("the client neither answered nor took anything for {silence:?}");
     let remedy =
         "reconnect with the last pos; read on while processing, or raise tcpKeepAliveTimeout";
-    Err(Ending::closed(close, code, what, remedy))
+    Err(CloseReason::closed(close, code, what, remedy))
 }
 
 #[cfg(test)]
@@ -158,13 +163,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_of_a_message_is_slow() {
         let ((socket, _client), second) = (io::duplex(8), Duration::from_secs(1));
-        let outlet = Outlet::new(socket);
-        let sending = outlet.send(vec![Bytes::from_static(&[b' '; 99])]);
+        let writer = FrameWriter::new(socket);
+        let sending = writer.send(vec![Bytes::from_static(&[b' '; 99])]);
         assert!(tokio::time::timeout(2 * second, sending).await.is_err());
-        assert_eq!(ping(&outlet, 3 * second), Ok(()));
+        assert_eq!(ping(&writer, 3 * second), Ok(()));
         assert!(matches!(
-            ping(&outlet, second),
-            Err(Ending::Closed { close: CloseCode::Slow, .. })
+            ping(&writer, second),
+            Err(CloseReason::Closed { close: CloseCode::Slow, .. })
         ));
     }
 }

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_kafka::{Fetched, KafkaError, OffsetSpec, ReadRecord, Watermarks};
+use highwater_net::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 use crate::config::Limits;
-use crate::pipeline::stream_context::View;
-use crate::session::close_reason::Ending;
 
 /// Why reading cannot go on by itself.
 #[derive(Clone, Debug)]
@@ -54,13 +53,13 @@ impl Cursor {
     /// When the trail cannot be watched.
     pub(crate) async fn new(
         log: Arc<dyn Log>,
-        view: &View,
+        source: TopicPartition,
+        topic_id: Uuid,
         limits: Limits,
         next: i64,
         last: Option<LastRead>,
     ) -> Result<Self, KafkaError> {
-        let edges = log.watch(&view.source).await?;
-        let (source, topic_id) = (view.source.clone(), view.topic_id);
+        let edges = log.watch(&source).await?;
         let verified = Some(Instant::now());
         Ok(Self { log, source, topic_id, limits, edges, next, last, verified })
     }
@@ -89,15 +88,6 @@ impl Cursor {
         self.next = next;
     }
 
-    /// What a client is told where reading ends here.
-    pub(crate) fn ending(&self, interruption: Interruption) -> Ending {
-        match interruption {
-            Interruption::Purged { log_start } => Ending::purged(self.next, log_start),
-            Interruption::HistoryChanged => Ending::history_changed(&self.source.topic),
-            Interruption::Unavailable(error) => Ending::unavailable(&error),
-        }
-    }
-
     /// Goes on behind a gap.
     pub(crate) const fn skip_to(&mut self, offset: i64) {
         self.next = offset;
@@ -110,7 +100,7 @@ impl Cursor {
     pub(crate) async fn read(&mut self) -> Result<Vec<ReadRecord>, Interruption> {
         loop {
             self.wait().await?;
-            let fetched = self.fetch().await?;
+            let fetched = self.retry(|after_outage| self.fetch_once(after_outage)).await?;
             let moved = fetched.next_offset > self.next;
             self.next = self.next.max(fetched.next_offset);
             if let Some(ReadRecord { offset, leader_epoch, .. }) = fetched.records.last() {
@@ -159,20 +149,24 @@ impl Cursor {
     }
 
     async fn watch_again(&self) -> Result<watch::Receiver<Watermarks>, Interruption> {
-        let mut patience = Patience::new(self.limits.log_patience);
-        loop {
-            match self.log.watch(&self.source).await {
-                Ok(edges) => return Ok(edges),
-                Err(error) => patience.pause(error).await?,
-            }
-        }
+        self.retry(|_| async {
+            self.log.watch(&self.source).await.map_err(Interruption::Unavailable)
+        })
+        .await
     }
 
-    async fn fetch(&self) -> Result<Fetched, Interruption> {
-        let mut patience = Patience::new(self.limits.log_patience);
+    /// Repeats `attempt` while the log is unavailable, up to the timeout. Its argument is true on a retry.
+    async fn retry<T, F: Future<Output = Result<T, Interruption>>>(
+        &self,
+        attempt: impl Fn(bool) -> F,
+    ) -> Result<T, Interruption> {
+        let deadline = Instant::now() + self.limits.log_patience;
+        let mut backoff = Backoff::new(SHORT, Duration::from_secs(1));
         loop {
-            match self.fetch_once(patience.was_tried()).await {
-                Err(Interruption::Unavailable(error)) => patience.pause(error).await?,
+            match attempt(backoff.attempts() > 0).await {
+                Err(Interruption::Unavailable(_)) if Instant::now() < deadline => {
+                    backoff.wait().await
+                }
                 other => return other,
             }
         }
@@ -245,29 +239,3 @@ impl Cursor {
 /// How long a topic is taken to be the same without asking.
 const TRUST: Duration = Duration::from_secs(1);
 const SHORT: Duration = Duration::from_millis(5);
-
-/// Waiting longer and longer, up to a bound in all.
-struct Patience {
-    deadline: Instant,
-    pause: Option<Duration>,
-}
-
-impl Patience {
-    fn new(bound: Duration) -> Self {
-        Self { deadline: Instant::now() + bound, pause: None }
-    }
-
-    const fn was_tried(&self) -> bool {
-        self.pause.is_some()
-    }
-
-    async fn pause(&mut self, error: KafkaError) -> Result<(), Interruption> {
-        if Instant::now() >= self.deadline {
-            return Err(Interruption::Unavailable(error));
-        }
-        let pause = self.pause.map_or(SHORT, |pause| (pause * 2).min(Duration::from_secs(1)));
-        self.pause = Some(pause);
-        tokio::time::sleep(pause).await;
-        Ok(())
-    }
-}

@@ -71,6 +71,11 @@ pub(crate) trait Log: Send + Sync {
         Ok(self.list_offset(at, OffsetSpec::Earliest).await?.map_or(0, |listed| listed.offset))
     }
 
+    /// Returns the last stable offset.
+    async fn end_offset(&self, at: &TopicPartition) -> Result<i64, KafkaError> {
+        Ok(self.list_offset(at, OffsetSpec::Latest).await?.map_or(0, |listed| listed.offset))
+    }
+
     /// Where an epoch ended.
     async fn epoch_end(
         &self,

@@ -20,12 +20,12 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// The descriptions that sessions are using, by schema topic and its id: a topic made anew shares
 /// nothing with the one before. What nobody uses any longer is forgotten.
-pub(crate) struct Descriptions {
+pub(crate) struct SchemaCache {
     log: Arc<dyn Log>,
-    used: SyncMutex<HashMap<(String, Uuid), Weak<Tables>>>,
+    used: SyncMutex<HashMap<(String, Uuid), Weak<SchemaTopic>>>,
 }
 
-impl Descriptions {
+impl SchemaCache {
     pub(crate) fn new(log: Arc<dyn Log>) -> Self {
         Self { log, used: SyncMutex::default() }
     }
@@ -34,7 +34,7 @@ impl Descriptions {
     ///
     /// # Errors
     /// When the log cannot be asked which topic it is.
-    pub(crate) async fn of_server(&self, server: &str) -> Result<Arc<Tables>, KafkaError> {
+    pub(crate) async fn of_server(&self, server: &str) -> Result<Arc<SchemaTopic>, KafkaError> {
         let topic = schema_topic(server);
         let id = self.log.topic(&topic).await?.map_or(Uuid::nil(), |topic| topic.id);
         let mut used = self.used.lock();
@@ -42,14 +42,14 @@ impl Descriptions {
             return Ok(tables);
         }
         used.retain(|_, tables| tables.strong_count() > 0);
-        let tables = Arc::new(Tables::new(self.log.clone(), &topic));
+        let tables = Arc::new(SchemaTopic::new(self.log.clone(), &topic));
         used.insert((topic, id), Arc::downgrade(&tables));
         Ok(tables)
     }
 }
 
 /// All descriptions in one schema topic, shared by sessions.
-pub(crate) struct Tables {
+pub(crate) struct SchemaTopic {
     log: Arc<dyn Log>,
     source: TopicPartition,
     known: RwLock<HashMap<TableKey, Arc<TableDescription>>>,
@@ -57,7 +57,7 @@ pub(crate) struct Tables {
     next: Mutex<i64>,
 }
 
-impl Tables {
+impl SchemaTopic {
     fn new(log: Arc<dyn Log>, topic: &str) -> Self {
         let source = TopicPartition::first(topic);
         Self { log, source, known: RwLock::default(), next: Mutex::new(0) }

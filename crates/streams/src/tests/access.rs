@@ -119,7 +119,7 @@ async fn a_connection_ends_when_its_credential_or_a_grant_does() {
         (Ann::by_password, |user| drop(user.grants.pop()), 4001),
         (Ann::by_token, |user| user.grants.push("read table more".parse().unwrap()), 4012),
     ];
-    let ending = async |(pass, change, _): Case| {
+    let reason = async |(pass, change, _): Case| {
         let mut ann = Ann::new(&["read table public.orders"]);
         let mut client = server.entered_with(pass(&ann)).await.connect("orders").await;
         change(&mut ann.user);
@@ -127,7 +127,7 @@ async fn a_connection_ends_when_its_credential_or_a_grant_does() {
         ann.access.refresh().unwrap();
         client.rest().await.1.code
     };
-    assert_eq!(join_all(cases.map(ending)).await, cases.map(|(.., code)| code));
+    assert_eq!(join_all(cases.map(reason)).await, cases.map(|(.., code)| code));
 }
 
 fn masks() -> Value {

@@ -16,7 +16,7 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 use super::memory::MemoryLog;
 use super::trails::{TRAIL, describe, orders};
 use crate::config::StreamsConfig;
-use crate::service::Streams;
+use crate::streams::Streams;
 
 /// No answer takes longer, unless something hangs.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -7,34 +7,41 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::trails::{envelope, hw, insert, orders, record, snapshot, with_states};
-use crate::fanout::batch::Batch;
+use crate::format::batch::Batch;
+use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
-use crate::format::metadata::{self, Beginning};
 use crate::format::schema;
-use crate::pipeline::processor::{Feed, Outcome};
-use crate::pipeline::stream_context::View;
+use crate::pipeline::processor::{Outcome, Processor};
+use crate::pipeline::stream_context::StreamContext;
 use crate::resource::Resource;
 use crate::resource::encoding::Encoding;
 use crate::resource::qos::QualityOfService;
-use crate::session::close_reason::Ending;
+use crate::session::metadata;
+use crate::session::start::Beginning;
 
 fn encoding(json: Value) -> Encoding {
     let body = json!({"source": {"trail": "shop"}, "encoding": {"json": json}});
     Resource::parse(&body).unwrap().encoding().clone()
 }
 
-fn view(encoding: Encoding) -> View {
+fn context(encoding: Encoding) -> StreamContext {
     let (name, id) = ("shop".to_owned(), Uuid::nil());
-    View::new("orders", &TopicDescription { name, id, partitions: 1, internal: false }, 0, encoding)
+    StreamContext::new(
+        "orders",
+        &TopicDescription { name, id, partitions: 1, internal: false },
+        0,
+        encoding,
+    )
 }
 
 /// The record's JSON under an encoding, its `pos` replaced by three dots.
 fn shown(encoding: &Encoding, record: &ReadRecord) -> String {
-    let view = view(encoding.clone());
-    let mut feed = Feed::new(view, QualityOfService::ExactlyOnce, DedupState::default());
-    feed.describe(&orders(1).into(), &mut Batch::default());
+    let context = context(encoding.clone());
+    let mut processor =
+        Processor::new(context, QualityOfService::ExactlyOnce, DedupState::default());
+    processor.describe(&orders(1).into(), &mut Batch::default());
     let mut batch = Batch::default();
-    assert_eq!(feed.take(record, &mut batch), Ok(Outcome::Sent));
+    assert_eq!(processor.take(record, &mut batch), Ok(Outcome::Sent));
     let message = batch.take().unwrap();
     let text = String::from_utf8(message.text.to_vec()).unwrap();
     let text = text.strip_prefix('[').unwrap().strip_suffix(']').unwrap();
@@ -207,7 +214,7 @@ fn metadata_and_schema_records() {
     let encoding = Encoding::default();
     let begin = Beginning { requested: "earliest", offset: 3 };
     assert_eq!(
-        metadata::stream(&view(encoding.clone()), &begin),
+        metadata::stream(&context(encoding.clone()), &begin),
         json!({
             "op_type": "STREAM_METADATA",
             "producer": {"name": "highwater", "version": env!("CARGO_PKG_VERSION")},
@@ -265,7 +272,7 @@ fn gap_and_error() {
         })
     );
     assert_eq!(
-        Ending::shutdown().record(&encoding),
+        CloseReason::shutdown().record(&encoding),
         Some(json!({
             "op_type": "ERROR",
             "code": "server_stopping",

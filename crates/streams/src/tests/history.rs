@@ -13,13 +13,13 @@ use tokio::sync::Semaphore;
 use super::memory::MemoryLog;
 use super::trails::{TRAIL, hw, insert, record};
 use crate::config::Limits;
-use crate::fanout::batch::Batch;
-use crate::pipeline::processor::{Feed, Outcome};
-use crate::pipeline::stream_context::View;
+use crate::format::batch::Batch;
+use crate::pipeline::processor::{Outcome, Processor};
+use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{Begin, ConnectionRequest};
-use crate::position::start::Opening;
 use crate::resource::encoding::Encoding;
 use crate::resource::qos::QualityOfService;
+use crate::session::start::StartResolver;
 use crate::source::log::Log;
 
 /// Writes a trail as a source does that crashes and is made to deliver again.
@@ -109,7 +109,7 @@ fn expected(trail: &[ReadRecord]) -> Vec<i64> {
 struct Client {
     log: Arc<dyn Log>,
     trail: Vec<ReadRecord>,
-    view: View,
+    context: StreamContext,
     qos: QualityOfService,
     pos: Option<String>,
     seen: Vec<i64>,
@@ -118,11 +118,11 @@ struct Client {
 
 impl Client {
     fn new(log: &Arc<MemoryLog>, qos: QualityOfService) -> Self {
-        let view = log.view(Encoding::default());
+        let context = log.context(Encoding::default());
         let trail = log.records(TRAIL);
         let log: Arc<dyn Log> = log.clone();
         let (pos, seen, positions) = (None, Vec::new(), BTreeMap::new());
-        Self { log, trail, view, qos, pos, seen, positions }
+        Self { log, trail, context, qos, pos, seen, positions }
     }
 
     /// Connects, processes up to `most` records, and leaves.
@@ -130,9 +130,10 @@ impl Client {
         let (limits, scans) = (Limits::default(), Semaphore::new(1));
         let request =
             ConnectionRequest { begin, ..ConnectionRequest::parse(&[], self.qos).unwrap() };
-        let mut opening = Opening::new(&self.log, &self.view, &limits, &scans).await.unwrap();
-        let start = opening.start(&request).await.unwrap();
-        let mut feed = Feed::new(self.view.clone(), self.qos, start.marks);
+        let mut resolver =
+            StartResolver::new(&self.log, &self.context, &limits, &scans).await.unwrap();
+        let start = resolver.start(&request).await.unwrap();
+        let mut processor = Processor::new(self.context.clone(), self.qos, start.dedup);
         let from = usize::try_from(start.begin.offset).unwrap();
         let mut processed = 0;
         for record in &self.trail[from..] {
@@ -140,7 +141,7 @@ impl Client {
                 break;
             }
             let mut batch = Batch::default();
-            if feed.take(record, &mut batch).unwrap() == Outcome::Sent {
+            if processor.take(record, &mut batch).unwrap() == Outcome::Sent {
                 let sent = batch.take().unwrap().last.unwrap();
                 self.seen.push(sent.offset);
                 let before = self.positions.insert(sent.offset, sent.pos.clone());
@@ -196,23 +197,23 @@ async fn check_now(choices: &[u8], lanes: usize) {
     let (before, after) = choices.split_at(choices.len() / 2);
     before.iter().for_each(|choice| source.step(*choice));
     let end = source.log.records(TRAIL).len() as i64;
-    let view = Client::new(&source.log, QualityOfService::ExactlyOnce).view;
+    let context = Client::new(&source.log, QualityOfService::ExactlyOnce).context;
     let log: Arc<dyn Log> = source.log.clone();
     let (limits, scans) = (Limits::default(), Semaphore::new(1));
-    let mut opening = Opening::new(&log, &view, &limits, &scans).await.unwrap();
+    let mut resolver = StartResolver::new(&log, &context, &limits, &scans).await.unwrap();
     let request = ConnectionRequest {
         begin: Begin::Now,
         ..ConnectionRequest::parse(&[], QualityOfService::ExactlyOnce).unwrap()
     };
-    let start = opening.start(&request).await.unwrap();
+    let start = resolver.start(&request).await.unwrap();
     assert_eq!(start.begin.offset, end);
     after.iter().for_each(|choice| source.step(*choice));
     let mut whole = Client::new(&source.log, QualityOfService::ExactlyOnce);
     whole.resume(usize::MAX).await;
-    let mut feed = Feed::new(view, QualityOfService::ExactlyOnce, start.marks);
+    let mut processor = Processor::new(context, QualityOfService::ExactlyOnce, start.dedup);
     for record in source.log.records(TRAIL).iter().filter(|record| record.offset >= end) {
         let mut batch = Batch::default();
-        feed.take(record, &mut batch).unwrap();
+        processor.take(record, &mut batch).unwrap();
         let pos = batch.take().and_then(|message| message.last).map(|sent| sent.pos);
         assert_eq!(pos.as_ref(), whole.positions.get(&record.offset));
     }

@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 use super::client::{Server, config, log};
 use super::trails::{envelope, hw, orders, snapshot};
-use crate::fanout::batch::Batch;
-use crate::pipeline::processor::{Feed, Outcome};
-use crate::pipeline::stream_context::View;
+use crate::format::batch::Batch;
+use crate::pipeline::processor::{Outcome, Processor};
+use crate::pipeline::stream_context::StreamContext;
 use crate::resource::encoding::Encoding;
 use crate::resource::qos::QualityOfService;
 
@@ -124,28 +124,28 @@ fn partition(events: &[Event], steps: &[(u8, u8)]) -> Vec<(usize, usize, ReadRec
     written
 }
 
-fn view(partitions: i32) -> View {
+fn context(partitions: i32) -> StreamContext {
     let name = "shop.public.orders".to_owned();
     let topic = TopicDescription { name, id: Uuid::nil(), partitions, internal: false };
-    View::new("orders", &topic, 0, Encoding::default())
+    StreamContext::new("orders", &topic, 0, Encoding::default())
 }
 
 /// What one record was shown as: operation, row, offset, position.
 type Shown = (String, u64, i64, String);
 
 /// A client that resumes behind the record at `from`, and leaves after `most` records.
-fn visit(trail: &[ReadRecord], from: i64, marks: DedupState, qos: QualityOfService) -> Vec<Shown> {
-    let mut feed = Feed::new(view(PARTITIONS), qos, marks);
+fn visit(trail: &[ReadRecord], from: i64, dedup: DedupState, qos: QualityOfService) -> Vec<Shown> {
+    let mut processor = Processor::new(context(PARTITIONS), qos, dedup);
     let mut shown = Vec::new();
     for record in trail.iter().filter(|record| record.offset > from) {
         let mut batch = Batch::default();
-        let outcome = feed.take(record, &mut batch).unwrap();
+        let outcome = processor.take(record, &mut batch).unwrap();
         assert!(!matches!(outcome, Outcome::NeedsTable(_)));
         let Some(message) = batch.take() else { continue };
         let sent: Vec<Value> = serde_json::from_slice(&message.text).unwrap();
         for row in sent {
             let pos = row["pos"].as_str().unwrap().to_owned();
-            let (place, _) = view(PARTITIONS).sealer.open(&pos).unwrap();
+            let (place, _) = context(PARTITIONS).sealer.open(&pos).unwrap();
             let image = row.get("after").unwrap_or(&row["before"]);
             let id = image["id"].as_u64().unwrap();
             shown.push((row["op_type"].as_str().unwrap().to_owned(), id, place.offset, pos));
@@ -172,8 +172,8 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
     assert_eq!(seen, expected, "{events:?} {steps:?}");
     // Whichever record a client comes back with, it sees the rest, with the same positions.
     for (at, (_, _, offset, pos)) in whole.iter().enumerate() {
-        let (_, marks) = view(PARTITIONS).sealer.open(pos).unwrap();
-        assert_eq!(visit(&trail, *offset, marks, strict), whole[at + 1..], "{events:?} {steps:?}");
+        let (_, dedup) = context(PARTITIONS).sealer.open(pos).unwrap();
+        assert_eq!(visit(&trail, *offset, dedup, strict), whole[at + 1..], "{events:?} {steps:?}");
     }
     // Duplicates that pass bear the positions that others see.
     for (_, _, offset, pos) in
@@ -199,12 +199,12 @@ proptest! {
 
 /// The records that a client is shown of a partition.
 fn shown(partitions: i32, records: &[ReadRecord]) -> Vec<Value> {
-    let mut feed =
-        Feed::new(view(partitions), QualityOfService::ExactlyOnce, DedupState::default());
+    let mut processor =
+        Processor::new(context(partitions), QualityOfService::ExactlyOnce, DedupState::default());
     let mut batch = Batch::default();
     for (record, offset) in records.iter().zip(0..) {
         let record = ReadRecord { offset, ..record.clone() };
-        feed.take(&record, &mut batch).unwrap();
+        processor.take(&record, &mut batch).unwrap();
     }
     batch.take().map_or(Vec::new(), |message| serde_json::from_slice(&message.text).unwrap())
 }
@@ -217,7 +217,7 @@ fn parts_that_stand_together_are_one_update_with_the_last_ones_position() {
     assert_eq!(update["after"]["id"], 5);
     assert_eq!(update.get("key_change"), None);
     assert_eq!(update["record_id"], "0000000000000007:00000000/00000002:1:2");
-    let (place, _) = view(PARTITIONS).sealer.open(update["pos"].as_str().unwrap()).unwrap();
+    let (place, _) = context(PARTITIONS).sealer.open(update["pos"].as_str().unwrap()).unwrap();
     assert_eq!(place.offset, 2);
     // Without tombstones it is the same.
     let without = [records[0].clone(), records[2].clone()];

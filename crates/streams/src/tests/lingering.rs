@@ -15,12 +15,12 @@ use super::memory::MemoryLog;
 use super::trails::{TRAIL, envelope, hw, record, row};
 use crate::Streams;
 use crate::position::query::ConnectionRequest;
+use crate::registry::Stream;
 use crate::resource::Resource;
 use crate::resource::qos::QualityOfService;
-use crate::resource::registry::Stream;
 use crate::session::Session;
-use crate::session::frame_writer::Outlet;
-use crate::session::send_loop::Pump;
+use crate::session::frame_writer::FrameWriter;
+use crate::session::send_loop::SendLoop;
 use crate::session::upgrade;
 
 /// A trail whose every fetch brings one record and takes `fetch_time`.
@@ -59,7 +59,7 @@ async fn session(log: Arc<MemoryLog>) -> Session {
 async fn sent(log: &Arc<MemoryLog>) -> Vec<(u128, usize)> {
     let session = session(log.clone()).await;
     let ((server, client), began) = (tokio::io::duplex(1 << 20), Instant::now());
-    tokio::spawn(async move { Pump::new(&session, &Outlet::new(server)).run().await });
+    tokio::spawn(async move { SendLoop::new(&session, &FrameWriter::new(server)).run().await });
     let messages =
         WebSocketStream::from_raw_socket(client, Role::Client, None).await.map(|message| {
             let records: Vec<Value> =

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::trails::TRAIL;
-use crate::pipeline::stream_context::View;
+use crate::pipeline::stream_context::StreamContext;
 use crate::resource::encoding::Encoding;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 
@@ -140,11 +140,11 @@ impl MemoryLog {
         self.away.store(away, Ordering::SeqCst);
     }
 
-    /// The view of a stream `orders` of the trail.
-    pub(crate) fn view(&self, encoding: Encoding) -> View {
+    /// The context of a stream `orders` of the trail.
+    pub(crate) fn context(&self, encoding: Encoding) -> StreamContext {
         let (name, id) = (TRAIL.to_owned(), self.topic_id(TRAIL));
         let topic = TopicDescription { name, id, partitions: 1, internal: false };
-        View::new("orders", &topic, 0, encoding)
+        StreamContext::new("orders", &topic, 0, encoding)
     }
 
     pub(crate) fn set_fetch_time(&self, time: Duration) {

@@ -1,10 +1,10 @@
 //! Tests over a log that lies in memory. Those over the real broker stand in the folder `tests`.
 
 mod access;
-mod audiences;
 mod client;
 mod consumers;
 mod documents;
+mod fanout;
 mod golden;
 mod heartbeats;
 mod history;

@@ -139,7 +139,7 @@ async fn a_stored_stream_that_cannot_be_read_is_refused_alone_until_it_is_delete
     }
 }
 
-async fn refusal(server: &Server, body: Value) -> (Value, String) {
+async fn error(server: &Server, body: Value) -> (Value, String) {
     let (status, answer) = server.send("POST", ORDERS, &body).await;
     assert_eq!(status, 400, "{answer}");
     for part in ["code", "what", "kept", "do"] {
@@ -196,7 +196,7 @@ async fn what_cannot_be_is_refused_by_name() {
             "encoding.json.metaFields.x",
         ),
     ] {
-        let (code, what) = refusal(&server, body.clone()).await;
+        let (code, what) = error(&server, body.clone()).await;
         assert_eq!(code, "configuration_invalid", "{body}");
         assert!(what.contains(attribute), "{body}: {what}");
     }
@@ -211,12 +211,11 @@ async fn what_comes_later_is_refused_and_never_ignored() {
         (json("metaFields", json!({"env": ["HOME"]})), "encoding.json.metaFields.env"),
         (json("metaFields", json!({"tokens": true})), "encoding.json.metaFields.tokens"),
     ] {
-        let (code, what) = refusal(&server, body).await;
+        let (code, what) = error(&server, body).await;
         assert_eq!(code, "not_available_yet");
         assert!(what.contains(attribute), "{what}");
     }
-    let (code, _) =
-        refusal(&server, json!({"source": {"trail": TRAIL}, "rules": [], "x": 1})).await;
+    let (code, _) = error(&server, json!({"source": {"trail": TRAIL}, "rules": [], "x": 1})).await;
     assert_eq!(code, "configuration_invalid");
 }
 
@@ -236,7 +235,7 @@ async fn a_topic_that_is_no_trail_is_refused() {
         ("shop.schema", "trail_undecodable"),
         ("highwater.streams", "trail_internal"),
     ] {
-        let (refused, what) = refusal(&server, json!({"source": {"trail": topic}})).await;
+        let (refused, what) = error(&server, json!({"source": {"trail": topic}})).await;
         assert_eq!(refused, code, "{what}");
     }
     assert_eq!(server.get(ORDERS).await.0, 404);

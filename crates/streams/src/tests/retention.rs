@@ -7,10 +7,10 @@ use serde_json::json;
 use super::client::{Server, log};
 use super::trails::{TRAIL, row};
 use crate::position::query::ConnectionRequest;
+use crate::registry::Progress;
 use crate::resource::qos::QualityOfService;
-use crate::resource::registry::Progress;
+use crate::retention;
 use crate::source::log::Log;
-use crate::source::retention;
 
 fn is_near(value: f64, wanted: f64) -> bool {
     (value / wanted - 1.0).abs() < 0.01

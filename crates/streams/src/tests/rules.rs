@@ -85,8 +85,8 @@ async fn a_position_is_refused_under_other_rules() {
     let first = server.connect("orders").await.data().await;
     let rules = json!({"rules": [{"action": "include", "filter": {"objectNames": ["*"]}}]});
     assert_eq!(server.send("PATCH", "/services/v2/stream/orders", &rules).await.0, 200);
-    let (status, refusal) = server.refused(&format!("orders?begin={}", pos(&first))).await;
-    assert_eq!((status, &refusal["code"]), (409, &json!("contract_changed")));
+    let (status, error) = server.refused(&format!("orders?begin={}", pos(&first))).await;
+    assert_eq!((status, &error["code"]), (409, &json!("contract_changed")));
 }
 
 #[test]

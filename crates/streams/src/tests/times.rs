@@ -63,9 +63,9 @@ async fn a_time_that_retention_may_have_passed_is_refused_or_told_as_a_gap() {
     let log = trail(&[(20, 20), (20, 20), (30, 30)]);
     log.purge(TRAIL, 1);
     let server = Server::with_stream(&log, json!({})).await;
-    let (status, refusal) = server.refused("orders?begin=1970-01-01T00:00:20Z").await;
-    assert_eq!((status, &refusal["code"]), (410, &json!("time_gone")));
-    assert_eq!(refusal["positions"]["oldest"]["time"], "1970-01-01T00:00:20.000000Z");
+    let (status, error) = server.refused("orders?begin=1970-01-01T00:00:20Z").await;
+    assert_eq!((status, &error["code"]), (410, &json!("time_gone")));
+    assert_eq!(error["positions"]["oldest"]["time"], "1970-01-01T00:00:20.000000Z");
     let records = server.backlog("begin=1970-01-01T00:00:20Z&onGone=next").await;
     assert_eq!((&records[0]["op_type"], records.len()), (&json!("GAP"), 3));
     assert_eq!(ids(&server, "1970-01-01T00:00:21Z").await, [3]);

@@ -10,13 +10,13 @@ use uuid::Uuid;
 use super::trails::hw;
 use crate::position::fingerprint::Fingerprint;
 use crate::position::query::{Begin, ConnectionRequest};
-use crate::position::token::{Place, Sealer, TokenFault};
-use crate::resource::config_hash::ContractHash;
+use crate::position::token::{RecordPosition, Sealer, TokenFault};
+use crate::resource::contract::ContractHash;
 use crate::resource::qos::QualityOfService;
 use crate::source::log::TopicPartition;
 
-fn place() -> Place {
-    Place {
+fn place() -> RecordPosition {
+    RecordPosition {
         grants: None,
         vacant: 0,
         offset: 1_234_567,
@@ -26,11 +26,11 @@ fn place() -> Place {
     }
 }
 
-fn marks() -> DedupState {
-    let mut marks = DedupState::default();
-    marks.advance(&hw(0x01A2_B3C8, 4));
-    marks.advance(&Hw { lane: Some("other".to_owned()), part: 2, ..hw(7, 300) });
-    marks
+fn dedup() -> DedupState {
+    let mut dedup = DedupState::default();
+    dedup.advance(&hw(0x01A2_B3C8, 4));
+    dedup.advance(&Hw { lane: Some("other".to_owned()), part: 2, ..hw(7, 300) });
+    dedup
 }
 
 fn sealer() -> Sealer {
@@ -41,15 +41,15 @@ fn sealer() -> Sealer {
 fn the_token_of_a_record_never_changes() {
     // A change of this text makes every stored position invalid.
     assert_eq!(
-        sealer().seal(&place(), &marks()),
+        sealer().seal(&place(), &dedup()),
         "AV-NLG7OhIB8v3BkhlOlyomThUu_RcXPLYva_azuwxNajGuupdhYT5GQslycG8bLA88hFtfdsuk7Mz0-Iy3gGjVYRoBJtFYKF76l-72KRNe3Y64k2OQUSHU2jE2dJ7JCjiSmKZP9FSgSBTVffWRhrA"
     );
-    assert_eq!(sealer().open(&sealer().seal(&place(), &marks())), Ok((place(), marks())));
+    assert_eq!(sealer().open(&sealer().seal(&place(), &dedup())), Ok((place(), dedup())));
 }
 
 #[test]
 fn a_token_of_elsewhere_is_told_apart() {
-    let token = sealer().seal(&place(), &marks());
+    let token = sealer().seal(&place(), &dedup());
     let id = Uuid::from_u128(1);
     let open = |stream, topic, id| {
         Sealer::new(stream, &TopicPartition::first(topic), id).open(&token).unwrap_err()
@@ -61,7 +61,7 @@ fn a_token_of_elsewhere_is_told_apart() {
 
 #[test]
 fn a_flip_of_any_bit_is_damage() {
-    let bytes = URL_SAFE_NO_PAD.decode(sealer().seal(&place(), &marks())).unwrap();
+    let bytes = URL_SAFE_NO_PAD.decode(sealer().seal(&place(), &dedup())).unwrap();
     for at in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
         flipped[at / 8] ^= 1 << (at % 8);
@@ -72,7 +72,7 @@ fn a_flip_of_any_bit_is_damage() {
 
 #[test]
 fn a_change_of_any_character_is_damage() {
-    let token = sealer().seal(&place(), &marks());
+    let token = sealer().seal(&place(), &dedup());
     for at in 0..token.len() {
         for other in ["A", "B", "_", "-", "9", "=", "%", "+", " ", "é"] {
             let mut changed = token.clone();
@@ -86,7 +86,7 @@ fn a_change_of_any_character_is_damage() {
 
 #[test]
 fn a_part_of_a_token_is_damage() {
-    let token = sealer().seal(&place(), &marks());
+    let token = sealer().seal(&place(), &dedup());
     for length in 0..token.len() {
         assert_eq!(sealer().open(&token[..length]), Err(TokenFault::Damaged), "{length}");
         assert_eq!(sealer().open(&token[length + 1..]), Err(TokenFault::Damaged), "{length}");
@@ -99,7 +99,7 @@ fn a_part_of_a_token_is_damage() {
 
 #[test]
 fn a_token_passes_any_number_of_percent_encodings() {
-    let token = sealer().seal(&place(), &marks());
+    let token = sealer().seal(&place(), &dedup());
     assert!(token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)));
 }
 
@@ -107,12 +107,12 @@ fn begin(value: &str) -> Result<Begin, &'static str> {
     let pairs = [("begin".to_owned(), value.to_owned())];
     ConnectionRequest::parse(&pairs, QualityOfService::ExactlyOnce)
         .map(|request| request.begin)
-        .map_err(|refusal| refusal.code)
+        .map_err(|error| error.code)
 }
 
 #[test]
 fn begin_takes_what_it_knows() {
-    let token = sealer().seal(&place(), &marks());
+    let token = sealer().seal(&place(), &dedup());
     assert_eq!(begin("earliest"), Ok(Begin::Earliest));
     assert_eq!(begin("now"), Ok(Begin::Now));
     assert_eq!(begin(&token), Ok(Begin::Position(token.clone())));
@@ -130,7 +130,7 @@ fn parameters_are_known_given_once_and_never_weaken_the_stream() {
     let parse = |query: &[(&str, &str)], default| {
         let pairs: Vec<(String, String)> =
             query.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
-        ConnectionRequest::parse(&pairs, default).map_err(|refusal| refusal.code)
+        ConnectionRequest::parse(&pairs, default).map_err(|error| error.code)
     };
     let exactly = QualityOfService::ExactlyOnce;
     let at_most = QualityOfService::AtMostOnce;
@@ -159,19 +159,19 @@ proptest! {
         generation in any::<u64>(),
         lanes in proptest::collection::vec((".{0,9}", ".{0,40}", any::<u64>(), any::<u32>()), 0..6),
     ) {
-        let place = Place { grants: Some(u64::MAX), vacant: 300,
+        let place = RecordPosition { grants: Some(u64::MAX), vacant: 300,
             offset,
             leader_epoch,
             contract: ContractHash(contract),
             fingerprint: Fingerprint(fingerprint),
         };
-        let mut marks = DedupState::default();
+        let mut dedup = DedupState::default();
         for (lane, position, index, part) in lanes {
             let generation = Generation::from_bits(generation);
-            marks.advance(&Hw { generation, lane: Some(lane), position, index, part, ..hw(0, 0) });
+            dedup.advance(&Hw { generation, lane: Some(lane), position, index, part, ..hw(0, 0) });
         }
-        let token = sealer().seal(&place, &marks);
-        prop_assert_eq!(sealer().open(&token), Ok((place, marks)));
+        let token = sealer().seal(&place, &dedup);
+        prop_assert_eq!(sealer().open(&token), Ok((place, dedup)));
     }
 
     #[test]

@@ -5,7 +5,6 @@ use std::fmt;
 use sha2::{Digest, Sha256};
 
 use super::encoding::Encoding;
-use crate::position::fingerprint::first;
 
 /// Hash of a contract. A position is bound to it: the same offset under another contract is
 /// another record.
@@ -32,4 +31,11 @@ impl fmt::Display for ContractHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
+}
+
+/// The first `N` bytes of a hash.
+pub(crate) fn first<const N: usize>(hash: &[u8]) -> [u8; N] {
+    let mut out = [0; N];
+    out.iter_mut().zip(hash).for_each(|(to, from)| *to = *from);
+    out
 }

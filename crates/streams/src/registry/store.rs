@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_kafka::{Fetched, KafkaError, NewTopic, OffsetSpec, ReadRecord};
+use highwater_kafka::{Fetched, KafkaError, NewTopic, ReadRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::registry::Stream;
+use super::Stream;
+use crate::api_error::ApiError;
 use crate::error::StreamsError;
 use crate::resource::Resource;
+use crate::resource::fields::Problem;
 use crate::source::log::{Log, TopicPartition};
 
 /// Version of the stored form.
@@ -30,6 +32,25 @@ pub(crate) struct Unreadable {
     pub(crate) offset: i64,
     /// What is wrong.
     pub(crate) detail: String,
+}
+
+impl Unreadable {
+    /// Returns the error for requests that name this stream.
+    pub(crate) fn error(&self) -> ApiError {
+        let Self { stream, topic, offset, detail } = self;
+        ApiError::conflict(
+            "stream_unreadable",
+            format!(
+                "stream {stream} cannot be read as it is stored in topic {topic} at offset \
+                 {offset}: {detail}"
+            ),
+            format!(
+                "start the release that wrote it, or delete it with `highwater stream delete \
+                 {stream}` and make it anew"
+            ),
+        )
+        .keeping("the stored stream, unchanged, and everything in the log")
+    }
 }
 
 /// What the topic of state holds.
@@ -54,12 +75,6 @@ pub(crate) async fn restore(log: &dyn Log, topic: &str) -> Result<Restored, Stre
     };
     log.create_topic(&new).await.map_err(failed)?;
     read(log, topic).await.map_err(failed)
-}
-
-/// Where the topic ends: it is another offset after each change.
-pub(crate) async fn end(log: &dyn Log, topic: &str) -> Result<i64, KafkaError> {
-    let end = log.list_offset(&TopicPartition::first(topic), OffsetSpec::Latest).await?;
-    Ok(end.map_or(0, |end| end.offset))
 }
 
 /// The streams that the topic holds.
@@ -88,9 +103,8 @@ async fn read_newest(
 ) -> Result<BTreeMap<String, ReadRecord>, KafkaError> {
     const AT_ONCE: u32 = 1 << 20;
     let at = TopicPartition::first(topic);
-    let end = end(log, topic).await?;
-    let start = log.list_offset(&at, OffsetSpec::Earliest).await?;
-    let mut next = start.map_or(0, |start| start.offset);
+    let end = log.end_offset(&at).await?;
+    let mut next = log.start_offset(&at).await?;
     let mut newest = BTreeMap::new();
     while next < end {
         let Fetched { records, next_offset, watermarks } = log.fetch(&at, next, AT_ONCE).await?;
@@ -122,13 +136,7 @@ pub(crate) fn parse(record: &ReadRecord) -> Result<Resource, String> {
     if stored.v > VERSION {
         return Err(format!("it has version {}, this release reads up to {VERSION}", stored.v));
     }
-    Resource::parse(&stored.stream).map_err(|problems| {
-        problems
-            .iter()
-            .map(|problem| format!("{} {}", problem.attribute, problem.message))
-            .collect::<Vec<_>>()
-            .join("; ")
-    })
+    Resource::parse(&stored.stream).map_err(|problems| Problem::summary(&problems))
 }
 
 /// Stores a stream; returns once it is safe.

@@ -1,4 +1,9 @@
-//! The streams that exist and the connections to them.
+//! The existing streams and their connections, the topic that stores them, and the leases of named
+//! consumers. Uses `fanout` and the folders below it.
+
+pub(crate) mod lease;
+pub(crate) mod store;
+pub(crate) mod validate_topic;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,14 +15,14 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::qos::QualityOfService;
-use super::store::{Restored, Unreadable};
-use crate::api::error::Refusal;
+use crate::api_error::ApiError;
 use crate::config::Limits;
-use crate::fanout::group::{Audience, Terms};
-use crate::format::time;
+use crate::fanout::group::{FanoutGroup, Terms};
 use crate::position::query::ConnectionRequest;
 use crate::resource::Resource;
+use crate::resource::qos::QualityOfService;
+use crate::time;
+use store::{Restored, Unreadable};
 
 /// What the connections of a stream are told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +43,7 @@ pub(crate) struct Stream {
     pub(crate) resource: Resource,
     notice: watch::Sender<Notice>,
     sessions: Mutex<BTreeMap<u64, Arc<SessionStatus>>>,
-    audiences: Mutex<Vec<Weak<Audience>>>,
+    groups: Mutex<Vec<Weak<FanoutGroup>>>,
 }
 
 /// What one connection has done; read by the status endpoint.
@@ -100,7 +105,7 @@ impl Stream {
             resource,
             notice: watch::Sender::new(Notice::Open),
             sessions: Mutex::default(),
-            audiences: Mutex::default(),
+            groups: Mutex::default(),
         })
     }
 
@@ -112,15 +117,15 @@ impl Stream {
         self.sessions.lock().values().cloned().collect()
     }
 
-    /// The audience of these terms; a new one where nobody has them.
-    pub(crate) fn audience(&self, terms: Terms) -> Arc<Audience> {
-        let mut all = self.audiences.lock();
-        all.retain(|audience| audience.strong_count() > 0);
-        let found = all.iter().filter_map(Weak::upgrade).find(|audience| audience.terms == terms);
+    /// The fan-out group of these terms; a new one where nobody has them.
+    pub(crate) fn group(&self, terms: Terms) -> Arc<FanoutGroup> {
+        let mut all = self.groups.lock();
+        all.retain(|group| group.strong_count() > 0);
+        let found = all.iter().filter_map(Weak::upgrade).find(|group| group.terms == terms);
         found.unwrap_or_else(|| {
-            let audience = Audience::new(terms);
-            all.push(Arc::downgrade(&audience));
-            audience
+            let group = FanoutGroup::new(terms);
+            all.push(Arc::downgrade(&group));
+            group
         })
     }
 
@@ -169,18 +174,18 @@ impl Registry {
 
     /// # Errors
     /// When there is no such stream, or it cannot be read.
-    pub(crate) fn get(&self, name: &str) -> Result<Arc<Stream>, Refusal> {
+    pub(crate) fn get(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
         if let Some(unreadable) = self.unreadable.read().get(name) {
-            return Err(Refusal::stream_unreadable(unreadable));
+            return Err(unreadable.error());
         }
-        self.streams.read().get(name).cloned().ok_or_else(|| Refusal::not_found(name))
+        self.streams.read().get(name).cloned().ok_or_else(|| ApiError::not_found(name))
     }
 
     /// Whether a stream of this name is stored, be it readable or not.
     ///
     /// # Errors
     /// When there is none.
-    pub(crate) fn known(&self, name: &str) -> Result<(), Refusal> {
+    pub(crate) fn known(&self, name: &str) -> Result<(), ApiError> {
         let known = self.unreadable.read().contains_key(name);
         if known { Ok(()) } else { self.get(name).map(drop) }
     }
@@ -243,7 +248,7 @@ impl Registry {
         self: &Arc<Self>,
         stream: &Arc<Stream>,
         request: &ConnectionRequest,
-    ) -> Result<Admission, Refusal> {
+    ) -> Result<Admission, ApiError> {
         if *stream.notice.borrow() == Notice::Stopping {
             return Err(stopping());
         }
@@ -270,8 +275,8 @@ impl Registry {
     }
 }
 
-fn stopping() -> Refusal {
-    Refusal::new(
+fn stopping() -> ApiError {
+    ApiError::new(
         StatusCode::SERVICE_UNAVAILABLE,
         "server_stopping",
         "the server is stopping",
@@ -279,8 +284,8 @@ fn stopping() -> Refusal {
     )
 }
 
-fn too_many(stream: &str, limits: &Limits) -> Refusal {
-    Refusal::new(
+fn too_many(stream: &str, limits: &Limits) -> ApiError {
+    ApiError::new(
         StatusCode::TOO_MANY_REQUESTS,
         "too_many_connections",
         format!("stream {stream} has no free connection: {} may be open in all", limits.sessions),

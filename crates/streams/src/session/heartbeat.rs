@@ -8,10 +8,10 @@ use highwater_kafka::Watermarks;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::time;
 use crate::fanout::chunk::Reading;
-use crate::fanout::log_status::Survey;
+use crate::fanout::log_status::LogStatus;
 use crate::resource::metafields::Meta;
+use crate::time;
 
 /// The heartbeats of one connection.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Heartbeats {
         }
     }
 
-    pub(crate) const fn due(&self) -> Instant {
+    pub(super) const fn due(&self) -> Instant {
         self.due
     }
 
@@ -57,20 +57,20 @@ pub(crate) fn record(
     op_type: &str,
     reading: &Reading,
     edges: Watermarks,
-    survey: &Survey,
+    status: &LogStatus,
 ) -> Value {
-    let name = |meta| reading.feed.encoding().meta_fields.name_or_default(meta);
+    let name = |meta| reading.processor.encoding().meta_fields.name_or_default(meta);
     let mut record = json!({
         name(Meta::OpType): op_type,
         "time": time::now(),
         "lag": (edges.last_stable - reading.cursor.next()).max(0).to_string(),
         "held_back": (edges.high_watermark - edges.last_stable).max(0).to_string(),
-        "held_by": survey.held_by,
-        "oldest": survey.oldest,
-        "capture": survey.capture,
+        "held_by": status.held_by,
+        "oldest": status.oldest,
+        "capture": status.capture,
     });
-    let (view, next) = (reading.feed.view(), reading.cursor.next());
-    if let Some(pos) = reading.pos.as_ref().and_then(|pos| view.pos_up_to(pos, next)) {
+    let (context, next) = (reading.processor.context(), reading.cursor.next());
+    if let Some(pos) = reading.pos.as_ref().and_then(|pos| context.pos_up_to(pos, next)) {
         record[name(Meta::Pos)] = json!(pos);
     }
     record

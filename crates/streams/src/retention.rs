@@ -9,9 +9,9 @@ use jiff::Timestamp;
 use metrics::gauge;
 use serde::{Deserialize, Serialize};
 
-use super::log::{Log, TopicPartition, first_record};
-use crate::resource::registry::Stream;
+use crate::registry::Stream;
 use crate::service::Service;
+use crate::source::log::{Log, TopicPartition, first_record};
 
 const MEASURE_EVERY: Duration = Duration::from_secs(15);
 
@@ -105,7 +105,7 @@ pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], Kafk
         return Ok([0.0; 2]);
     };
     let start = log.start_offset(&source).await?;
-    let end = log.list_offset(&source, OffsetSpec::Latest).await?.map_or(0, |it| it.offset);
+    let end = log.end_offset(&source).await?;
     let (seconds, limits) =
         (age(log, &source, next.max(start)).await?, limits(log, &source.topic).await?);
     let by_age = limits.limit_seconds.map_or(0.0, |limit| seconds / limit);

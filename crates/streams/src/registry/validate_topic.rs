@@ -1,9 +1,9 @@
 //! Whether a topic can be streamed, asked when a stream is made.
 
 use axum::http::StatusCode;
-use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord};
+use highwater_kafka::{KafkaError, ReadRecord};
 
-use crate::api::error::Refusal;
+use crate::api_error::ApiError;
 use crate::resource::Resource;
 use crate::source::log::{Log, TopicPartition, decode};
 
@@ -11,7 +11,7 @@ use crate::source::log::{Log, TopicPartition, decode};
 ///
 /// # Errors
 /// What is wrong with it, or that the log cannot be asked.
-pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), Refusal> {
+pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), ApiError> {
     let source = resource.source();
     let topic = &source.topic;
     if topic.starts_with("highwater.") || topic.starts_with("__") {
@@ -21,7 +21,7 @@ pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), Refu
             "name a topic that a connector writes: its topic.prefix, or one of a table",
         ));
     }
-    let described = log.topic(topic).await.map_err(|error| Refusal::log_unavailable(&error))?;
+    let described = log.topic(topic).await?;
     let described = described.ok_or_else(|| {
         refused(
             "trail_missing",
@@ -34,7 +34,7 @@ pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), Refu
 }
 
 /// A stream reads one partition, and which one is never guessed.
-fn check_partition(resource: &Resource, partitions: i32) -> Result<(), Refusal> {
+fn check_partition(resource: &Resource, partitions: i32) -> Result<(), ApiError> {
     let TopicPartition { topic, partition } = resource.source();
     let last = partitions - 1;
     if partition > last {
@@ -59,8 +59,8 @@ fn check_partition(resource: &Resource, partitions: i32) -> Result<(), Refusal> 
     Ok(())
 }
 
-async fn check_records(log: &dyn Log, source: &TopicPartition) -> Result<(), Refusal> {
-    let ends = ends(log, source).await.map_err(|error| Refusal::log_unavailable(&error))?;
+async fn check_records(log: &dyn Log, source: &TopicPartition) -> Result<(), ApiError> {
+    let ends = ends(log, source).await?;
     match ends.iter().find_map(|record| decode(record).err()) {
         None => Ok(()),
         Some(error) => Err(refused(
@@ -74,8 +74,8 @@ async fn check_records(log: &dyn Log, source: &TopicPartition) -> Result<(), Ref
 
 /// The first and the last record; neither when the topic is empty.
 async fn ends(log: &dyn Log, at: &TopicPartition) -> Result<Vec<ReadRecord>, KafkaError> {
-    let start = log.list_offset(at, OffsetSpec::Earliest).await?.map_or(0, |found| found.offset);
-    let end = log.list_offset(at, OffsetSpec::Latest).await?.map_or(0, |found| found.offset);
+    let start = log.start_offset(at).await?;
+    let end = log.end_offset(at).await?;
     let mut records = Vec::new();
     for offset in [start, end - 1] {
         if (start..end).contains(&offset) {
@@ -85,7 +85,7 @@ async fn ends(log: &dyn Log, at: &TopicPartition) -> Result<Vec<ReadRecord>, Kaf
     Ok(records)
 }
 
-fn refused(code: &'static str, what: String, remedy: impl Into<String>) -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, code, what, remedy)
+fn refused(code: &'static str, what: String, remedy: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, code, what, remedy)
         .keeping("everything: no stream was made or changed")
 }

@@ -3,49 +3,42 @@
 use highwater_connector::TableDescription;
 use serde_json::{Map, Value, json};
 
-use super::schema;
-use crate::pipeline::stream_context::View;
+use super::start::Beginning;
+use crate::format::schema;
+use crate::pipeline::stream_context::StreamContext;
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
-/// Where a connection begins, for the client to see.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Beginning {
-    /// `earliest`, `now`, `time` or `pos`.
-    pub(crate) requested: &'static str,
-    /// Offset of the first record that may be sent.
-    pub(crate) offset: i64,
-}
-
 /// What a connection sends before any data.
-pub(crate) fn preamble(view: &View, begin: &Beginning) -> Vec<Value> {
-    let encoding = &view.encoding;
+pub(crate) fn preamble(context: &StreamContext, begin: &Beginning) -> Vec<Value> {
+    let encoding = &context.encoding;
     let schemas =
-        encoding.include_json_schema_record.then(|| schema::preamble(&view.stream, encoding));
-    let metadata = encoding.include_stream_metadata_record.then(|| stream(view, begin));
+        encoding.include_json_schema_record.then(|| schema::preamble(&context.stream, encoding));
+    let metadata = encoding.include_stream_metadata_record.then(|| stream(context, begin));
     schemas.into_iter().flatten().chain(metadata).collect()
 }
 
 /// What it sends before the first row of a version of a table.
-pub(crate) fn table(view: &View, table: &TableDescription) -> Vec<Value> {
-    let encoding = &view.encoding;
-    let schema =
-        encoding.include_json_schema_record.then(|| schema::table(&view.stream, encoding, table));
+pub(crate) fn table(context: &StreamContext, table: &TableDescription) -> Vec<Value> {
+    let encoding = &context.encoding;
+    let schema = encoding
+        .include_json_schema_record
+        .then(|| schema::table(&context.stream, encoding, table));
     let metadata = encoding.include_object_metadata_records.then(|| object(encoding, table));
     schema.into_iter().chain(metadata).collect()
 }
 
 /// Says who produces the stream, from what, and where delivery begins.
-pub(crate) fn stream(view: &View, begin: &Beginning) -> Value {
-    let View { source, topic_id, encoding, .. } = view;
+pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
+    let StreamContext { source, topic_id, encoding, .. } = context;
     let mut file = json!({"file": source.topic, "topic_id": topic_id.to_string()});
-    if view.partitions > 1 {
+    if context.partitions > 1 {
         file["partition"] = json!(source.partition);
     }
     json!({
         encoding.meta_fields.name_or_default(Meta::OpType): "STREAM_METADATA",
         "producer": {"name": "highwater", "version": env!("CARGO_PKG_VERSION")},
-        "contract": view.contract.to_string(),
+        "contract": context.contract.to_string(),
         "source": file,
         "begin": {"requested": begin.requested, "offset": begin.offset.to_string()},
     })

@@ -7,19 +7,19 @@ use axum::http::StatusCode;
 use highwater_cdc::decode::DedupState;
 use highwater_kafka::{KafkaError, ListedOffset, OffsetSpec, ReadRecord, Watermarks};
 use jiff::Timestamp;
+use serde_json::json;
 use tokio::sync::{Semaphore, watch};
 
-use super::query::{Begin, ConnectionRequest};
-use super::resume::{self, Decision, Epoch, Facts, Found};
-use super::time_lookup::{self, Lookup};
-use super::token::{Place, TokenFault};
-use crate::api::bounds::{self, Bounds};
-use crate::api::error::Refusal;
+use crate::api_error::ApiError;
 use crate::config::Limits;
 use crate::format::gap::Gap;
-use crate::format::metadata::Beginning;
-use crate::pipeline::stream_context::View;
+use crate::pipeline::bounds::{self, Bounds};
+use crate::pipeline::stream_context::StreamContext;
 use crate::pipeline::transaction::Transactions;
+use crate::position::query::{Begin, ConnectionRequest};
+use crate::position::resume::{self, Decision, Epoch, Facts, Found};
+use crate::position::time_lookup::{self, Lookup};
+use crate::position::token::{RecordPosition, TokenFault};
 use crate::resource::qos::OnGone;
 use crate::source::cursor::LastRead;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
@@ -27,11 +27,20 @@ use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
 /// Questions that one decision takes, at most: two, asked again after a purge and after a wait.
 const MOST_QUESTIONS: usize = 12;
 
+/// Where a connection begins, for the client to see.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Beginning {
+    /// `earliest`, `now`, `time` or `pos`.
+    pub(crate) requested: &'static str,
+    /// Offset of the first record that may be sent.
+    pub(crate) offset: i64,
+}
+
 /// Where a connection begins and what it knows there.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Start {
     pub(crate) begin: Beginning,
-    pub(crate) marks: DedupState,
+    pub(crate) dedup: DedupState,
     /// The record before, if there is one.
     pub(crate) last: Option<LastRead>,
     /// A position that begins here, too.
@@ -49,7 +58,7 @@ impl Start {
     fn new(requested: &'static str, offset: i64) -> Self {
         Self {
             begin: Beginning { requested, offset },
-            marks: DedupState::default(),
+            dedup: DedupState::default(),
             last: None,
             pos: None,
             gap: None,
@@ -61,9 +70,9 @@ impl Start {
 }
 
 /// Opens one connection to a trail.
-pub(crate) struct Opening<'a> {
+pub(crate) struct StartResolver<'a> {
     pub(crate) log: &'a Arc<dyn Log>,
-    pub(crate) view: &'a View,
+    pub(crate) context: &'a StreamContext,
     pub(crate) limits: &'a Limits,
     scans: &'a Semaphore,
     edges: watch::Receiver<Watermarks>,
@@ -71,22 +80,23 @@ pub(crate) struct Opening<'a> {
     end: i64,
 }
 
-impl<'a> Opening<'a> {
+impl<'a> StartResolver<'a> {
     pub(crate) async fn new(
         log: &'a Arc<dyn Log>,
-        view: &'a View,
+        context: &'a StreamContext,
         limits: &'a Limits,
         scans: &'a Semaphore,
-    ) -> Result<Self, Refusal> {
-        let edges = log.watch(&view.source).await.map_err(|error| unavailable(view, &error))?;
-        Ok(Self { log, view, limits, scans, edges, end: 0 })
+    ) -> Result<Self, ApiError> {
+        let edges =
+            log.watch(&context.source).await.map_err(|error| unavailable(context, error))?;
+        Ok(Self { log, context, limits, scans, edges, end: 0 })
     }
 
     /// Decides where the connection begins.
     ///
     /// # Errors
     /// Everything that can be refused.
-    pub(crate) async fn start(&mut self, request: &ConnectionRequest) -> Result<Start, Refusal> {
+    pub(crate) async fn start(&mut self, request: &ConnectionRequest) -> Result<Start, ApiError> {
         let start = match &request.begin {
             Begin::Earliest => Ok(Start::new("earliest", self.asked_edges().await?.log_start)),
             Begin::Now => self.now().await,
@@ -94,8 +104,9 @@ impl<'a> Opening<'a> {
             Begin::Position(token) => self.resume(token, request.on_gone).await,
         };
         match start {
-            Err(refusal) if matches!(refusal.status, StatusCode::CONFLICT | StatusCode::GONE) => {
-                Err(refusal.with_positions(self.bounds().await))
+            Err(error) if matches!(error.status, StatusCode::CONFLICT | StatusCode::GONE) => {
+                let positions = self.bounds().await.map(|bounds| Box::new(json!(bounds)));
+                Err(ApiError { positions, ..error })
             }
             decided => decided.map(|start| Start { end: self.end, ..start }),
         }
@@ -106,23 +117,23 @@ impl<'a> Opening<'a> {
         *self.edges.borrow_and_update()
     }
 
-    async fn now(&mut self) -> Result<Start, Refusal> {
+    async fn now(&mut self) -> Result<Start, ApiError> {
         // The semaphore is never closed.
         let _place = self.scans.acquire().await.ok();
         let edges = self.asked_edges().await?;
         self.behind("now", edges).await
     }
 
-    async fn at(&mut self, time: Timestamp, on_gone: OnGone) -> Result<Start, Refusal> {
+    async fn at(&mut self, time: Timestamp, on_gone: OnGone) -> Result<Start, ApiError> {
         let _place = self.scans.acquire().await.ok();
         let (edges, slack) = (self.asked_edges().await?, self.limits.lookup_slack);
         let found =
-            time_lookup::by_time(self.log.as_ref(), &self.view.source, edges, time, slack).await;
-        match found.map_err(|error| self.unavailable(&error))? {
+            time_lookup::by_time(self.log.as_ref(), &self.context.source, edges, time, slack).await;
+        match found.map_err(|error| self.unavailable(error))? {
             Lookup::At(last_stable) => {
                 self.behind("time", Watermarks { last_stable, ..edges }).await
             }
-            Lookup::Gone if on_gone == OnGone::Fail => Err(time_gone(&self.view.stream, time)),
+            Lookup::Gone if on_gone == OnGone::Fail => Err(time_gone(&self.context.stream, time)),
             Lookup::Gone => {
                 let gap = Some(Gap::Purged { after: -1, until: edges.log_start });
                 Ok(Start { gap, ..Start::new("time", edges.log_start) })
@@ -132,26 +143,25 @@ impl<'a> Opening<'a> {
 
     /// Behind what lies within the edges, knowing the marks there, so that a re-append of something
     /// older is recognised.
-    async fn behind(&self, requested: &'static str, edges: Watermarks) -> Result<Start, Refusal> {
-        let scanned = bounds::scan(self.log.as_ref(), self.view, edges, self.limits.look_back);
-        let (marks, transactions, last) =
-            scanned.await.map_err(|error| self.unavailable(&error))?;
+    async fn behind(&self, requested: &'static str, edges: Watermarks) -> Result<Start, ApiError> {
+        let scanned = bounds::scan(self.log.as_ref(), self.context, edges, self.limits.look_back);
+        let (dedup, transactions, last) = scanned.await.map_err(|error| self.unavailable(error))?;
         // Who resumed inside of a transaction would not be told that it lacks the beginning.
         let between = last.as_ref().filter(|_| transactions.have_ended());
-        let pos = between.and_then(|last| self.view.pos_behind(last, &marks));
+        let pos = between.and_then(|last| self.context.pos_behind(last, &dedup));
         let last =
             last.map(|ReadRecord { offset, leader_epoch, .. }| LastRead { offset, leader_epoch });
-        Ok(Start { marks, last, pos, transactions, ..Start::new(requested, edges.last_stable) })
+        Ok(Start { dedup, last, pos, transactions, ..Start::new(requested, edges.last_stable) })
     }
 
-    async fn resume(&mut self, token: &str, on_gone: OnGone) -> Result<Start, Refusal> {
-        let View { stream, source, contract, sealer, .. } = self.view;
+    async fn resume(&mut self, token: &str, on_gone: OnGone) -> Result<Start, ApiError> {
+        let StreamContext { stream, source, contract, sealer, .. } = self.context;
         let opened = sealer.open(token).map_err(|fault| token_refused(stream, source, fault));
-        let (place, marks) = opened?;
+        let (place, dedup) = opened?;
         if place.contract != *contract {
             return Err(contract_changed(stream));
         }
-        let lacks_grant = !self.view.has_grants_of(&place);
+        let lacks_grant = !self.context.has_grants_of(&place);
         if lacks_grant && on_gone == OnGone::Fail {
             return Err(grant_withdrawn(stream));
         }
@@ -160,10 +170,10 @@ impl<'a> Opening<'a> {
         match (decision, on_gone) {
             (Decision::Resume(next), _) => {
                 let pos = (!lacks_grant).then(|| token.to_owned());
-                Ok(Start { marks, last, pos, lacks_grant, ..Start::new("pos", next) })
+                Ok(Start { dedup, last, pos, lacks_grant, ..Start::new("pos", next) })
             }
             (Decision::Gone, OnGone::Next) => {
-                Ok(Start { marks, lacks_grant, ..self.behind_gap(&place).await? })
+                Ok(Start { dedup, lacks_grant, ..self.behind_gap(&place).await? })
             }
             (Decision::Gone, OnGone::Earliest) => {
                 Ok(Start { lacks_grant, ..self.behind_gap(&place).await? })
@@ -180,17 +190,17 @@ impl<'a> Opening<'a> {
     async fn bounds(&mut self) -> Option<Bounds> {
         let edges = self.asked_edges().await.ok()?;
         let _place = self.scans.acquire().await.ok()?;
-        bounds::read(self.log.as_ref(), self.view, edges, self.limits.look_back).await.ok()
+        bounds::read(self.log.as_ref(), self.context, edges, self.limits.look_back).await.ok()
     }
 
-    async fn behind_gap(&mut self, place: &Place) -> Result<Start, Refusal> {
+    async fn behind_gap(&mut self, place: &RecordPosition) -> Result<Start, ApiError> {
         let until = self.asked_edges().await?.log_start;
         let gap = Some(Gap::Purged { after: place.offset, until });
         Ok(Start { gap, ..Start::new("pos", until) })
     }
 
     /// Asks the log until the decision stands.
-    async fn decide(&mut self, place: &Place) -> Result<Decision, Refusal> {
+    async fn decide(&mut self, place: &RecordPosition) -> Result<Decision, ApiError> {
         let mut facts = Facts { edges: self.asked_edges().await?, ..Facts::default() };
         for _ in 0..MOST_QUESTIONS {
             match resume::decide(place, &facts) {
@@ -207,29 +217,29 @@ impl<'a> Opening<'a> {
                 decision => return Ok(decision),
             }
         }
-        Err(self.unavailable(&KafkaError::Malformed {
-            what: format!("the edges of {}", self.view.source),
+        Err(self.unavailable(KafkaError::Malformed {
+            what: format!("the edges of {}", self.context.source),
             detail: "they contradict what can be fetched".to_owned(),
         }))
     }
 
     /// What stands at the position's offset; `None` when the offset is not in the log any more.
-    async fn found(&self, place: &Place) -> Result<Option<Found>, Refusal> {
-        let fetched = match self.log.fetch(&self.view.source, place.offset, 1).await {
+    async fn found(&self, place: &RecordPosition) -> Result<Option<Found>, ApiError> {
+        let fetched = match self.log.fetch(&self.context.source, place.offset, 1).await {
             Err(error) if error.code() == Some(OFFSET_OUT_OF_RANGE) => return Ok(None),
-            other => other.map_err(|error| self.unavailable(&error))?,
+            other => other.map_err(|error| self.unavailable(error))?,
         };
         let record = fetched.records.first().filter(|record| record.offset == place.offset);
         Ok(Some(match record {
             None => Found::Nothing,
             Some(record) => Found::Record(
-                decode(record).ok().map(|change| self.view.fingerprint(record, &change)),
+                decode(record).ok().map(|change| self.context.fingerprint(record, &change)),
             ),
         }))
     }
 
     /// The edges by question, not by watch, which may lag a moment behind.
-    async fn asked_edges(&mut self) -> Result<Watermarks, Refusal> {
+    async fn asked_edges(&mut self) -> Result<Watermarks, ApiError> {
         let edges = self.edges();
         let earliest = self.listed(OffsetSpec::Earliest).await?;
         let latest = self.listed(OffsetSpec::Latest).await?;
@@ -240,39 +250,39 @@ impl<'a> Opening<'a> {
         Ok(Watermarks { log_start, high_watermark, last_stable })
     }
 
-    async fn listed(&self, spec: OffsetSpec) -> Result<Option<ListedOffset>, Refusal> {
-        let listed = self.log.list_offset(&self.view.source, spec).await;
-        listed.map_err(|error| self.unavailable(&error))
+    async fn listed(&self, spec: OffsetSpec) -> Result<Option<ListedOffset>, ApiError> {
+        let listed = self.log.list_offset(&self.context.source, spec).await;
+        listed.map_err(|error| self.unavailable(error))
     }
 
-    async fn epoch(&self, place: &Place) -> Result<Epoch, Refusal> {
-        let end = self.log.epoch_end(&self.view.source, place.leader_epoch).await;
-        let end = end.map_err(|error| self.unavailable(&error))?;
+    async fn epoch(&self, place: &RecordPosition) -> Result<Epoch, ApiError> {
+        let end = self.log.epoch_end(&self.context.source, place.leader_epoch).await;
+        let end = end.map_err(|error| self.unavailable(error))?;
         let latest = self.listed(OffsetSpec::Latest).await?;
         Ok(Epoch { end, current: latest.and_then(|latest| latest.leader_epoch) })
     }
 
     /// Waits for the log to come past the position.
-    async fn hold(&mut self, place: &Place, time: Duration) {
+    async fn hold(&mut self, place: &RecordPosition, time: Duration) {
         let passed = self.edges.wait_for(|edges| edges.last_stable > place.offset);
         // Whether it came or not is read off the edges afterwards.
         let _ = tokio::time::timeout(time, passed).await;
     }
 
-    fn unavailable(&self, error: &KafkaError) -> Refusal {
-        unavailable(self.view, error)
+    fn unavailable(&self, error: KafkaError) -> ApiError {
+        unavailable(self.context, error)
     }
 }
 
-fn unavailable(view: &View, error: &KafkaError) -> Refusal {
+fn unavailable(context: &StreamContext, error: KafkaError) -> ApiError {
     match error {
-        KafkaError::UnknownPartition { .. } => Refusal::trail_missing(&view.source.topic),
-        error => Refusal::log_unavailable(error),
+        KafkaError::UnknownPartition { .. } => ApiError::trail_missing(&context.source.topic),
+        error => error.into(),
     }
 }
 
-fn time_gone(stream: &str, time: Timestamp) -> Refusal {
-    Refusal::new(
+fn time_gone(stream: &str, time: Timestamp) -> ApiError {
+    ApiError::new(
         StatusCode::GONE,
         "time_gone",
         format!(
@@ -282,8 +292,8 @@ fn time_gone(stream: &str, time: Timestamp) -> Refusal {
     )
 }
 
-fn grant_withdrawn(stream: &str) -> Refusal {
-    Refusal::conflict(
+fn grant_withdrawn(stream: &str) -> ApiError {
+    ApiError::conflict(
         "grant_withdrawn",
         format!(
             "the position was given out under grants for stream {stream} that the user does not have"
@@ -292,8 +302,8 @@ fn grant_withdrawn(stream: &str) -> Refusal {
     )
 }
 
-fn contract_changed(stream: &str) -> Refusal {
-    Refusal::conflict(
+fn contract_changed(stream: &str) -> ApiError {
+    ApiError::conflict(
         "contract_changed",
         format!(
             "the position was given out before encoding, rules or masks of stream {stream} were changed"
@@ -302,30 +312,30 @@ fn contract_changed(stream: &str) -> Refusal {
     )
 }
 
-fn token_refused(stream: &str, source: &TopicPartition, fault: TokenFault) -> Refusal {
+fn token_refused(stream: &str, source: &TopicPartition, fault: TokenFault) -> ApiError {
     const AGAIN: &str = "give back the pos exactly as it was received";
     match fault {
-        TokenFault::Damaged => Refusal::conflict(
+        TokenFault::Damaged => ApiError::conflict(
             "position_damaged",
             "the position is damaged: it is not one that was given out",
             AGAIN,
         ),
-        TokenFault::Version(version) => Refusal::conflict(
+        TokenFault::Version(version) => ApiError::conflict(
             "position_version",
             format!("the position has version {version}, which this release cannot read"),
             "connect to a server of the release that gave it out, or begin at earliest or now",
         ),
-        TokenFault::OtherStream => Refusal::conflict(
+        TokenFault::OtherStream => ApiError::conflict(
             "wrong_stream",
             format!("the position was given out by another stream than {stream}"),
             "use it with the stream that it came from",
         ),
-        TokenFault::OtherTopic => Refusal::conflict(
+        TokenFault::OtherTopic => ApiError::conflict(
             "wrong_topic",
             format!("the position was given out when {stream} read another topic than {source}"),
             "bring the old source back by PATCH, or begin at earliest or now and reconcile",
         ),
-        TokenFault::TopicRemade => Refusal::conflict(
+        TokenFault::TopicRemade => ApiError::conflict(
             "history_changed",
             format!(
                 "the topic {} was deleted and made anew since the position was given out",
@@ -336,10 +346,15 @@ fn token_refused(stream: &str, source: &TopicPartition, fault: TokenFault) -> Re
     }
 }
 
-fn position_refused(stream: &str, place: &Place, decision: Decision, edges: Watermarks) -> Refusal {
+fn position_refused(
+    stream: &str,
+    place: &RecordPosition,
+    decision: Decision,
+    edges: Watermarks,
+) -> ApiError {
     let offset = place.offset;
     match decision {
-        Decision::Gone => Refusal::new(
+        Decision::Gone => ApiError::new(
             StatusCode::GONE,
             "position_gone",
             format!(
@@ -349,7 +364,7 @@ fn position_refused(stream: &str, place: &Place, decision: Decision, edges: Wate
             ),
             "reconcile, then begin at earliest; or add onGone=next to go on behind the gap",
         ),
-        Decision::AheadOfLog => Refusal::conflict(
+        Decision::AheadOfLog => ApiError::conflict(
             "ahead_of_log",
             format!(
                 "the position is at offset {offset} and the log of stream {stream} ends at {}",
@@ -357,7 +372,7 @@ fn position_refused(stream: &str, place: &Place, decision: Decision, edges: Wate
             ),
             "try again once the log has caught up; if it was restored, reconcile and begin anew",
         ),
-        _ => Refusal::conflict(
+        _ => ApiError::conflict(
             "history_changed",
             format!(
                 "the log of stream {stream} no longer holds what the position was given for at \

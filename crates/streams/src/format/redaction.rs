@@ -10,13 +10,13 @@ use crate::resource::masks::Mask;
 
 /// See the module; by default it hides nothing.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Screen {
+pub(crate) struct Redaction {
     /// `None` where no grant is needed.
     pub(crate) sight: Option<Sight>,
     pub(crate) masks: Vec<Mask>,
 }
 
-impl Screen {
+impl Redaction {
     /// The text of DDL may hold values of any column, so it takes the whole table.
     pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
         self.sight.as_ref().is_none_or(|sight| match change.qualified_table() {
@@ -26,19 +26,19 @@ impl Screen {
     }
 
     /// Whether a column of the table may be withheld or masked.
-    pub(crate) fn covers(&self, table: Option<&str>) -> bool {
+    pub(super) fn covers(&self, table: Option<&str>) -> bool {
         self.sight.as_ref().is_some_and(|sight| !sight.has_table(table.unwrap_or_default()))
             || self.masks.iter().any(|mask| mask.covers_table(table))
     }
 
-    pub(crate) fn withholds(&self, table: Option<&str>, column: &str) -> bool {
+    pub(super) fn withholds(&self, table: Option<&str>, column: &str) -> bool {
         self.sight
             .as_ref()
             .is_some_and(|sight| !sight.has_column(table.unwrap_or_default(), column))
     }
 
     /// Of several, the one that keeps least.
-    pub(crate) fn mask(&self, table: Option<&str>, column: &str) -> Option<&Mask> {
+    pub(super) fn mask(&self, table: Option<&str>, column: &str) -> Option<&Mask> {
         let masks =
             self.masks.iter().filter(|it| it.covers_column(column) && it.covers_table(table));
         masks.min_by_key(|mask| mask.keep_last)

@@ -9,20 +9,19 @@ use highwater_kafka::{KafkaError, NewTopic, ReadRecord};
 use tokio::sync::{Mutex, oneshot};
 use uuid::Uuid;
 
-use super::close_reason::{CloseCode, Ending};
-use crate::resource::store;
+use crate::format::close_reason::{CloseCode, CloseReason};
 use crate::source::log::{Log, Scan, TopicPartition};
 
 /// The right of a connection to its name.
 pub(crate) struct Lease(oneshot::Receiver<Infallible>);
 
 /// Waits until another connection has taken the name.
-pub(crate) async fn loss(lease: Option<Lease>) -> Ending {
+pub(crate) async fn loss(lease: Option<Lease>) -> CloseReason {
     let Some(Lease(taken)) = lease else { return std::future::pending().await };
     let Err(_) = taken.await;
     let what = "a newer connection bears the name of this consumer";
     let remedy = "end this copy of the program, or give each copy its own name and checkpoint";
-    Ending::closed(CloseCode::Fenced, "consumer_fenced", what, remedy)
+    CloseReason::closed(CloseCode::Fenced, "consumer_fenced", what, remedy)
 }
 
 /// The leases of one server.
@@ -55,10 +54,10 @@ impl Leases {
     pub(crate) async fn claim(&self, log: &dyn Log, name: &str) -> Result<Lease, KafkaError> {
         let (mut book, claim) = (self.book.lock().await, Uuid::new_v4());
         book.holders.retain(|_, holder| !holder.lease.is_closed());
-        if let Some(TopicPartition { topic, .. }) = &self.topic {
+        if let Some(at @ TopicPartition { topic, .. }) = &self.topic {
             if book.holders.is_empty() {
                 log.create_topic(&NewTopic::of_one(topic)).await?;
-                book.followed = store::end(log, topic).await?;
+                book.followed = log.end_offset(at).await?;
             }
             log.put(topic, name, Some(claim.into())).await?;
         }

@@ -4,8 +4,10 @@ use highwater_cdc::decode::DecodeError;
 use highwater_kafka::KafkaError;
 use serde_json::{Value, json};
 
+use crate::api_error::KEPT;
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
+use crate::source::cursor::{Cursor, Interruption};
 use crate::source::log::TopicPartition;
 
 /// WebSocket close codes. Those from 4000 on are ours.
@@ -47,32 +49,36 @@ pub(crate) enum CloseCode {
 
 /// Why a connection ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Ending {
+pub(crate) enum CloseReason {
     /// The client closed it, or the network did.
     Left,
     /// The server closes it.
     Closed { close: CloseCode, code: &'static str, what: String, remedy: String },
 }
 
-/// How soon a client may come back.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Retry {
-    Now,
-    Later,
-    Never,
-}
-
 impl CloseCode {
-    const fn retry(self) -> Retry {
+    /// Returns how soon a client may reconnect.
+    const fn retry(self) -> &'static str {
         match self {
-            Self::GoingAway | Self::LogUnavailable => Retry::Later,
-            Self::Liveness | Self::Slow | Self::Reconfigured => Retry::Now,
-            _ => Retry::Never,
+            Self::GoingAway | Self::LogUnavailable => "later",
+            Self::Liveness | Self::Slow | Self::Reconfigured => "now",
+            _ => "never",
         }
     }
 }
 
-impl Ending {
+impl From<KafkaError> for CloseReason {
+    fn from(error: KafkaError) -> Self {
+        Self::closed(
+            CloseCode::LogUnavailable,
+            "log_unavailable",
+            format!("the log cannot be read: {error}"),
+            "reconnect in a few seconds with the last pos",
+        )
+    }
+}
+
+impl CloseReason {
     pub(crate) fn closed(
         close: CloseCode,
         code: &'static str,
@@ -109,7 +115,7 @@ impl Ending {
         )
     }
 
-    pub(crate) fn purged(next: i64, log_start: i64) -> Self {
+    fn purged(next: i64, log_start: i64) -> Self {
         Self::closed(
             CloseCode::Purged,
             "records_purged",
@@ -121,7 +127,7 @@ impl Ending {
         )
     }
 
-    pub(crate) fn history_changed(topic: &str) -> Self {
+    fn history_changed(topic: &str) -> Self {
         Self::closed(
             CloseCode::HistoryChanged,
             "history_changed",
@@ -130,13 +136,12 @@ impl Ending {
         )
     }
 
-    pub(crate) fn unavailable(error: &KafkaError) -> Self {
-        Self::closed(
-            CloseCode::LogUnavailable,
-            "log_unavailable",
-            format!("the log cannot be read: {error}"),
-            "reconnect in a few seconds with the last pos",
-        )
+    pub(crate) fn interrupted(cursor: &Cursor, interruption: Interruption) -> Self {
+        match interruption {
+            Interruption::Purged { log_start } => Self::purged(cursor.next(), log_start),
+            Interruption::HistoryChanged => Self::history_changed(&cursor.source.topic),
+            Interruption::Unavailable(error) => error.into(),
+        }
     }
 
     pub(crate) fn undecodable(source: &TopicPartition, error: &DecodeError) -> Self {
@@ -155,7 +160,7 @@ impl Ending {
         )
     }
 
-    pub(crate) fn too_large(offset: i64, most: usize) -> Self {
+    pub(super) fn too_large(offset: i64, most: usize) -> Self {
         Self::closed(
             CloseCode::RecordTooLarge,
             "record_oversize",
@@ -178,19 +183,14 @@ impl Ending {
     /// The last record of a connection.
     pub(crate) fn record(&self, encoding: &Encoding) -> Option<Value> {
         let Self::Closed { close, code, what, remedy } = self else { return None };
-        let retry = match close.retry() {
-            Retry::Now => "now",
-            Retry::Later => "later",
-            Retry::Never => "never",
-        };
         Some(json!({
             encoding.meta_fields.name_or_default(Meta::OpType): "ERROR",
             "code": code,
             "what": what,
-            "kept": "your saved position and everything in the log",
+            "kept": KEPT,
             "do": remedy,
             "close_code": *close as u16,
-            "retry": retry,
+            "retry": close.retry(),
         }))
     }
 }

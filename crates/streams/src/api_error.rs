@@ -1,4 +1,4 @@
-//! Refusals: what happened and to what, what is kept, what to do (rule U3), as the answer to a
+//! API errors: what happened and to what, what is kept, what to do (rule U3), as the answer to a
 //! request or as the last record of a connection.
 
 use axum::Json;
@@ -7,18 +7,16 @@ use axum::response::{IntoResponse, Response};
 use highwater_kafka::KafkaError;
 use serde_json::{Value, json};
 
-use super::bounds::Bounds;
-use crate::format::time;
-use crate::resource::store::Unreadable;
+use crate::time;
 
 /// What is safe whenever a connection is refused or ended.
-const KEPT: &str = "your saved position and everything in the log";
+pub(crate) const KEPT: &str = "your saved position and everything in the log";
 
 pub(crate) const UPGRADE_MALFORMED: &str = "upgrade_malformed";
 
 /// An answer that refuses.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     /// Stable code, such as `position_gone`.
     pub(crate) code: &'static str,
@@ -29,10 +27,10 @@ pub(crate) struct Refusal {
     /// What to do.
     pub(crate) remedy: String,
     /// What is retained, where a position was refused.
-    pub(crate) positions: Option<Box<Bounds>>,
+    pub(crate) positions: Option<Box<Value>>,
 }
 
-impl Refusal {
+impl ApiError {
     pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
@@ -75,34 +73,6 @@ impl Refusal {
         )
     }
 
-    /// What is stored of the stream cannot be read by this release.
-    pub(crate) fn stream_unreadable(unreadable: &Unreadable) -> Self {
-        let Unreadable { stream, topic, offset, detail } = unreadable;
-        Self::new(
-            StatusCode::CONFLICT,
-            "stream_unreadable",
-            format!(
-                "stream {stream} cannot be read as it is stored in topic {topic} at offset \
-                 {offset}: {detail}"
-            ),
-            format!(
-                "start the release that wrote it, or delete it with `highwater stream delete \
-                 {stream}` and make it anew"
-            ),
-        )
-        .keeping("the stored stream, unchanged, and everything in the log")
-    }
-
-    /// The log does not answer.
-    pub(crate) fn log_unavailable(error: &KafkaError) -> Self {
-        Self::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "log_unavailable",
-            format!("the log cannot be read: {error}"),
-            "try again in a few seconds",
-        )
-    }
-
     /// The topic is not there.
     pub(crate) fn trail_missing(topic: &str) -> Self {
         Self::new(
@@ -116,12 +86,6 @@ impl Refusal {
     #[must_use]
     pub(crate) fn keeping(mut self, kept: &str) -> Self {
         kept.clone_into(&mut self.kept);
-        self
-    }
-
-    #[must_use]
-    pub(crate) fn with_positions(mut self, bounds: Option<Bounds>) -> Self {
-        self.positions = bounds.map(Box::new);
         self
     }
 
@@ -151,7 +115,18 @@ impl Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl From<KafkaError> for ApiError {
+    fn from(error: KafkaError) -> Self {
+        Self::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "log_unavailable",
+            format!("the log cannot be read: {error}"),
+            "try again in a few seconds",
+        )
+    }
+}
+
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         metrics::counter!("highwater_stream_refusals_total", "code" => self.code).increment(1);
         let mut response = (self.status, Json(self.to_envelope())).into_response();

@@ -1,0 +1,35 @@
+//! The `asyncApi` attribute: an operator's edits to a stream's AsyncAPI document.
+
+use axum::http::uri::Authority;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::fields::Fields;
+
+/// What may be edited, as behind a proxy: each member with where it stands. All else follows from the stream.
+pub(crate) const EDITABLE: [(&str, &str); 5] = [
+    ("title", "/info"),
+    ("description", "/info"),
+    ("host", "/servers/highwater"),
+    ("protocol", "/servers/highwater"),
+    ("address", "/channels/stream"),
+];
+
+/// The attribute `asyncApi`: the members that were edited.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(crate) struct Edits(pub(crate) Value);
+
+impl Edits {
+    pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
+        let edits =
+            EDITABLE.iter().filter_map(|(name, _)| Some((*name, fields.text(name, 1..=4_096)?)));
+        let edits: Value = edits.collect();
+        if !matches!(edits["protocol"].as_str(), None | Some("ws" | "wss")) {
+            fields.wrong("protocol", "must be ws or wss");
+        }
+        if edits["host"].as_str().is_some_and(|host| host.parse::<Authority>().is_err()) {
+            fields.wrong("host", "must be HOST or HOST:PORT");
+        }
+        Self(edits)
+    }
+}
