@@ -45,6 +45,7 @@ macro_rules! suite {
             key_change_on_table_topics,
             schema_change,
             table_filters,
+            crash_before_the_snapshot_is_stored,
             any_history_on_a_trail,
             any_history_on_table_topics,
             any_history_with_a_snapshot_on_a_trail,

@@ -9,7 +9,7 @@ use highwater_connector::{
 };
 use parking_lot::Mutex;
 
-use crate::event::{Delivered, Event, unqualified};
+use crate::event::{Delivered, Event, Op, unqualified};
 
 /// The decoded content of an [`Entry`].
 pub(crate) enum Content {
@@ -51,6 +51,14 @@ impl Log {
     /// Returns the number of entries after the stored offset.
     pub(crate) fn pending(&self) -> usize {
         self.entries.len() - self.durable
+    }
+
+    /// Returns, for each pending event that `matches`, the number of pending entries up to and including it.
+    pub(crate) fn pending_until(&self, matches: fn(Op) -> bool) -> Vec<usize> {
+        let is_match =
+            |entry: &Entry| matches!(&entry.content, Content::Event(it) if matches(it.event.op));
+        let pending = (1..).zip(&self.entries[self.durable..]);
+        pending.filter(|(_, entry)| is_match(entry)).map(|(count, _)| count).collect()
     }
 
     /// Returns the number of pending entries up to the table's first description, if there is one.

@@ -18,7 +18,7 @@ use crate::{Database, Options, Routing, TableFilter, history};
 const ROUTINGS: [Routing; 2] = [Routing::Trail, Routing::Tables];
 
 /// The histories of each of the four properties. `HW_CASES` and `HW_SCALE` change the number.
-const HISTORIES: u32 = 8;
+const HISTORIES: u32 = 10;
 
 /// The runtime is never shut down, because the threads of a crashed task may still use it.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -180,6 +180,28 @@ pub fn column_filter<D: Database>() {
             assert!(!value.contains("secret-"), "topic {} received {value}", record.topic);
         }
         check(pipeline).await;
+    });
+}
+
+/// A crash leaves a change in the trail while the stored offset covers only the first table of the snapshot.
+/// The restart reads the second table again, and the change to the first table must keep its identity.
+pub fn crash_before_the_snapshot_is_stored<D: Database>() {
+    block_on(async {
+        let mut pipeline =
+            Pipeline::<D>::new(Options { snapshot: true, ..Options::default() }).await;
+        pipeline.fill(3).await;
+        pipeline.start().await;
+        pipeline.commit(|it| vec![it.insert(INVOICES, 4), it.insert(CUSTOMERS, 4)]).await;
+        pipeline.catch_up().await;
+        let stored = pipeline.log().pending_until(|op| op == Op::SnapshotEnd)[0];
+        let kept = pipeline.log().pending_until(|op| op == Op::Create)[0];
+        pipeline.crash(kept.max(stored), stored);
+        if D::RENUMBERS_AFTER_A_REPEATED_SNAPSHOT {
+            let broken = pipeline.finish().await.err().map(|violation| violation.guarantee);
+            assert_eq!(broken, Some(Guarantee::Identities), "remove the declaration of the fault");
+        } else {
+            check(pipeline).await;
+        }
     });
 }
 

@@ -1,7 +1,8 @@
 //! The source conformance suite over a real server.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_conformance::{
@@ -13,6 +14,9 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 highwater_conformance::suite!(Postgres);
+
+/// Emptied databases. Creating one costs more than a scenario does.
+static UNUSED: Mutex<Vec<Postgres>> = Mutex::new(Vec::new());
 
 struct Postgres {
     name: String,
@@ -27,7 +31,14 @@ impl Postgres {
 
 #[async_trait]
 impl Database for Postgres {
+    /// The event index counts only the changes that are not in a table's snapshot. A repeated snapshot has a later
+    /// point, so the remaining changes of a transaction move to lower indexes.
+    const RENUMBERS_AFTER_A_REPEATED_SNAPSHOT: bool = true;
+
     async fn create() -> Self {
+        if let Some(unused) = UNUSED.lock().unwrap().pop() {
+            return unused;
+        }
         let (name, client) = PostgresServer::shared().database().await;
         Self { name, client }
     }
@@ -70,8 +81,8 @@ impl Database for Postgres {
         let properties = [
             ("database.hostname", "127.0.0.1"),
             ("database.port", &PostgresServer::shared().port.to_string()),
-            ("database.user", "postgres"),
-            ("database.password", "secret"),
+            // This role needs no password, which saves a key derivation per connection.
+            ("database.user", "open"),
             ("database.dbname", &self.name),
             ("slot.name", &format!("slot_{}", self.name)),
             ("topic.prefix", "shop"),
@@ -85,19 +96,18 @@ impl Database for Postgres {
         Source { connector: Box::new(PostgresConnector::new()), properties }
     }
 
-    /// Dropping the database also drops its slot, once the server has noticed that the task is gone.
     async fn destroy(self) {
-        let admin = PostgresServer::shared().client("postgres").await;
-        let sql = format!("DROP DATABASE {} WITH (FORCE)", self.name);
-        for _ in 0..3_000 {
-            match admin.batch_execute(&sql).await {
-                Err(error) if error.code() == Some(&SqlState::OBJECT_IN_USE) => {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-                result => return result.unwrap(),
-            }
+        // The slot is in use until the server notices that the task is gone.
+        let drop_slot = format!("SELECT pg_drop_replication_slot('slot_{}')", self.name);
+        let began = Instant::now();
+        while let Err(error) = self.client.batch_execute(&drop_slot).await {
+            let is_in_use = error.code() == Some(&SqlState::OBJECT_IN_USE);
+            assert!(is_in_use && began.elapsed() < Duration::from_secs(120), "{error:?}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        panic!("database {} is still in use", self.name);
+        self.execute("DROP PUBLICATION dbz_publication").await;
+        self.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
+        UNUSED.lock().unwrap().push(self);
     }
 }
 
