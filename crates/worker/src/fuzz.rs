@@ -5,9 +5,8 @@ use bytes::Bytes;
 use highwater_connector::{GENERATION_HEADER, TAIL_HEADER};
 use highwater_kafka::ReadRecord;
 
-use crate::rest::offsets as rest_offsets;
-use crate::storage::config_store::ConfigState;
-use crate::storage::{offset_store, status_store};
+use crate::rest::offsets;
+use crate::storage::{ConfigState, offset_store, status_store};
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
@@ -55,6 +54,6 @@ fn status(input: &[u8]) {
 
 fn request(input: &[u8]) {
     if let Ok(body) = serde_json::from_slice(input) {
-        let _ = rest_offsets::wanted(body);
+        let _ = offsets::wanted(body);
     }
 }

@@ -5,15 +5,11 @@ use std::sync::Arc;
 use axum::Router;
 use highwater_connector::Finding;
 use highwater_kafka::{ErrorCode, KafkaError};
-
 use tokio::sync::Mutex;
 
-use crate::WorkerConfig;
-use crate::connectors_dir::reconciler::Applier;
-use crate::doctor::connectors;
-use crate::doctor::kafka;
-use crate::herder::Herder;
-use crate::herder::ownership;
+use crate::config::{WorkerConfig, ownership};
+use crate::doctor::{connectors, kafka};
+use crate::herder::{Herder, Reconciler};
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
 
@@ -43,7 +39,7 @@ pub enum WorkerError {
 pub struct Worker {
     herder: Arc<Herder>,
     /// Follows the folder of connector files.
-    applier: Arc<Mutex<Option<Applier>>>,
+    reconciler: Arc<Mutex<Option<Reconciler>>>,
 }
 
 impl Worker {
@@ -65,8 +61,8 @@ impl Worker {
                 false => WorkerError::Log { bootstrap: address, source },
             })?;
         }
-        let applier = Arc::new(Mutex::new(Applier::start(&herder)));
-        Ok(Self { herder, applier })
+        let reconciler = Arc::new(Mutex::new(Reconciler::start(&herder)));
+        Ok(Self { herder, reconciler })
     }
 
     /// Kafka Connect's REST API. It answers unknown paths too, so a router that is merged with it
@@ -106,9 +102,9 @@ impl Worker {
     /// Drains all tasks to the end of a transaction, each within its bound, and ends them. What
     /// operators want stays as it is: the next start goes on.
     pub async fn shutdown(&self) {
-        let applier = self.applier.lock().await.take();
-        if let Some(applier) = applier {
-            applier.stop().await;
+        let reconciler = self.reconciler.lock().await.take();
+        if let Some(reconciler) = reconciler {
+            reconciler.stop().await;
         }
         self.herder.shutdown().await;
     }

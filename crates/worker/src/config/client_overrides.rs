@@ -7,8 +7,8 @@ use highwater_connector::{ConfigDef, ConfigKey, Problem, nearest};
 use super::client_settings::{CLIENT_SETTINGS, Client, ClientSettings, Fate};
 use super::converter_keys;
 use super::keys::worker_keys;
-use super::resolved_source::Properties;
 use super::sink_keys::sink_keys;
+use crate::plugins::Properties;
 
 /// What is between a client's name and that of its setting.
 const OVERRIDE: &str = ".override.";
@@ -132,8 +132,7 @@ fn is_key(keys: &[ConfigKey], key: &str) -> bool {
 
 /// A setting that is misspelt would be one that is left out.
 fn unknown(client: Client, name: &str) -> String {
-    let mut keys = worker_keys();
-    keys.extend(sink_keys());
+    let keys = [worker_keys(), sink_keys()].concat();
     let honoured = keys.iter().filter_map(|key| parted(key.name));
     let may_be_set = |group: &&ClientSettings| group.fate != Fate::Refused || !group.met.is_empty();
     let groups = CLIENT_SETTINGS.iter().filter(|group| group.clients.contains(&client));
@@ -152,22 +151,19 @@ fn unknown(client: Client, name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn given(pairs: &[(&str, &str)]) -> Properties {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    }
+    use crate::test_support::properties;
 
     fn keys_of_sinks() -> Vec<ConfigKey> {
         worker_keys().into_iter().chain(sink_keys()).collect()
     }
 
     fn refused(key: &str, value: &str, keys: &[ConfigKey]) -> Option<String> {
-        problems(&given(&[(key, value)]), keys).pop().map(|problem| problem.message)
+        problems(&properties(&[(key, value)]), keys).pop().map(|problem| problem.message)
     }
 
     #[test]
     fn each_override_is_honoured_or_without_effect_or_refused() {
-        let all = given(&[
+        let all = properties(&[
             ("producer.override.acks", "1"),
             ("producer.override.linger.ms", "50"),
             ("producer.override.bootstrap.servers", "other:9092"),
@@ -191,12 +187,15 @@ mod tests {
         assert_eq!(problems.len(), 1);
         assert_eq!(problems[0].key, "producer.override.bootstrap.servers");
         assert!(problems[0].message.starts_with("cannot be overridden: records and offsets"));
-        assert_eq!(without_overrides(&all, &ConfigDef::new(vec![])), given(&[("topics", "a")]));
+        assert_eq!(
+            without_overrides(&all, &ConfigDef::new(vec![])),
+            properties(&[("topics", "a")])
+        );
     }
 
     #[test]
     fn what_is_done_anyway_is_not_said_to_have_no_effect() {
-        let met = given(&[
+        let met = properties(&[
             ("producer.override.acks", "all"),
             ("producer.override.enable.idempotence", "true"),
             ("consumer.override.isolation.level", "read_committed"),
@@ -213,14 +212,14 @@ mod tests {
     #[test]
     fn a_consumers_settings_have_no_effect_on_a_source_and_are_refused_all_the_same() {
         let keys = worker_keys();
-        let group = given(&[("consumer.override.group.id", "g")]);
+        let group = properties(&[("consumer.override.group.id", "g")]);
         assert_eq!(without_effect(&group, &keys)[0].reason, "a source has no consumer");
         assert!(refused("consumer.override.sasl.mechanism", "PLAIN", &keys).is_some());
     }
 
     #[test]
     fn dead_letters_have_no_effect_on_a_source_and_count_on_a_sink() {
-        let dead = given(&[("errors.deadletterqueue.topic.name", "dead")]);
+        let dead = properties(&[("errors.deadletterqueue.topic.name", "dead")]);
         assert_eq!(without_effect(&dead, &worker_keys())[0].reason, "a source has no dead letters");
         assert_eq!(without_effect(&dead, &keys_of_sinks()), []);
         assert!(!is_of_dead_letters("errors.deadletterqueue.topic"), "it is misspelt");

@@ -1,7 +1,7 @@
 //! Settings of Kafka's Java clients, and what becomes of each where a connector overrides it.
 //!
 //! Kafka Connect hands `producer.override.`, `consumer.override.` and `admin.override.` to its clients. Here they
-//! are sorted: what means something is a key of [`crate::worker_keys`] or [`crate::config::sink_keys`], the rest stands in
+//! are sorted: what means something is a key of [`crate::worker_keys`] or [`crate::sink_keys`], the rest stands in
 //! [`CLIENT_SETTINGS`]. The names are those of Kafka 4.3 (`ProducerConfig`, `ConsumerConfig`, `AdminClientConfig`),
 //! and a few that older ones had; testing/connect/client_settings.py holds them against the classes.
 

@@ -3,17 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{Config, ConfigKey, Importance, KeyType};
+use highwater_connector::{ConfigKey, Importance, KeyType};
 use highwater_data::{Role, converter_keys, converters, idle_options};
 
-use super::resolved_source::Properties;
+use crate::plugins::Properties;
 
 pub(crate) const TRANSFORMS: &str = "transforms";
 /// Key of the predicates' aliases.
-pub(crate) const PREDICATES: &str = "predicates";
-const TOLERANCE: &str = "errors.tolerance";
-const LOG: &str = "errors.log.enable";
-const LOG_RECORDS: &str = "errors.log.include.messages";
+const PREDICATES: &str = "predicates";
 
 /// The key that names the converter of a place.
 pub(crate) const fn converter_key(role: Role) -> &'static str {
@@ -89,53 +86,6 @@ pub fn record_keys() -> Vec<ConfigKey> {
              `predicates.NAME.`.",
         ),
     ]
-}
-
-/// What is done about records that cannot be handled.
-pub(crate) fn error_keys() -> Vec<ConfigKey> {
-    vec![
-        ConfigKey::new(
-            TOLERANCE,
-            KeyType::Choice(&["none", "all"]),
-            Some("none"),
-            Importance::Medium,
-            "`none`: the task fails at a record that cannot be converted or transformed, or that a \
-             sink reports as bad. `all`: it goes on without it.",
-        ),
-        ConfigKey::new(
-            LOG,
-            KeyType::Boolean,
-            Some("false"),
-            Importance::Medium,
-            "Whether each record that cannot be handled has a line in the server's log.",
-        ),
-        ConfigKey::new(
-            LOG_RECORDS,
-            KeyType::Boolean,
-            Some("false"),
-            Importance::Medium,
-            "Whether that line says where the record lies (of a source: where it was to go). What it \
-             holds is never logged.",
-        ),
-    ]
-}
-
-/// What the [`error_keys`] say.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ErrorSettings {
-    pub(crate) skips: bool,
-    pub(crate) logs: bool,
-    pub(crate) logs_records: bool,
-}
-
-impl ErrorSettings {
-    pub(crate) fn of(config: &Config) -> Self {
-        Self {
-            skips: config.text(TOLERANCE) == "all",
-            logs: config.flag(LOG),
-            logs_records: config.flag(LOG_RECORDS),
-        }
-    }
 }
 
 /// How the options of converters, transforms and predicates begin.
@@ -217,11 +167,10 @@ pub(crate) fn converter_options(role: Role, properties: &Properties) -> BTreeMap
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_support::properties;
 
     fn idle_keys(pairs: &[(&str, &str)]) -> Vec<String> {
-        let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        let properties = pairs.iter().map(pair).collect();
-        idle(&properties).into_iter().map(|(key, _)| key).collect()
+        idle(&properties(pairs)).into_iter().map(|(key, _)| key).collect()
     }
 
     #[test]

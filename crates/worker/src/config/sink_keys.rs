@@ -1,13 +1,11 @@
 //! Configuration keys of the worker that sinks alone may carry, under Kafka Connect's names.
 
-use std::collections::BTreeMap;
-
-use highwater_connector::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem};
+use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
 use highwater_kafka::{ConsumerSettings, OffsetReset, Subscription};
 
-use super::resolved_source::Properties;
-use crate::task::error_tolerance::DeadLetterSettings;
-use crate::topics::{RESERVED, misnamed};
+use super::keys::{number, parse_only};
+use super::ownership::{RESERVED, misnamed};
+use crate::plugins::Properties;
 
 const TOPICS: &str = "topics";
 const TOPICS_REGEX: &str = "topics.regex";
@@ -29,157 +27,152 @@ const METADATA_AGE: &str = "consumer.override.metadata.max.age.ms";
 /// The keys that every sink may carry beside its own and [`crate::worker_keys`], in the order of the
 /// reference.
 pub fn sink_keys() -> Vec<ConfigKey> {
-    let mut keys = topic_keys();
-    keys.extend(dead_letter_keys());
-    keys.extend(group_keys());
-    keys.extend(fetch_keys());
-    keys
+    [TOPIC_KEYS, DEAD_LETTER_KEYS, GROUP_KEYS, FETCH_KEYS].concat()
 }
 
-const fn number(min: i64, max: i64) -> KeyType {
-    KeyType::Int { min, max }
-}
+const TOPIC_KEYS: &[ConfigKey] = &[
+    ConfigKey::new(
+        TOPICS,
+        KeyType::List,
+        Some(""),
+        Importance::High,
+        "Topics that are read, separated by commas. Either this or `topics.regex` must be given.",
+    ),
+    ConfigKey::new(
+        TOPICS_REGEX,
+        KeyType::String,
+        Some(""),
+        Importance::High,
+        "Regular expression for the whole names of the topics that are read, also of those that \
+         are made later. The server's own topics never are. Look-around and back references are \
+         not known.",
+    ),
+];
 
-fn topic_keys() -> Vec<ConfigKey> {
-    vec![
-        ConfigKey::new(
-            TOPICS,
-            KeyType::List,
-            Some(""),
-            Importance::High,
-            "Topics that are read, separated by commas. Either this or `topics.regex` must be given.",
-        ),
-        ConfigKey::new(
-            TOPICS_REGEX,
-            KeyType::String,
-            Some(""),
-            Importance::High,
-            "Regular expression for the whole names of the topics that are read, also of those that \
-             are made later. The server's own topics never are. Look-around and back references are \
-             not known.",
-        ),
-    ]
-}
+const DEAD_LETTER_KEYS: &[ConfigKey] = &[
+    ConfigKey::new(
+        DEAD_LETTERS,
+        KeyType::String,
+        Some(""),
+        Importance::Medium,
+        "Topic that gets the records that cannot be handled; empty: none does. Made with one \
+         partition where it is missing. With `errors.tolerance=all` alone.",
+    ),
+    ConfigKey::new(
+        DEAD_LETTER_REPLICAS,
+        number(-1, 32_767),
+        Some("-1"),
+        Importance::Medium,
+        "Replicas of the topic of dead letters where it is made; -1: the cluster's own default.",
+    ),
+    ConfigKey::new(
+        DEAD_LETTER_HEADERS,
+        KeyType::Boolean,
+        Some("false"),
+        Importance::Medium,
+        "Whether its records say in `__connect.errors.` headers where they come from and why.",
+    ),
+];
 
-fn dead_letter_keys() -> Vec<ConfigKey> {
-    vec![
-        ConfigKey::new(
-            DEAD_LETTERS,
-            KeyType::String,
-            Some(""),
-            Importance::Medium,
-            "Topic that gets the records that cannot be handled; empty: none does. Made with one \
-             partition where it is missing. With `errors.tolerance=all` alone.",
-        ),
-        ConfigKey::new(
-            DEAD_LETTER_REPLICAS,
-            number(-1, 32_767),
-            Some("-1"),
-            Importance::Medium,
-            "Replicas of the topic of dead letters where it is made; -1: the cluster's own default.",
-        ),
-        ConfigKey::new(
-            DEAD_LETTER_HEADERS,
-            KeyType::Boolean,
-            Some("false"),
-            Importance::Medium,
-            "Whether its records say in `__connect.errors.` headers where they come from and why.",
-        ),
-    ]
-}
+const GROUP_KEYS: &[ConfigKey] = &[
+    ConfigKey::new(
+        GROUP,
+        KeyType::String,
+        Some(""),
+        Importance::Medium,
+        "Consumer group; empty: `connect-` and the connector's name.",
+    ),
+    ConfigKey::new(
+        INSTANCE,
+        KeyType::String,
+        Some(""),
+        Importance::Low,
+        "Name of a static member, to which `-` and the task's id are added; empty: none. A task \
+         that is back within its session time-out finds its partitions again; until it is over, \
+         the offsets of a connector that is stopped cannot be changed.",
+    ),
+    ConfigKey::new(
+        RESET,
+        KeyType::Choice(&["earliest", "latest", "none"]),
+        Some("earliest"),
+        Importance::Medium,
+        "Where a partition is read whose group has no offset, or one that the log lacks; `none`: \
+         the task fails.",
+    ),
+    ConfigKey::new(
+        ISOLATION,
+        KeyType::Choice(&["read_committed", "read_uncommitted"]),
+        Some("read_committed"),
+        Importance::Low,
+        "Records of open and aborted transactions are never read, whatever it says.",
+    ),
+    ConfigKey::new(
+        SESSION,
+        number(1_000, 1_800_000),
+        Some("45000"),
+        Importance::Low,
+        "After how long a silence, in milliseconds, others get a task's partitions. The brokers' \
+         `group.min.session.timeout.ms` (6000) is the least, else the task fails.",
+    ),
+    ConfigKey::new(
+        HEARTBEAT,
+        number(100, 600_000),
+        Some("3000"),
+        Importance::Low,
+        "How often a task says that it lives, in milliseconds; at most a third of \
+         `session.timeout.ms`.",
+    ),
+    ConfigKey::new(
+        METADATA_AGE,
+        number(100, 86_400_000),
+        Some("300000"),
+        Importance::Low,
+        "How often it is looked for new topics and partitions, in milliseconds.",
+    ),
+];
 
-fn group_keys() -> Vec<ConfigKey> {
-    vec![
-        ConfigKey::new(
-            GROUP,
-            KeyType::String,
-            Some(""),
-            Importance::Medium,
-            "Consumer group; empty: `connect-` and the connector's name.",
-        ),
-        ConfigKey::new(
-            INSTANCE,
-            KeyType::String,
-            Some(""),
-            Importance::Low,
-            "Name of a static member, to which `-` and the task's id are added; empty: none. A task \
-             that is back within its session time-out finds its partitions again; until it is over, \
-             the offsets of a connector that is stopped cannot be changed.",
-        ),
-        ConfigKey::new(
-            RESET,
-            KeyType::Choice(&["earliest", "latest", "none"]),
-            Some("earliest"),
-            Importance::Medium,
-            "Where a partition is read whose group has no offset, or one that the log lacks; `none`: \
-             the task fails.",
-        ),
-        ConfigKey::new(
-            ISOLATION,
-            KeyType::Choice(&["read_committed", "read_uncommitted"]),
-            Some("read_committed"),
-            Importance::Low,
-            "Records of open and aborted transactions are never read, whatever it says.",
-        ),
-        ConfigKey::new(
-            SESSION,
-            number(1_000, 1_800_000),
-            Some("45000"),
-            Importance::Low,
-            "After how long a silence, in milliseconds, others get a task's partitions. The brokers' \
-             `group.min.session.timeout.ms` (6000) is the least, else the task fails.",
-        ),
-        ConfigKey::new(
-            HEARTBEAT,
-            number(100, 600_000),
-            Some("3000"),
-            Importance::Low,
-            "How often a task says that it lives, in milliseconds; at most a third of \
-             `session.timeout.ms`.",
-        ),
-        ConfigKey::new(
-            METADATA_AGE,
-            number(100, 86_400_000),
-            Some("300000"),
-            Importance::Low,
-            "How often it is looked for new topics and partitions, in milliseconds.",
-        ),
-    ]
-}
+const FETCH_KEYS: &[ConfigKey] = &[
+    ConfigKey::new(
+        MAX_POLL_RECORDS,
+        number(1, 1_000_000),
+        Some("500"),
+        Importance::Medium,
+        "Most records that the sink is given at once.",
+    ),
+    ConfigKey::new(
+        MAX_POLL_INTERVAL,
+        number(1_000, 86_400_000),
+        Some("300000"),
+        Importance::Low,
+        "How long, in milliseconds, the sink may be busy with what it was given before others get \
+         its partitions, and how long they wait for it to let go.",
+    ),
+    ConfigKey::new(
+        FETCH_BYTES,
+        number(1_024, 1 << 30),
+        Some("52428800"),
+        Importance::Low,
+        "About how many bytes of records a task holds that the sink has not been given, and how \
+         many it is given at once.",
+    ),
+    ConfigKey::new(
+        PARTITION_BYTES,
+        number(1_024, 1 << 30),
+        Some("1048576"),
+        Importance::Low,
+        "Bytes of one fetch. A larger batch of records comes whole all the same.",
+    ),
+];
 
-fn fetch_keys() -> Vec<ConfigKey> {
-    vec![
-        ConfigKey::new(
-            MAX_POLL_RECORDS,
-            number(1, 1_000_000),
-            Some("500"),
-            Importance::Medium,
-            "Most records that the sink is given at once.",
-        ),
-        ConfigKey::new(
-            MAX_POLL_INTERVAL,
-            number(1_000, 86_400_000),
-            Some("300000"),
-            Importance::Low,
-            "How long, in milliseconds, the sink may be busy with what it was given before others get \
-             its partitions, and how long they wait for it to let go.",
-        ),
-        ConfigKey::new(
-            FETCH_BYTES,
-            number(1_024, 1 << 30),
-            Some("52428800"),
-            Importance::Low,
-            "About how many bytes of records a task holds that the sink has not been given, and how \
-             many it is given at once.",
-        ),
-        ConfigKey::new(
-            PARTITION_BYTES,
-            number(1_024, 1 << 30),
-            Some("1048576"),
-            Importance::Low,
-            "Bytes of one fetch. A larger batch of records comes whole all the same.",
-        ),
-    ]
+/// The `errors.deadletterqueue.` settings of a sink.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct DeadLetterSettings {
+    /// `topic.name`.
+    pub(crate) topic: String,
+    /// `topic.replication.factor`.
+    pub(crate) replication: i16,
+    /// `context.headers.enable`.
+    pub(crate) headers: bool,
 }
 
 /// What a sink's configuration says to the worker.
@@ -199,13 +192,7 @@ impl SinkSettings {
         task: u32,
         properties: &Properties,
     ) -> Result<Self, Vec<Problem>> {
-        let keys = sink_keys();
-        let own: BTreeMap<String, String> = properties
-            .iter()
-            .filter(|(name, _)| keys.iter().any(|key| key.name == name.as_str()))
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect();
-        let config = ConfigDef::new(keys).parse(&own, &[])?;
+        let config = parse_only(sink_keys(), properties.clone())?;
         let subscription = subscription(&config)?;
         let dead_letters = dead_letters(&config).map_err(|problem| vec![problem])?;
         let consumer = consumer(name, task, &config, subscription);
@@ -296,10 +283,10 @@ pub(crate) fn sink_group(connector: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_support::properties;
 
     fn read(pairs: &[(&str, &str)]) -> Result<SinkSettings, Vec<Problem>> {
-        let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        SinkSettings::read("s", 2, &pairs.iter().map(pair).collect())
+        SinkSettings::read("s", 2, &properties(pairs))
     }
 
     #[test]

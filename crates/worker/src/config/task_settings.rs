@@ -3,21 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_connector::{Config, ConfigDef, Problem};
+use highwater_connector::{Config, Problem};
 
-use super::converter_keys::ErrorSettings;
+use super::error_tolerance::ErrorTolerance;
+use super::exactly_once::{Asked, Boundary, Delivery, Transactions};
 use super::keys::{
     BUFFER_MEMORY, DELIVERY_TIMEOUT, DRAIN_TIMEOUT, EXACTLY_ONCE, FLUSH_INTERVAL, LINGER,
-    MAX_RECORD, OFFSETS_TOPIC, RETENTION_BYTES, RETENTION_MS, RETRY_DELAY_MAX, RETRY_TIMEOUT,
-    TASKS_MAX, TASKS_MAX_ENFORCE, TRANSACTION_BOUNDARY, TRANSACTION_INTERVAL, TRANSACTION_TIMEOUT,
-    worker_keys,
+    MAX_RECORD, OFFSETS_TOPIC, RETENTION_BYTES, RETENTION_MS, TASKS_MAX, TASKS_MAX_ENFORCE,
+    TRANSACTION_BOUNDARY, TRANSACTION_INTERVAL, TRANSACTION_TIMEOUT, parse_only, worker_keys,
 };
-use crate::WorkerConfig;
-use crate::storage::clients::Sending;
-use crate::task::backoff::Backoff;
-use crate::task::source::exactly_once::{Asked, Delivery, Transactions};
-use crate::task::source::transaction_boundary::Boundary;
-use crate::topics::creation::TopicCreation;
+use super::topic_creation::TopicCreation;
+use super::worker_config::{Sending, WorkerConfig};
 
 /// See the module's text.
 #[derive(Clone, Debug)]
@@ -30,9 +26,8 @@ pub(crate) struct TaskSettings {
     pub(crate) drain_timeout: Duration,
     /// Where its offsets are stored, if not in the worker's own topic.
     pub(crate) offsets_topic: Option<String>,
-    pub(crate) backoff: Backoff,
-    /// What is done about records that cannot be handled.
-    pub(crate) errors: ErrorSettings,
+    /// How failures are retried, and whether bad records are skipped.
+    pub(crate) tolerance: ErrorTolerance,
     /// How its writer sends.
     pub(crate) sending: Sending,
     /// What the connector asks for.
@@ -57,13 +52,9 @@ impl TaskSettings {
         properties: &BTreeMap<String, String>,
         worker: &WorkerConfig,
     ) -> Result<Self, Vec<Problem>> {
-        let keys = worker_keys();
-        let own: BTreeMap<String, String> = defaults(properties, worker)
-            .into_iter()
-            .chain(properties.clone())
-            .filter(|(name, _)| keys.iter().any(|key| key.name == name))
-            .collect();
-        let config = ConfigDef::new(keys).parse(&own, &[])?;
+        let mut given = defaults(properties, worker);
+        given.extend(properties.clone());
+        let config = parse_only(worker_keys(), given)?;
         let creation = TopicCreation::read(
             properties,
             &config,
@@ -75,7 +66,6 @@ impl TaskSettings {
 
     fn of(config: &Config, worker: &WorkerConfig, creation: TopicCreation) -> Self {
         let millis = |key| config.millis(key);
-        let give_up_after = (config.int(RETRY_TIMEOUT) >= 0).then(|| millis(RETRY_TIMEOUT));
         Self {
             tasks_max: u32::try_from(config.int(TASKS_MAX)).unwrap_or(1),
             tasks_max_enforced: config.flag(TASKS_MAX_ENFORCE),
@@ -83,8 +73,7 @@ impl TaskSettings {
             drain_timeout: millis(DRAIN_TIMEOUT),
             offsets_topic: Some(config.text(OFFSETS_TOPIC).to_owned())
                 .filter(|topic| !topic.is_empty()),
-            backoff: Backoff { cap: millis(RETRY_DELAY_MAX), give_up_after },
-            errors: ErrorSettings::of(config),
+            tolerance: ErrorTolerance::of(config),
             sending: Sending {
                 max_record_bytes: max_record_bytes(config),
                 buffer_bytes: usize::try_from(config.int(BUFFER_MEMORY)).unwrap_or(usize::MAX),
@@ -139,17 +128,13 @@ mod tests {
     use highwater_kafka::WriterSettings;
 
     use super::*;
-    use crate::config::keys::CLASS;
+    use crate::config::keys::{CLASS, RETRY_TIMEOUT};
+    use crate::test_support::properties;
 
     fn read(pairs: &[(&str, &str)]) -> Result<TaskSettings, Vec<Problem>> {
         let mut worker = WorkerConfig::new("127.0.0.1:9092", "w");
         worker.offset_flush_interval = Duration::from_millis(250);
-        let properties = [(CLASS, "fake")]
-            .iter()
-            .chain(pairs)
-            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-            .collect();
-        TaskSettings::read(&properties, &worker)
+        TaskSettings::read(&properties(&[&[(CLASS, "fake")], pairs].concat()), &worker)
     }
 
     #[test]
@@ -157,7 +142,7 @@ mod tests {
         let settings = read(&[]).unwrap();
         assert_eq!(settings.flush_interval, Duration::from_millis(250));
         assert_eq!(settings.retention_ms, "604800000");
-        assert_eq!(settings.backoff.give_up_after, None);
+        assert_eq!(settings.tolerance.retry.give_up_after, None);
     }
 
     #[test]
@@ -179,7 +164,7 @@ mod tests {
     fn the_connectors_value_wins() {
         let settings = read(&[(FLUSH_INTERVAL, "50"), (RETRY_TIMEOUT, "0")]).unwrap();
         assert_eq!(settings.flush_interval, Duration::from_millis(50));
-        assert_eq!(settings.backoff.give_up_after, Some(Duration::ZERO));
+        assert_eq!(settings.tolerance.retry.give_up_after, Some(Duration::ZERO));
     }
 
     #[test]
@@ -197,9 +182,7 @@ mod tests {
         let delivery = |support, pairs: &[(&str, &str)]| {
             let mut worker = WorkerConfig::new("127.0.0.1:9092", "w");
             worker.exactly_once = support;
-            let text = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-            let properties = pairs.iter().map(text).collect();
-            TaskSettings::read(&properties, &worker).map(|settings| settings.delivery)
+            TaskSettings::read(&properties(pairs), &worker).map(|settings| settings.delivery)
         };
         use crate::ExactlyOnceSupport::{Disabled, Enabled, Preparing, Required};
         for support in [Disabled, Preparing] {

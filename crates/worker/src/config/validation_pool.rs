@@ -13,9 +13,9 @@ use tokio::time::timeout;
 /// How many there are, an eighth of those that a runtime has.
 const MOST: usize = 64;
 
-/// See the module's text. Clones are the same threads.
+/// A limited set of threads that validate configurations. Clones share the threads.
 #[derive(Clone, Debug)]
-pub struct Checks {
+pub struct ValidationPool {
     free: Arc<Semaphore>,
     number: usize,
 }
@@ -31,7 +31,7 @@ pub(crate) enum Unanswered {
     Broken(JoinError),
 }
 
-impl Checks {
+impl ValidationPool {
     /// So many threads.
     pub fn new(number: usize) -> Self {
         Self { free: Arc::new(Semaphore::new(number)), number }
@@ -59,7 +59,7 @@ impl Checks {
     }
 }
 
-impl Default for Checks {
+impl Default for ValidationPool {
     fn default() -> Self {
         Self::new(MOST)
     }

@@ -3,30 +3,8 @@
 //! A connector that is made or changed for a file bears a mark in the log: which file, and whether the
 //! folder made it. Only what the folder made goes with its file.
 
-use serde_json::{Value, json};
-
 use super::files::{Declaration, Found, Look};
-use crate::storage::config_store::ConfigState;
-
-/// Whose a connector is.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Mark {
-    /// The file that wants it so.
-    pub(crate) file: String,
-    /// Whether it was not there before the file.
-    pub(crate) made: bool,
-}
-
-impl Mark {
-    pub(crate) fn value(&self) -> Value {
-        json!({ "file": self.file, "made": self.made })
-    }
-
-    pub(crate) fn from_value(value: &Value) -> Option<Self> {
-        let file = value.get("file")?.as_str()?.to_owned();
-        Some(Self { file, made: value.get("made")?.as_bool()? })
-    }
-}
+use crate::storage::{ConfigState, Mark};
 
 /// One thing to do.
 #[derive(Clone, PartialEq, Eq, Debug)]

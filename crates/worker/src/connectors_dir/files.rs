@@ -3,7 +3,8 @@
 //! A file is one connector, in the form of a request that makes one (JSON) or of Kafka Connect's
 //! standalone worker (JSON or Java's `Properties`).
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -13,14 +14,10 @@ use std::time::{Duration, SystemTime};
 use highwater_kafka::properties;
 use serde_json::{Value, json};
 
-use crate::WorkerConfig;
-use crate::config::keys;
-use crate::config::resolved_source::Properties;
-use crate::config::task_plan::Plan;
-use crate::plugins::{Plugin, Plugins};
-use crate::rest::request::{Given, whole};
-use crate::secrets::refresh::listed;
-use crate::storage::target_state::TargetState;
+use crate::config::{WorkerConfig, keys};
+use crate::plan::Plan;
+use crate::plugins::{Plugin, Plugins, Properties, listed};
+use crate::storage::TargetState;
 
 /// Largest file of a connector, in bytes: the bound of a request's body.
 const MAX_FILE: u64 = 1 << 20;
@@ -298,10 +295,18 @@ fn of_json(text: &str, stem: &str) -> Result<Declaration, String> {
     Ok(declaration)
 }
 
+/// Reads a JSON configuration. Numbers and booleans become text, as in the REST API.
 fn flat(config: Value) -> Result<Properties, String> {
-    let given: Given = serde_json::from_value(config)
-        .map_err(|_| "a value of its config is no text, number or truth value".to_owned())?;
-    whole(given).map_err(|_| "a value of its config is null".to_owned())
+    let entries = || config.as_object().into_iter().flatten();
+    if entries().any(|(_, value)| value.is_array() || value.is_object()) {
+        return Err("a value of its config is no text, number or truth value".to_owned());
+    }
+    let text = |(key, value): (&String, &Value)| match value {
+        Value::Null => Err("a value of its config is null".to_owned()),
+        Value::String(text) => Ok((key.clone(), text.clone())),
+        scalar => Ok((key.clone(), scalar.to_string())),
+    };
+    entries().map(text).collect()
 }
 
 #[cfg(test)]

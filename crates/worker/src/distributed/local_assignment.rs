@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::assignment::Work;
 use super::protocol::Peer;
-use super::remote_status::Whereabouts;
+use crate::status::Whereabouts;
 
-/// See the module's text.
+/// The connectors and tasks that this worker runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Standing {
+pub(crate) enum LocalAssignment {
     /// It shares with nobody.
     Alone,
     /// It shares, and has been given nothing yet, or has lost what it had.
@@ -34,7 +34,7 @@ pub(crate) struct Membership {
 /// Kafka Connect's group generation, as a worker without a group says it.
 const ALONE: i32 = 1;
 
-impl Standing {
+impl LocalAssignment {
     pub(crate) fn has(&self, work: &Work) -> bool {
         match self {
             Self::Alone => true,
@@ -154,19 +154,27 @@ impl Portion {
 mod tests {
     use super::*;
 
-    fn standing(workers: Vec<Peer>, works: BTreeSet<Work>) -> Standing {
-        Standing::In(Membership { generation: 3, leader: None, leads: false, workers, works })
+    fn assignment(workers: Vec<Peer>, works: BTreeSet<Work>) -> LocalAssignment {
+        LocalAssignment::In(Membership {
+            generation: 3,
+            leader: None,
+            leads: false,
+            workers,
+            works,
+        })
     }
 
     #[test]
     fn who_is_in_the_group_is_known_where_its_leader_says_so() {
         let peer = Peer { id: "a:1".to_owned(), url: "https://a:1".to_owned() };
-        let told = standing(vec![peer], BTreeSet::new());
+        let told = assignment(vec![peer], BTreeSet::new());
         assert_eq!(told.whereabouts("a:1"), Whereabouts::At("https://a:1".to_owned()));
         assert_eq!(told.whereabouts("b:1"), Whereabouts::Gone);
         assert_eq!((told.others("a:1").len(), told.others("b:1").len()), (0, 1));
-        for standing in [Standing::Alone, Standing::Out, standing(Vec::new(), BTreeSet::new())] {
-            assert_eq!(standing.whereabouts("b:1"), Whereabouts::Unknown, "{standing:?}");
+        for assignment in
+            [LocalAssignment::Alone, LocalAssignment::Out, assignment(Vec::new(), BTreeSet::new())]
+        {
+            assert_eq!(assignment.whereabouts("b:1"), Whereabouts::Unknown, "{assignment:?}");
         }
     }
 
@@ -174,12 +182,12 @@ mod tests {
     fn a_portion_is_what_was_given_of_one_connector() {
         let works =
             [Work::Connector("a".into()), Work::Task("a".into(), 1), Work::Task("b".into(), 0)];
-        let standing = standing(Vec::new(), works.into());
-        let (a, b) = (standing.portion("a"), standing.portion("b"));
+        let assignment = assignment(Vec::new(), works.into());
+        let (a, b) = (assignment.portion("a"), assignment.portion("b"));
         assert!(a.has_connector() && a.has_task(1) && !a.has_task(0));
         assert!(!b.has_connector() && b.has_task(0) && !b.is_empty());
-        assert!(standing.portion("c").is_empty());
-        assert!(Standing::Out.portion("a").is_empty() && !Standing::Out.leads());
-        assert!(Standing::Alone.portion("a").has_task(7) && Standing::Alone.leads());
+        assert!(assignment.portion("c").is_empty());
+        assert!(LocalAssignment::Out.portion("a").is_empty() && !LocalAssignment::Out.leads());
+        assert!(LocalAssignment::Alone.portion("a").has_task(7) && LocalAssignment::Alone.leads());
     }
 }

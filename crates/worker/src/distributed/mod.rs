@@ -1,5 +1,10 @@
+//! The assignment of work in a group of workers, and the group's messages. No I/O: `herder::group`
+//! joins the group. Uses `status`.
+
 pub(crate) mod assignment;
-pub(crate) mod group;
-pub(crate) mod local_assignment;
-mod protocol;
-pub(crate) mod remote_status;
+mod local_assignment;
+pub(crate) mod protocol;
+
+pub(crate) use assignment::{Shares, Work};
+pub(crate) use local_assignment::{LocalAssignment, Membership, Portion};
+pub(crate) use protocol::{Claim, KIND, PROTOCOL, Peer, Share};

@@ -10,19 +10,14 @@ use jiff::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::impact::Undone;
-use crate::config::client_overrides::{self, WithoutEffect};
-use crate::config::resolved_source::Pipeline;
-use crate::distributed::remote_status::Elsewhere;
-use crate::herder::Herder;
-use crate::herder::retention_probe::silent;
-use crate::rest::error::Refusal;
+use crate::config::{WithoutEffect, client_overrides, masking};
+use crate::herder::{Herder, Refusal, health};
+use crate::plan::SourcePipeline;
+use crate::plugins::silent;
 use crate::rest::forward;
-use crate::secrets::masking;
-use crate::secrets::redact::Scrub;
-use crate::task::status::{ConnectorStatus, Seen, State, Status};
-use crate::telemetry::health;
-use crate::telemetry::task_metrics::Move;
+use crate::secrets::Redactor;
+use crate::status::{ConnectorStatus, Impact, NOT_RUNNING, RemoteStatus, Seen, State, Status};
+use crate::telemetry::Move;
 
 /// How long one source may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -33,12 +28,9 @@ const TOGETHER: usize = 16;
 /// Partitions that are named, at most.
 const NAMED: usize = 10;
 
-/// Code of a connector that is paused or stopped.
-pub(crate) const NOT_RUNNING: &str = "CONNECTOR_NOT_RUNNING";
-
 /// All connectors, each with its source.
 pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
-    let names: Vec<String> = herder.configs().names().map(str::to_owned).collect();
+    let names = herder.names();
     let mut found = herder.folder.findings();
     found.extend(of_offsets(herder));
     found.extend(of_workers(herder).await);
@@ -67,7 +59,7 @@ fn of_offsets(herder: &Herder) -> Option<Finding> {
 /// Other workers of the group that are not reached from here.
 async fn of_workers(herder: &Herder) -> Vec<Finding> {
     let Some(sharing) = &herder.config.sharing else { return Vec::new() };
-    let others = herder.standing().others(&herder.config.worker_id);
+    let others = herder.assignment().others(&herder.config.worker_id);
     let looks = others.into_iter().map(|worker| {
         let tls = sharing.tls.clone();
         async move {
@@ -114,7 +106,7 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
     let mut findings = herder
         .status(&name)
         .map_or_else(|_| Vec::new(), |status| of_status(&herder, &name, &status));
-    findings.extend(of_still(&herder, &name, undone(&herder, &name)));
+    findings.extend(of_still(&herder, &name, impact(&herder, &name)));
     findings.extend(of_moves(&herder, &name));
     let failed = findings.iter().any(|finding| finding.severity == Severity::Error);
     findings.extend(of_secrets(&herder, &name));
@@ -137,28 +129,28 @@ fn joined(said: Vec<Finding>, asked: Vec<Finding>) -> Vec<Finding> {
 
 /// A connector or tasks of it that do not run, here or elsewhere, and why.
 fn of_status(herder: &Herder, name: &str, status: &ConnectorStatus) -> Vec<Finding> {
-    let (scrub, undone) = (scrub(herder, name), undone(herder, name));
-    let elsewhere = |part: &Elsewhere| part.finding(&herder.config.group_id, &scrub, undone);
-    of_parts(status, undone, elsewhere)
+    let (redactor, impact) = (redactor(herder, name), impact(herder, name));
+    let remote = |part: &RemoteStatus| part.finding(&herder.config.group_id, &redactor, impact);
+    of_parts(status, impact, remote)
 }
 
-fn undone(herder: &Herder, name: &str) -> Undone {
+fn impact(herder: &Herder, name: &str) -> Impact {
     let properties = herder.properties(name).unwrap_or_default();
-    Undone::of(herder.plugin(&properties))
+    Impact::of(herder.plugin(&properties))
 }
 
 fn of_parts(
     status: &ConnectorStatus,
-    undone: Undone,
-    elsewhere: impl Fn(&Elsewhere) -> Option<Finding>,
+    impact: Impact,
+    remote: impl Fn(&RemoteStatus) -> Option<Finding>,
 ) -> Vec<Finding> {
     let parts = || std::iter::once(&status.connector).chain(status.tasks.values());
     let mut found = Parts::default();
-    let here = parts().filter_map(Seen::here).filter_map(|part| of_part(part, undone));
+    let here = parts().filter_map(Seen::here).filter_map(|part| of_part(part, impact));
     here.for_each(|finding| found.add("", finding));
-    for part in parts().filter_map(Seen::elsewhere) {
+    for part in parts().filter_map(Seen::remote) {
         let worker = part.said.worker_id.as_str();
-        elsewhere(part).into_iter().for_each(|finding| found.add(worker, finding));
+        remote(part).into_iter().for_each(|finding| found.add(worker, finding));
     }
     found.findings
 }
@@ -181,31 +173,31 @@ impl Parts {
 }
 
 /// Takes what is secret in a connector's configuration out of what other workers have written.
-fn scrub(herder: &Herder, name: &str) -> Scrub {
+fn redactor(herder: &Herder, name: &str) -> Redactor {
     let properties = herder.properties(name).unwrap_or_default();
     let literal = masking::literal(herder.plugin(&properties), &properties);
     let values = literal.into_iter().filter_map(|key| properties.get(key).cloned());
-    Scrub::of(values)
+    Redactor::of(values)
 }
 
-fn of_part(status: &Status, undone: Undone) -> Option<Finding> {
+fn of_part(status: &Status, impact: Impact) -> Option<Finding> {
     match (status.state, &status.error) {
         (State::Failed, Some(error)) => Some(Finding {
-            reason: format!("{}; kept: {}", undone.failed, error.kept),
+            reason: format!("{}; kept: {}", impact.failed, error.kept),
             ..Finding::from_error(error)
         }),
         (State::Restarting, Some(error)) => Some(Finding::new(
             Severity::Warning,
             error.code,
             format!("it is tried again since {}: {}", status.since, error.what),
-            undone.retried,
+            impact.retried,
             error.remedy.as_str(),
         )),
         (State::Paused | State::Stopped, _) => Some(Finding::new(
             Severity::Warning,
             NOT_RUNNING,
             format!("it is {} since {}", status.state.name().to_lowercase(), status.since),
-            undone.at_rest,
+            impact.at_rest,
             format!("highwater connector resume {}", highwater_connector::CONNECTOR_NAME),
         )),
         _ => None,
@@ -213,13 +205,13 @@ fn of_part(status: &Status, undone: Undone) -> Option<Finding> {
 }
 
 /// Tasks that are said to run and do not move.
-fn of_still(herder: &Herder, name: &str, undone: Undone) -> Vec<Finding> {
+fn of_still(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
     let Some((_, tasks)) = herder.runners.statuses(name).0 else { return Vec::new() };
     let still = tasks.iter().filter_map(|(id, task)| {
         let what = health::stands(task, &*herder.shared.meters.of(name, *id)?, Timestamp::now())?;
         let remedy = format!("highwater connector restart {}", highwater_connector::CONNECTOR_NAME);
         let what = format!("task {id}: {what}");
-        Some(Finding::new(Severity::Warning, "TASK_STANDS_STILL", what, undone.still, remedy))
+        Some(Finding::new(Severity::Warning, "TASK_STANDS_STILL", what, impact.still, remedy))
     });
     still.collect()
 }
@@ -287,7 +279,9 @@ async fn of_source(herder: &Herder, name: &str, failed: bool) -> Vec<Finding> {
     for task in plan.readers().into_iter().filter(|it| !failed || it.connector.finds_every_fault())
     {
         // Others say that the log is away, and a source is not to blame for it.
-        let Ok(Ok(offset)) = timeout(PATIENCE, position(herder, task)).await else { continue };
+        let Ok(Ok(offset)) = timeout(PATIENCE, Box::pin(herder.offset_of(task))).await else {
+            continue;
+        };
         let asked = timeout(PATIENCE, ask(herder, task, offset)).await;
         let found = asked
             .unwrap_or_else(|_| Err(silent("how it stands", PATIENCE)))
@@ -297,26 +291,20 @@ async fn of_source(herder: &Herder, name: &str, failed: bool) -> Vec<Finding> {
     findings
 }
 
-/// What is stored of a source.
-async fn position(herder: &Herder, pipeline: &Pipeline) -> Result<Option<SourceOffset>, Refusal> {
-    let stored = Box::pin(herder.offsets(&pipeline.name)).await?;
-    let own = stored.into_iter().find(|stored| stored.partition == pipeline.partition);
-    Ok(own.and_then(|stored| stored.offset))
-}
-
 async fn ask(
     herder: &Herder,
-    pipeline: &Arc<Pipeline>,
+    pipeline: &Arc<SourcePipeline>,
     offset: Option<SourceOffset>,
 ) -> Result<Vec<Finding>, ConnectorError> {
     let pipeline = pipeline.fresh(&herder.config).await?;
-    pipeline.scrubbed(pipeline.connector.examine(&pipeline.config, offset.as_ref())).await
+    pipeline.redacted(pipeline.connector.examine(&pipeline.config, offset.as_ref())).await
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use highwater_connector::ErrorKind;
+
+    use super::*;
 
     fn part(state: State, error: Option<ConnectorError>) -> Status {
         let mut status = Status::unassigned();
@@ -349,7 +337,7 @@ mod tests {
         let connector = if task.is_none() { State::Stopped } else { State::Running };
         let tasks = task.map(|task| part(task, error)).into_iter().collect();
         let mut found =
-            of_parts(&status(part(connector, None), tasks), Undone::BY_SOURCE, |_| None);
+            of_parts(&status(part(connector, None), tasks), Impact::BY_SOURCE, |_| None);
         assert!(found.len() < 2, "{found:?}");
         found.pop()
     }
@@ -360,7 +348,7 @@ mod tests {
         let failed = |code| part(State::Failed, Some(error(code)));
         let tasks = vec![failed("X_1"), part(State::Running, None), failed("X_1"), failed("X_2")];
         let found =
-            of_parts(&status(part(State::Running, None), tasks), Undone::BY_SOURCE, |_| None);
+            of_parts(&status(part(State::Running, None), tasks), Impact::BY_SOURCE, |_| None);
         let codes: Vec<_> = found.iter().map(|finding| finding.code.to_string()).collect();
         assert_eq!(codes, ["X_1", "X_2"]);
     }
@@ -406,10 +394,10 @@ mod tests {
         let retried = part(State::Restarting, Some(error));
         let error = ConnectorError::stop("X_2", ErrorKind::Data, "a row is odd", "mend it");
         let failed = part(State::Failed, Some(error));
-        let found = of_parts(&status(stopped, vec![retried, failed]), Undone::BY_SINK, |_| None);
+        let found = of_parts(&status(stopped, vec![retried, failed]), Impact::BY_SINK, |_| None);
         let reasons: Vec<_> = found.iter().map(|finding| finding.reason.as_str()).collect();
-        assert_eq!(reasons[..2], [Undone::BY_SINK.at_rest, Undone::BY_SINK.retried]);
-        assert!(reasons[2].starts_with(Undone::BY_SINK.failed), "{reasons:?}");
+        assert_eq!(reasons[..2], [Impact::BY_SINK.at_rest, Impact::BY_SINK.retried]);
+        assert!(reasons[2].starts_with(Impact::BY_SINK.failed), "{reasons:?}");
         assert!(!format!("{found:?}").contains("source"), "{found:?}");
     }
 

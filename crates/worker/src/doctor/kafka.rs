@@ -314,6 +314,7 @@ mod tests {
     use std::borrow::Cow;
 
     use super::*;
+    use crate::test_support::properties;
 
     fn partition(
         index: i32,
@@ -336,8 +337,7 @@ mod tests {
         partitions: Vec<PartitionDescription>,
         config: &[(&str, &str)],
     ) -> Vec<Cow<'static, str>> {
-        let config = config.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        let seen = Seen { partitions, config: config.collect() };
+        let seen = Seen { partitions, config: properties(config) };
         let found = of_topic("t", purpose, Some(&seen));
         assert!(found.iter().all(|finding| finding.subject == "topic t"));
         found.into_iter().map(|finding| finding.code).collect()

@@ -1,3 +1,4 @@
+//! Findings about connectors and the Kafka cluster, for `highwater doctor`. Can use every folder.
+
 pub(crate) mod connectors;
-pub(crate) mod impact;
 pub(crate) mod kafka;

@@ -2,22 +2,15 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use highwater_connector::{
-    ConnectorError, ErrorKind, Order, OrderedWrite, Outcome, OwnRecord, Retry, SideTopics,
-    SourceOffset,
-};
-use highwater_kafka::{OutgoingRecord, ReadRecord};
+use highwater_connector::{ConnectorError, ErrorKind, Order, OrderedWrite, Outcome, Retry};
+use highwater_kafka::OutgoingRecord;
 use serde_json::Value;
 
-use super::retention_probe::silent;
-use crate::config::resolved_source::Pipeline;
-use crate::herder::Herder;
-use crate::rest::error::{Refusal, Thing};
-use crate::storage::clients::{Cluster, log_error};
-use crate::storage::offset_store;
-use crate::storage::target_state::TargetState;
-use crate::topics;
+use super::Herder;
+use super::error::{Refusal, Thing};
+use crate::plan::SourcePipeline;
+use crate::plugins::silent;
+use crate::storage::{TargetState, offset_store, topics};
 
 impl Herder {
     /// A report of a connector's source.
@@ -28,9 +21,9 @@ impl Herder {
         let unknown = || unknown(name, "report", report);
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
         let offset = self.offset_of(&pipeline).await?;
-        let Pipeline { connector, config, scrub, .. } = pipeline.as_ref();
+        let SourcePipeline { connector, config, redactor, .. } = pipeline.as_ref();
         let asked = connector.report(config, report, offset.as_ref(), &self.shared.cluster);
-        Ok(scrub.json(self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?))
+        Ok(redactor.json(self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?))
     }
 
     /// Carries out an order. One that moves the offset is judged before the connector is stopped, so that a
@@ -63,7 +56,7 @@ impl Herder {
         name: &str,
         order: &str,
         arguments: &Value,
-    ) -> Result<(Arc<Pipeline>, Outcome), Refusal> {
+    ) -> Result<(Arc<SourcePipeline>, Outcome), Refusal> {
         let unknown = || unknown(name, "order", order);
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
         let offset = self.offset_of(&pipeline).await?;
@@ -74,26 +67,21 @@ impl Herder {
     }
 
     /// Of a source with one partition; a sink and a source with several have neither reports nor orders.
-    async fn only_reader(&self, name: &str) -> Result<Option<Arc<Pipeline>>, Refusal> {
+    async fn only_reader(&self, name: &str) -> Result<Option<Arc<SourcePipeline>>, Refusal> {
         self.properties(name)?;
         let plan = self.plan(name).map_err(Refusal::Invalid)?;
         let [reader] = plan.readers()[..] else { return Ok(None) };
         reader.fresh(&self.config).await.map(Some).map_err(Refusal::Connector)
     }
 
-    async fn offset_of(&self, pipeline: &Pipeline) -> Result<Option<SourceOffset>, Refusal> {
-        let mut stored = self.offsets(&pipeline.name).await?.into_iter();
-        Ok(stored.find(|it| it.partition == pipeline.partition).and_then(|it| it.offset))
-    }
-
     async fn answer<T>(
         &self,
-        pipeline: &Pipeline,
+        pipeline: &SourcePipeline,
         about: &str,
         asked: impl Future<Output = Result<T, ConnectorError>> + Send,
     ) -> Result<T, Refusal> {
         let limit = self.config.source_timeout;
-        let answer = tokio::time::timeout(limit, pipeline.scrubbed(asked)).await;
+        let answer = tokio::time::timeout(limit, pipeline.redacted(asked)).await;
         answer.unwrap_or_else(|_| Err(silent(about, limit))).map_err(|error| {
             let error = error.of(&pipeline.name).keeping("everything: nothing was changed");
             match error.retry {
@@ -105,7 +93,7 @@ impl Herder {
 
     async fn carry_out(
         &self,
-        pipeline: &Pipeline,
+        pipeline: &SourcePipeline,
         Outcome { writes, mut answer }: Outcome,
         is_stopped: bool,
     ) -> Result<Value, Refusal> {
@@ -118,10 +106,10 @@ impl Herder {
         if let Some(answer) = answer.as_object_mut() {
             answer.insert("stopped".to_owned(), is_stopped.into());
         }
-        Ok(pipeline.scrub.json(answer))
+        Ok(pipeline.redactor.json(answer))
     }
 
-    fn records(&self, pipeline: &Pipeline, write: OrderedWrite) -> Vec<OutgoingRecord> {
+    fn records(&self, pipeline: &SourcePipeline, write: OrderedWrite) -> Vec<OutgoingRecord> {
         match write {
             OrderedWrite::Record { topic, key, value } => vec![OutgoingRecord {
                 topic: topic.into(),
@@ -162,23 +150,6 @@ fn after_stop(name: &str, refusal: Refusal) -> Refusal {
             Refusal::Connector(error.keeping(kept))
         }
         other => other,
-    }
-}
-
-#[async_trait]
-impl SideTopics for Cluster {
-    async fn read(
-        &self,
-        topic: &str,
-        take: &mut (dyn FnMut(OwnRecord) + Send),
-    ) -> Result<(), ConnectorError> {
-        if self.admin.describe_topic(topic).await.map_err(|error| log_error(&error))?.is_none() {
-            return Ok(());
-        }
-        let mut each = |record: ReadRecord| {
-            take(OwnRecord { offset: record.offset, key: record.key, value: record.value });
-        };
-        self.reader.read_all(topic, 0, &mut each).await.map(drop).map_err(|error| log_error(&error))
     }
 }
 

@@ -8,19 +8,16 @@ use futures_util::future::join_all;
 use highwater_connector::{ConnectorError, Retry};
 use highwater_kafka::OutgoingRecord;
 
-use super::retention_probe::silent;
-use crate::config::resolved_source::{Pipeline, Properties};
-use crate::config::validation::Admitted;
-use crate::connectors_dir::diff::Mark;
-use crate::connectors_dir::files::Declaration;
-use crate::distributed::assignment::Work;
-use crate::herder::Herder;
-use crate::rest::error::Refusal;
-use crate::storage::config_records::{self, Restart};
-use crate::storage::restore::wanted_tasks;
-use crate::storage::status_store::Book;
-use crate::storage::target_state::TargetState;
-use crate::task::status::{State, Status};
+use super::Herder;
+use super::error::Refusal;
+use super::restore::wanted_tasks;
+use super::validation::Admitted;
+use crate::connectors_dir::Declaration;
+use crate::distributed::Work;
+use crate::plan::SourcePipeline;
+use crate::plugins::{Properties, silent};
+use crate::status::{State, Status};
+use crate::storage::{Book, Mark, Restart, TargetState, config_records};
 
 /// How much longer than its drain a request waits for a connector to end.
 const END_GRACE: Duration = Duration::from_secs(10);
@@ -215,14 +212,12 @@ impl Herder {
         Ok((!released.is_empty()).then(|| released.join("; ")))
     }
 
-    async fn release_task(&self, planned: &Arc<Pipeline>) -> Result<Option<String>, Refusal> {
+    async fn release_task(&self, planned: &Arc<SourcePipeline>) -> Result<Option<String>, Refusal> {
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
-        let stored = self.offsets(&pipeline.name).await?;
-        let offset = stored.into_iter().find(|stored| stored.partition == pipeline.partition);
-        let offset = offset.and_then(|stored| stored.offset);
+        let offset = self.offset_of(&pipeline).await?;
         let limit = self.config.source_timeout;
         let released = pipeline.connector.release(&pipeline.config, offset.as_ref());
-        let released = pipeline.scrubbed(released);
+        let released = pipeline.redacted(released);
         let failed = |error: ConnectorError| {
             let kept = "the connector, which is stopped now, its topics and its offset";
             error.of(&pipeline.name).keeping(kept)

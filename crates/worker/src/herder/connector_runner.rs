@@ -10,12 +10,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::Instrument as _;
 
-use crate::config::client_overrides::{self, WithoutEffect};
-use crate::config::task_plan::{Plan, TaskPlan};
-use crate::distributed::assignment::Work;
-use crate::distributed::local_assignment::Portion;
-use crate::task::runner::{self, Line, Shared, TaskWish, failed};
-use crate::task::status::{State, Status};
+use crate::config::{WithoutEffect, client_overrides};
+use crate::distributed::{Portion, Work};
+use crate::plan::{Plan, TaskPlan};
+use crate::status::{State, Status};
+use crate::task::{Line, Shared, TaskWish, failed, runner};
 use crate::telemetry::counters;
 
 /// Pause before what could not be fenced is fenced again.
@@ -136,15 +135,9 @@ impl Handle {
         self.status.clone()
     }
 
-    /// Tells it to end; the result ends when it has.
-    pub(crate) fn leave(self) -> JoinHandle<()> {
-        self.wish.send_replace(ConnectorWish::Leave);
-        self.ended
-    }
-
-    /// Tells it to end and to leave no status; the result ends when it has.
-    pub(crate) fn vanish(self) -> JoinHandle<()> {
-        self.wish.send_replace(ConnectorWish::Vanish);
+    /// Sends the last wish, `Leave` or `Vanish`, and returns the runner to wait for.
+    pub(crate) fn end(self, wish: ConnectorWish) -> JoinHandle<()> {
+        self.send(wish);
         self.ended
     }
 }
@@ -250,7 +243,7 @@ impl ConnectorRunner {
             return;
         }
         let part = Work::Connector(self.name.clone());
-        let tombstone = part.status_tombstone(&self.shared.status_topic);
+        let tombstone = part.status_tombstone(&self.shared.worker.status_topic);
         self.shared.write_statuses(vec![tombstone]).await;
         self.shared.active_topics.forget(&self.name).await;
     }
@@ -262,10 +255,10 @@ impl ConnectorRunner {
         self.stand(State::Stopped, None, activity).await;
         // What the source keeps meanwhile is looked at through any of the tasks.
         let pipeline = plan.and_then(|plan| plan.tasks.first()?.source().cloned());
-        let looking = self.shared.looking.clone().on(pipeline, self.status.clone());
+        let retention_probe = self.shared.retention_probe.clone().on(pipeline, self.status.clone());
         tokio::select! {
             () = self.changed() => {}
-            never = looking => match never {},
+            never = retention_probe => match never {},
         }
     }
 
@@ -371,7 +364,7 @@ impl ConnectorRunner {
 
     /// Removes the statuses of tasks that are no more.
     async fn forget(&self, tasks: impl Iterator<Item = u32>) {
-        let topic = &self.shared.status_topic;
+        let topic = &self.shared.worker.status_topic;
         let gone = tasks.map(|id| Work::Task(self.name.clone(), id).status_tombstone(topic));
         let gone: Vec<_> = gone.collect();
         if !gone.is_empty() {

@@ -1,16 +1,25 @@
-//! Holds what operators want as the log says it, and keeps a runner for each connector of which this
-//! worker has a part.
+//! Applies operators' changes, follows the state topics, takes part in the group, and keeps a runner
+//! for each connector on this worker. Uses every folder except `rest` and `doctor`.
 
 mod actions;
-pub(crate) mod connector_changes;
+mod connector_changes;
 mod connector_runner;
-pub(crate) mod fencing;
-pub(crate) mod offset_changes;
-pub(crate) mod ownership;
-pub(crate) mod retention_probe;
+mod error;
+mod group;
+pub(crate) mod health;
+mod offset_changes;
+mod reconciler;
+mod restore;
 mod runners;
 mod sink_offsets;
 mod state_listener;
+mod validation;
+
+pub(crate) use connector_changes::Put;
+pub(crate) use error::{Refusal, Thing};
+pub(crate) use health::Health;
+pub(crate) use offset_changes::{Terms, Wanted};
+pub(crate) use reconciler::Reconciler;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,57 +32,48 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::WorkerConfig;
-use crate::config::keys;
-use crate::config::plan_cache::{Division, Planned, Plans};
-use crate::config::resolved_source::Properties;
-use crate::config::task_plan;
-use crate::connectors_dir::reconciler::Folder;
-use crate::distributed::assignment::Work;
-use crate::distributed::group::{Joined, Round};
-use crate::distributed::local_assignment::{Portion, Standing};
-use crate::distributed::remote_status::Elsewhere;
-use crate::plugins::{Plugin, Plugins};
-use crate::rest::error::Refusal;
-use crate::storage::config_store::{ConfigState, Effect};
-use crate::storage::replay::Replay;
-use crate::storage::restore::{self, Restored};
-use crate::storage::status_store::{self, StoredStatus};
-use crate::storage::target_state::TargetState;
-use crate::task::runner::Shared;
-use crate::task::status::{ConnectorStatus, Seen, Status};
+use crate::config::{WorkerConfig, keys};
+use crate::distributed::{LocalAssignment, Portion, Work};
+use crate::plan::{Division, PlanCache, Planned, task_plan};
+use crate::plugins::{Plugin, Plugins, Properties, listed};
+use crate::status::{ConnectorStatus, RemoteStatus, Seen, Status, StoredStatus};
+use crate::storage::{ConfigState, Effect, Replay, TargetState, status_store};
+use crate::task::Shared;
 use connector_runner::ConnectorWish;
+use group::{Joined, Round};
+use health::LogProbe;
+use reconciler::Folder;
 use runners::Runners;
 
 /// How long between attempts to reach the log at start.
 const START_RETRY: Duration = Duration::from_millis(200);
 
-/// See the module's text. `connector_changes` and `offset_changes` change what is wanted, `following`
-/// does what the log says, `group` shares the work with other workers.
+/// Holds the wanted state of all connectors and runs this worker's share of them.
 pub(crate) struct Herder {
     pub(crate) config: WorkerConfig,
     pub(crate) plugins: Plugins,
     pub(crate) cluster_id: String,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) configs: watch::Sender<ConfigState>,
-    pub(crate) plans: Plans,
+    configs: watch::Sender<ConfigState>,
+    pub(crate) plans: PlanCache,
     /// All work that there is, for the leader of a group to share out.
-    pub(crate) wanted: watch::Sender<BTreeSet<Work>>,
+    wanted: watch::Sender<BTreeSet<Work>>,
     /// What the group was when this worker shared out last.
     pub(crate) round: watch::Sender<Round>,
-    pub(crate) joined: tokio::sync::Mutex<Option<Joined>>,
+    joined: tokio::sync::Mutex<Option<Joined>>,
     pub(crate) runners: Runners,
     /// The folder of connector files.
     pub(crate) folder: Folder,
     /// One change at a time, as with Kafka Connect's herder.
-    pub(crate) turn: tokio::sync::Mutex<()>,
-    pub(crate) config_tail: tokio::sync::Mutex<Replay>,
+    turn: tokio::sync::Mutex<()>,
+    config_tail: tokio::sync::Mutex<Replay>,
     /// What was read of configurations and is still to be done, in this order.
-    pub(crate) undone: Mutex<VecDeque<Effect>>,
+    pending_effects: Mutex<VecDeque<Effect>>,
     /// Who does it: one at a time, while others read on.
-    pub(crate) acting: tokio::sync::Mutex<()>,
-    pub(crate) status_tail: tokio::sync::Mutex<Replay>,
-    pub(crate) followers: Mutex<Vec<AbortHandle>>,
+    acting: tokio::sync::Mutex<()>,
+    status_tail: tokio::sync::Mutex<Replay>,
+    followers: Mutex<Vec<AbortHandle>>,
+    probe: LogProbe,
 }
 
 /// What the log says of a connector at one time.
@@ -102,8 +102,7 @@ impl Herder {
     }
 
     async fn try_start(config: &WorkerConfig, plugins: &Plugins) -> Result<Arc<Self>, KafkaError> {
-        let restored = restore::restore(config, plugins).await?;
-        let herder = Arc::new(Self::of(config.clone(), plugins.clone(), restored));
+        let herder = Arc::new(restore::restore(config, plugins).await?);
         herder.update_wanted();
         if herder.leads() {
             herder.lead().await?;
@@ -111,29 +110,6 @@ impl Herder {
         herder.tell_all();
         herder.follow();
         Ok(herder)
-    }
-
-    fn of(config: WorkerConfig, plugins: Plugins, restored: Restored) -> Self {
-        let shared = Arc::new(restored.shared);
-        Self {
-            folder: Folder::new(config.connectors_dir.clone()),
-            config,
-            plugins,
-            cluster_id: restored.cluster_id,
-            runners: Runners::new(&shared),
-            shared,
-            configs: restored.configs,
-            plans: restored.plans,
-            wanted: watch::Sender::default(),
-            round: watch::Sender::default(),
-            joined: tokio::sync::Mutex::default(),
-            turn: tokio::sync::Mutex::new(()),
-            config_tail: tokio::sync::Mutex::new(restored.config_tail),
-            undone: Mutex::default(),
-            acting: tokio::sync::Mutex::default(),
-            status_tail: tokio::sync::Mutex::new(restored.status_tail),
-            followers: Mutex::default(),
-        }
     }
 
     /// All configurations as they are now.
@@ -147,13 +123,13 @@ impl Herder {
     }
 
     /// What of the work is this worker's.
-    pub(crate) fn standing(&self) -> watch::Ref<'_, Standing> {
-        self.shared.standing.borrow()
+    pub(crate) fn assignment(&self) -> watch::Ref<'_, LocalAssignment> {
+        self.shared.assignment.borrow()
     }
 
     /// Whether it alone changes what operators want.
     pub(crate) fn leads(&self) -> bool {
-        self.standing().leads()
+        self.assignment().leads()
     }
 
     /// A connector's properties.
@@ -234,23 +210,22 @@ impl Herder {
     /// Not found.
     pub(crate) fn status(&self, name: &str) -> Result<ConnectorStatus, Refusal> {
         let whole = Work::Connector(name.to_owned());
-        let (own, standing) = self.runners.statuses(name);
+        let (own, assignment) = self.runners.statuses(name);
         let book = self.shared.statuses.borrow();
-        let elsewhere = |said: &StoredStatus| {
+        let remote = |said: &StoredStatus| {
             // Its own word of before, on what is not its any more.
-            if said.worker_id == self.shared.worker_id {
+            if said.worker_id == self.shared.worker.worker_id {
                 return Seen::Here(Status::let_go().into());
             }
-            let worker = standing.whereabouts(&said.worker_id);
-            Seen::Elsewhere(Elsewhere { said: said.clone(), worker })
+            let worker = assignment.whereabouts(&said.worker_id);
+            Seen::Remote(RemoteStatus { said: said.clone(), worker })
         };
         let others = status_store::of_connector(&book, name)
-            .filter(|(id, _)| !standing.has(&Work::Task(name.to_owned(), *id)));
-        let mut tasks: BTreeMap<u32, Seen> =
-            others.map(|(id, said)| (id, elsewhere(said))).collect();
+            .filter(|(id, _)| !assignment.has(&Work::Task(name.to_owned(), *id)));
+        let mut tasks: BTreeMap<u32, Seen> = others.map(|(id, said)| (id, remote(said))).collect();
         let (own, own_tasks) = own.unzip();
-        let here = own.filter(|_| standing.has(&whole)).map(|own| Seen::Here(own.into()));
-        let connector = here.or_else(|| book.get(&whole).map(elsewhere));
+        let here = own.filter(|_| assignment.has(&whole)).map(|own| Seen::Here(own.into()));
+        let connector = here.or_else(|| book.get(&whole).map(remote));
         // One that no worker was given yet exists all the same.
         let exists = self.configs().properties(name).is_some();
         let nobodys = || exists.then(|| Seen::Here(Status::unassigned().into()));
@@ -319,12 +294,10 @@ impl Herder {
 }
 
 fn unplannable(name: &str, problems: &[Problem]) -> ConnectorError {
-    let list: Vec<_> =
-        problems.iter().map(|problem| format!("{} {}", problem.key, problem.message)).collect();
     ConnectorError::stop(
         "CONFIG_INVALID",
         ErrorKind::Configuration,
-        format!("the stored configuration cannot be run: {}", list.join("; ")),
+        format!("the stored configuration cannot be run: {}", listed(problems)),
         format!(
             "highwater connector update {name} --file FILE with a configuration that fits, or highwater \
              connector patch {name} --unset KEY where one is to go"

@@ -8,17 +8,14 @@ use highwater_connector::{
 };
 use highwater_kafka::OutgoingRecord;
 
-use super::retention_probe::silent;
-use crate::config::keys;
-use crate::config::resolved_source::Pipeline;
-use crate::config::task_plan::Plan;
-use crate::herder::Herder;
-use crate::rest::error::Refusal;
-use crate::storage::offset_store::{self, StoredOffset};
-use crate::storage::target_state::TargetState;
-use crate::task::runner::Shared;
-use crate::task::source::exactly_once::Delivery;
-use crate::task::status::State;
+use super::Herder;
+use super::error::Refusal;
+use crate::config::{Delivery, keys};
+use crate::plan::{Plan, SourcePipeline};
+use crate::plugins::silent;
+use crate::status::State;
+use crate::storage::{StoredOffset, TargetState, offset_store};
+use crate::task::Shared;
 
 /// One entry of a request: an offset to store, or `None` to reset.
 #[derive(Clone, Debug)]
@@ -52,6 +49,15 @@ impl Herder {
         let named = properties.get(keys::OFFSETS_TOPIC).map(|topic| topic.trim());
         let named = planned.unwrap_or(named.filter(|topic| !topic.is_empty()));
         self.shared.offsets.all(named, name).await.map_err(Refusal::Unread)
+    }
+
+    /// Returns the stored offset of one source partition.
+    pub(crate) async fn offset_of(
+        &self,
+        pipeline: &SourcePipeline,
+    ) -> Result<Option<SourceOffset>, Refusal> {
+        let mut stored = self.offsets(&pipeline.name).await?.into_iter();
+        Ok(stored.find(|it| it.partition == pipeline.partition).and_then(|it| it.offset))
     }
 
     /// A source's stored offset in words; none of a connector that cannot be planned.
@@ -172,12 +178,12 @@ impl Herder {
 
     async fn ask(
         &self,
-        planned: &Arc<Pipeline>,
+        planned: &Arc<SourcePipeline>,
         change: OffsetChange,
     ) -> Result<Option<SourceOffset>, Refusal> {
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
         let asked = pipeline.connector.check_offset_change(&pipeline.config, &change);
-        let asked = pipeline.scrubbed(asked);
+        let asked = pipeline.redacted(asked);
         match tokio::time::timeout(self.config.source_timeout, asked).await {
             Ok(Ok(OffsetVerdict::Accepted(offset))) => Ok(offset),
             Ok(Ok(OffsetVerdict::Refused { what, remedy })) => {

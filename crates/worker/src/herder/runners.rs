@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::connector_runner::{ConnectorWish, Handle, Here};
-use crate::distributed::local_assignment::{Portion, Standing};
-use crate::task::runner::Shared;
-use crate::task::status::Status;
+use crate::distributed::{LocalAssignment, Portion};
+use crate::status::Status;
+use crate::task::Shared;
 
 /// How tasks stand, by their ids.
 pub(crate) type TaskStatuses = BTreeMap<u32, Status>;
@@ -36,18 +36,18 @@ impl Runners {
     }
 
     /// Says which part of the work is this worker's from now on.
-    pub(crate) fn stand(&self, standing: Standing) {
+    pub(crate) fn assign(&self, assignment: LocalAssignment) {
         let _kept = self.kept.lock();
-        self.shared.standing.send_replace(standing);
+        self.shared.assignment.send_replace(assignment);
     }
 
     /// Tells a connector's runner what is wanted of this worker's part, starting it where there is none.
     /// One that has no part here any more leaves.
     pub(crate) fn steer(&self, name: &str, wish: impl FnOnce(Portion) -> ConnectorWish) {
         let mut kept = self.kept.lock();
-        let portion = self.shared.standing.borrow().portion(name);
+        let portion = self.shared.assignment.borrow().portion(name);
         if portion.is_empty() {
-            kept.leave(name, Handle::leave);
+            kept.leave(name, ConnectorWish::Leave);
             return;
         }
         let wish = wish(portion);
@@ -63,13 +63,13 @@ impl Runners {
 
     /// Has the runner of a connector that is deleted end.
     pub(crate) fn vanish(&self, name: &str) {
-        self.kept.lock().leave(name, Handle::vanish);
+        self.kept.lock().leave(name, ConnectorWish::Vanish);
     }
 
     /// Drains all tasks, and waits until they have ended.
     pub(crate) async fn end_all(&self) {
         let Kept { running, leaving } = std::mem::take(&mut *self.kept.lock());
-        let ending: Vec<_> = running.into_values().map(Handle::leave).collect();
+        let ending: Vec<_> = running.into_values().map(|it| it.end(ConnectorWish::Leave)).collect();
         for ended in ending.into_iter().chain(leaving.into_values()) {
             drop(ended.await);
         }
@@ -79,10 +79,10 @@ impl Runners {
     pub(crate) async fn have_left(&self) {
         let gone: Vec<_> = {
             let mut kept = self.kept.lock();
-            let standing = self.shared.standing.borrow().clone();
+            let assignment = self.shared.assignment.borrow().clone();
             let (here, gone) = std::mem::take(&mut kept.leaving)
                 .into_iter()
-                .partition(|(name, _)| !standing.portion(name).is_empty());
+                .partition(|(name, _)| !assignment.portion(name).is_empty());
             kept.leaving = here;
             BTreeMap::into_values(gone).collect()
         };
@@ -93,18 +93,18 @@ impl Runners {
 
     /// What of each connector is here from now on, and which part of it is this worker's.
     pub(crate) fn portions(&self) -> Vec<(String, watch::Receiver<Here>, Portion)> {
-        let (kept, standing) = (self.kept.lock(), self.shared.standing.borrow());
+        let (kept, assignment) = (self.kept.lock(), self.shared.assignment.borrow());
         let portion = |(name, handle): (&String, &Handle)| {
-            (name.clone(), handle.watch_here(), standing.portion(name))
+            (name.clone(), handle.watch_here(), assignment.portion(name))
         };
         kept.running.iter().map(portion).collect()
     }
 
     /// How a connector itself and its tasks stand that are here, and what this worker has of the work.
-    pub(crate) fn statuses(&self, name: &str) -> (Option<(Status, TaskStatuses)>, Standing) {
+    pub(crate) fn statuses(&self, name: &str) -> (Option<(Status, TaskStatuses)>, LocalAssignment) {
         let kept = self.kept.lock();
         let here = kept.running.get(name).map(|handle| (handle.status(), handle.tasks()));
-        (here, self.shared.standing.borrow().clone())
+        (here, self.shared.assignment.borrow().clone())
     }
 
     /// How the tasks of all connectors stand that are here.
@@ -132,9 +132,9 @@ impl Runners {
 }
 
 impl Kept {
-    fn leave(&mut self, name: &str, how: impl FnOnce(Handle) -> JoinHandle<()>) {
+    fn leave(&mut self, name: &str, wish: ConnectorWish) {
         if let Some(handle) = self.running.remove(name) {
-            self.leaving.insert(name.to_owned(), how(handle));
+            self.leaving.insert(name.to_owned(), handle.end(wish));
         }
     }
 }

@@ -8,13 +8,12 @@ use highwater_connector::{ConnectorError, SourceOffset, SourcePartition, Tail, T
 use highwater_kafka::{ErrorCode, GroupMemberDescription, KafkaError, TopicDescription};
 use serde_json::{Map, Value, json};
 
+use super::Herder;
+use super::error::Refusal;
 use super::offset_changes::Wanted;
-use super::retention_probe::silent;
-use crate::herder::Herder;
-use crate::plugins::panic_guard::isolated;
-use crate::rest::error::Refusal;
-use crate::storage::offset_store::StoredOffset;
-use crate::task::sink::startup::SinkPipeline;
+use crate::plan::SinkPipeline;
+use crate::plugins::{isolated, silent};
+use crate::storage::StoredOffset;
 
 const TOPIC: &str = "kafka_topic";
 const PARTITION: &str = "kafka_partition";
@@ -122,7 +121,7 @@ impl Herder {
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
         let asked = isolated(pipeline.connector.alter_offsets(&pipeline.config, wishes));
         let failed = |error: ConnectorError| {
-            let error = pipeline.scrub.error(error);
+            let error = pipeline.redactor.error(error);
             Refusal::Connector(error.of(&pipeline.name).keeping("the offsets; nothing was changed"))
         };
         match tokio::time::timeout(limit, asked).await {

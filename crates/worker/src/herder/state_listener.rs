@@ -9,16 +9,12 @@ use futures_util::future::join_all;
 use highwater_kafka::KafkaError;
 use tokio::sync::watch;
 
-use crate::distributed::assignment::Work;
-use crate::distributed::local_assignment::Standing;
-use crate::herder::Herder;
-use crate::storage::config_records::Restart;
-use crate::storage::config_store::{ConfigState, Effect};
-use crate::storage::replay::News;
-use crate::storage::restore::{self, wanted_tasks};
-use crate::storage::status_store;
-use crate::task::status::{State, Status};
-use crate::telemetry::loggers::LogLevel;
+use super::Herder;
+use super::restore::{self, wanted_tasks};
+use crate::distributed::{LocalAssignment, Work};
+use crate::status::{State, Status};
+use crate::storage::{ConfigState, Effect, News, Restart, status_store};
+use crate::telemetry::LogLevel;
 
 /// Pause before a topic is looked at again that could not be read.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -37,7 +33,7 @@ impl Herder {
             let follower = tokio::spawn(follow(Arc::downgrade(self), topic)).abort_handle();
             self.followers.lock().push(follower);
         }
-        let leading = put_in_order(Arc::downgrade(self), self.shared.standing.subscribe());
+        let leading = put_in_order(Arc::downgrade(self), self.shared.assignment.subscribe());
         let doing = do_what_is_read(Arc::downgrade(self), self.configs.subscribe());
         let own = [tokio::spawn(leading), tokio::spawn(doing)];
         self.followers.lock().extend(own.map(|follower| follower.abort_handle()));
@@ -75,7 +71,7 @@ impl Herder {
         let mut each = |record: highwater_kafka::ReadRecord| {
             self.configs.send_modify(|configs| {
                 let effect = configs.apply(record.key.as_deref(), record.value.as_deref());
-                self.undone.lock().extend(effect);
+                self.pending_effects.lock().extend(effect);
             });
         };
         self.config_tail.lock().await.catch_up(&mut each).await
@@ -84,7 +80,7 @@ impl Herder {
     /// Does what was read, whoever read it. What hangs keeps nobody from reading on.
     pub(crate) async fn act(&self) {
         let _acting = self.acting.lock().await;
-        let effects: Vec<Effect> = self.undone.lock().iter().cloned().collect();
+        let effects: Vec<Effect> = self.pending_effects.lock().iter().cloned().collect();
         let names: BTreeSet<&str> = effects.iter().map(Effect::name).collect();
         let each = names.into_iter().map(async |name| {
             for effect in effects.iter().filter(|effect| effect.name() == name) {
@@ -94,7 +90,7 @@ impl Herder {
         // At once: one whose check hangs takes its time-out, and no more for all of them.
         join_all(each).await;
         // Not before: who is held up and given up leaves it to the next.
-        self.undone.lock().drain(..effects.len());
+        self.pending_effects.lock().drain(..effects.len());
     }
 
     /// Reads the statuses to their end.
@@ -170,7 +166,7 @@ impl Herder {
         let book = self.shared.statuses.borrow().clone();
         let stale = book.keys().filter(|part| !there.contains(part));
         let stale: Vec<_> =
-            stale.map(|part| part.status_tombstone(&self.shared.status_topic)).collect();
+            stale.map(|part| part.status_tombstone(&self.shared.worker.status_topic)).collect();
         if stale.is_empty() {
             return Ok(());
         }
@@ -188,7 +184,7 @@ impl Herder {
     }
 
     fn works(&self, name: &str) -> BTreeSet<Work> {
-        let tasks = self.configs().tasks(name).committed().map_or(0, |tasks| tasks.len());
+        let tasks = self.configs().task_count(name);
         let tasks = (0..).take(tasks).map(|id| Work::Task(name.to_owned(), id));
         std::iter::once(Work::Connector(name.to_owned())).chain(tasks).collect()
     }
@@ -221,8 +217,8 @@ impl Herder {
 
 /// Sets the log in order each time that the group has made this worker its leader. Apart from its life in
 /// the group, which goes on while a change waits for a source that does not answer.
-async fn put_in_order(herder: Weak<Herder>, mut standing: watch::Receiver<Standing>) {
-    while standing.changed().await.is_ok() {
+async fn put_in_order(herder: Weak<Herder>, mut assignment: watch::Receiver<LocalAssignment>) {
+    while assignment.changed().await.is_ok() {
         let Some(herder) = herder.upgrade() else { return };
         if let Err(error) = herder.lead().await {
             tracing::warn!(%error, "the leader could not set the log in order");

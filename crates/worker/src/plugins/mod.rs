@@ -1,12 +1,25 @@
-//! The kinds of connectors that this worker can run.
+//! The connector classes, converters and transforms that a worker can run, and a guard against
+//! panics in connector code. Uses no other folder.
 
 pub(crate) mod kinds;
 pub(crate) mod panic_guard;
-pub(crate) mod versions;
 
+pub(crate) use kinds::{Part, VERSION};
+pub(crate) use panic_guard::{isolated, silent};
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_connector::{ConfigDef, RecordForm, SinkConnector, SourceConnector};
+use highwater_connector::{ConfigDef, Problem, RecordForm, SinkConnector, SourceConnector};
+
+/// A connector's configuration: flat text properties, as in Kafka Connect.
+pub(crate) type Properties = BTreeMap<String, String>;
+
+/// Formats a configuration's problems as one line.
+pub(crate) fn listed(problems: &[Problem]) -> String {
+    let text = |problem: &Problem| format!("{} {}", problem.key, problem.message);
+    problems.iter().map(text).collect::<Vec<_>>().join("; ")
+}
 
 /// A kind of connector.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
@@ -30,6 +31,15 @@ pub(crate) fn panicked(how: &str) -> ConnectorError {
             ErrorKind::Source,
             format!("the connector's code {how}"),
         )
+    }
+}
+
+/// The source did not answer in time.
+pub(crate) fn silent(about: &str, timeout: Duration) -> ConnectorError {
+    let what = format!("the source did not answer within {timeout:?} about {about}");
+    ConnectorError {
+        remedy: "see that the source runs and can be reached from here, then ask again".to_owned(),
+        ..ConnectorError::again("SOURCE_SILENT", ErrorKind::Source, what)
     }
 }
 

@@ -5,9 +5,8 @@ use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::error::Refusal;
 use super::request::{Body, Form, Segments};
-use crate::rest::App;
+use super::{Answer, App};
 
 /// Body of an order.
 #[derive(Deserialize)]
@@ -21,7 +20,7 @@ impl Form for Arguments {
 pub(crate) async fn report(
     State(herder): App,
     Segments((name, report)): Segments<(String, String)>,
-) -> Result<Json<Value>, Refusal> {
+) -> Answer {
     herder.report(&name, &report).await.map(Json)
 }
 
@@ -29,6 +28,6 @@ pub(crate) async fn order(
     State(herder): App,
     Segments((name, order)): Segments<(String, String)>,
     Body(Arguments(arguments)): Body<Arguments>,
-) -> Result<Json<Value>, Refusal> {
+) -> Answer {
     herder.order(&name, &order, &arguments.into()).await.map(Json)
 }

@@ -5,14 +5,10 @@ use highwater_connector::{ConfigKey, Importance, KeyType};
 use highwater_data::Role;
 
 use super::definitions::Described;
-use crate::config::client_overrides;
-use crate::config::converter_keys::{converter_key, record_keys};
-use crate::config::keys;
-use crate::config::resolved_source::Properties;
-use crate::config::sink_keys::sink_keys;
-use crate::plugins::Plugin;
-use crate::plugins::kinds::{self, VERSION};
-use crate::settings::DefaultConverters;
+use crate::config::{
+    DefaultConverters, client_overrides, converter_key, keys, record_keys, sink_keys,
+};
+use crate::plugins::{Plugin, Properties, VERSION, kinds};
 
 /// Where converters are named, and the kind of them.
 const CONVERTERS: [(Role, &str); 3] =
@@ -199,10 +195,10 @@ const NEGATE: ConfigKey = ConfigKey::new(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_support::properties;
 
     fn links(pairs: &[(&str, &str)]) -> Vec<(String, serde_json::Value)> {
-        let text = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        let given: Properties = pairs.iter().map(text).collect();
+        let given: Properties = properties(pairs);
         let links = Links { list: "transforms", kind: "transformation", title: "Transformation" };
         let keys = links.keys(&given).into_iter();
         keys.map(|key| (key.name.clone(), key.definition())).collect()

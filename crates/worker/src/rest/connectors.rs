@@ -9,27 +9,20 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::error::{Refusal, Thing};
 use super::request::{Body, Configuration, Form, Given, Params, Segments, Text, truth, whole};
-use crate::config::resolved_source::Properties;
-use crate::herder::Herder;
-use crate::herder::connector_changes::Put;
-use crate::herder::offset_changes::Terms;
-use crate::plugins::Plugin;
-use crate::rest::App;
-use crate::secrets::masking;
-use crate::storage::config_records::Restart as Anew;
-use crate::storage::target_state::TargetState;
-use crate::task::status::{self, ConnectorStatus, Seen};
-
-type Answer = Result<Json<Value>, Refusal>;
+use super::{Answer, App};
+use crate::config::masking;
+use crate::herder::{Herder, Put, Refusal, Terms, Thing};
+use crate::plugins::{Plugin, Properties};
+use crate::status::{ConnectorStatus, Seen, State as TaskState};
+use crate::storage::{Restart as Anew, TargetState};
 
 /// `expand` may be given several times; what is not known of it is ignored.
 pub(crate) async fn list(
     State(herder): App,
     Params(query): Params<Vec<(String, String)>>,
 ) -> Json<Value> {
-    let names: Vec<String> = herder.configs().names().map(str::to_owned).collect();
+    let names = herder.names();
     let expand = |what: &str| query.iter().any(|(key, value)| key == "expand" && value == what);
     let (status, info) = (expand("status"), expand("info"));
     if !query.iter().any(|(key, _)| key == "expand") {
@@ -177,7 +170,7 @@ pub(crate) async fn restart(
     let status = herder
         .status(&name)
         .map_err(|_| Refusal::NotFound(format!("Unknown connector: {name}")))?;
-    let affected = |part: &Seen| !query.only_failed || part.state() == status::State::Failed;
+    let affected = |part: &Seen| !query.only_failed || part.state() == TaskState::Failed;
     let connector = affected(&status.connector);
     let tasks: Vec<u32> = status
         .tasks
@@ -297,7 +290,7 @@ fn shown(herder: &Herder, properties: &Properties) -> Properties {
 }
 
 fn task_ids(herder: &Herder, name: &str) -> Vec<Value> {
-    let tasks = herder.configs().tasks(name).committed().map_or(0, |tasks| tasks.len());
+    let tasks = herder.configs().task_count(name);
     (0..).take(tasks).map(|id| task_id(name, id)).collect()
 }
 

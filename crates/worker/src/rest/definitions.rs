@@ -3,14 +3,10 @@
 use highwater_connector::{ConfigKey, Importance, KeyType, Problem};
 use serde_json::{Value, json};
 
-use super::key_groups as places;
-use super::key_groups::Place;
-use crate::config::client_overrides;
-use crate::config::keys;
-use crate::config::resolved_source::Properties;
-use crate::plugins::kinds;
-use crate::secrets::masking::MASK;
-use crate::secrets::references::is_reference;
+use super::key_groups::{self, KeyPlacement};
+use crate::config::{client_overrides, keys};
+use crate::plugins::{Properties, kinds};
+use crate::secrets::{MASK, is_reference};
 
 /// A key at its place in a form.
 pub(crate) struct Described {
@@ -35,7 +31,7 @@ pub(crate) struct Described {
 impl Described {
     /// A key of connectors.
     pub(crate) fn of_connector(key: &ConfigKey) -> Self {
-        let mut described = Self::of(key, places::of_connectors(key.name)).titled_bare();
+        let mut described = Self::of(key, key_groups::of_connectors(key.name)).titled_bare();
         if key.name == keys::NAME {
             // Kafka Connect's key of the name has no default; ours is empty where a file has one connector.
             described = described.without_default(true);
@@ -45,7 +41,7 @@ impl Described {
 
     /// A key of a converter, without its prefix.
     pub(crate) fn of_converter(key: &ConfigKey) -> Self {
-        Self::of(key, places::of_converters(key.name))
+        Self::of(key, key_groups::of_converters(key.name))
     }
 
     /// A key of a transform or predicate, without its prefix.
@@ -71,7 +67,7 @@ impl Described {
         }
     }
 
-    fn of(key: &ConfigKey, place: Option<&Place>) -> Self {
+    fn of(key: &ConfigKey, place: Option<&KeyPlacement>) -> Self {
         let described = Self {
             name: key.name.to_owned(),
             kind: type_of(key),
@@ -87,7 +83,7 @@ impl Described {
             visible: true,
             implied: None,
         };
-        if key.default.is_some() && places::is_without_default(key.name) {
+        if key.default.is_some() && key_groups::is_without_default(key.name) {
             return described.without_default(false);
         }
         described

@@ -4,26 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request, State};
 use axum::http::request::Parts;
-use axum::http::uri::Scheme;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use highwater_kafka::Tls;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use highwater_net::http::{Client, HttpError};
+use highwater_net::tls::ClientTls;
 use tokio::time::timeout;
-use tokio_rustls::rustls;
 
 use super::connectors::segment;
-use super::error::Refusal;
-use crate::distributed::assignment::Work;
-use crate::herder::Herder;
+use crate::distributed::Work;
+use crate::herder::{Herder, Refusal};
 
 /// How long another worker may take to be connected to.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -103,19 +96,19 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> Doer {
         return Doer::Here;
     }
     let task = param("task").and_then(|id| id.parse().ok()).zip(connector);
-    let standing = herder.standing().clone();
+    let assignment = herder.assignment().clone();
     if let Some((id, name)) = task {
         let work = Work::Task(name, id);
-        if standing.has(&work) {
+        if assignment.has(&work) {
             return Doer::Here;
         }
-        if standing.leads() {
+        if assignment.leads() {
             let owner = herder.round.borrow().owner(&work).cloned();
             return owner.map_or(Doer::Here, |owner| Doer::There(owner.url));
         }
     }
-    match standing.leader() {
-        _ if standing.leads() => Doer::Here,
+    match assignment.leader() {
+        _ if assignment.leads() => Doer::Here,
         Some(leader) => Doer::There(leader.url.clone()),
         None => Doer::Nobody,
     }
@@ -135,161 +128,98 @@ fn next_query(uri: &Uri) -> Option<String> {
     Some(others.into_iter().chain([own.as_str()]).collect::<Vec<_>>().join("&"))
 }
 
-/// Where a worker is, and how it is called.
-struct There<'a> {
-    url: &'a str,
-    uri: Uri,
-    tls: Option<&'a Tls>,
-}
-
-impl<'a> There<'a> {
-    fn new(url: &'a str, tls: &'a Tls) -> Result<Self, Refusal> {
-        let uri: Uri = url.parse().map_err(|_| Refusal::unreached(url, "it is no URL"))?;
-        let is_secure = uri.scheme() == Some(&Scheme::HTTPS);
-        Ok(Self { url, uri, tls: is_secure.then_some(tls) })
-    }
-
-    /// Whether it knows this worker by its certificate.
-    fn knows_us(&self) -> bool {
-        self.tls.is_some_and(|tls| tls.identity.is_some())
-    }
-
-    fn untrusted(&self, why: String) -> Refusal {
-        Refusal::Untrusted { url: self.url.to_owned(), why }
-    }
-}
-
 /// For whom this worker asks, where the request's headers do not say so. What nobody asks is nobody's,
 /// and not this worker's.
-fn on_behalf(there: &There<'_>, parts: &Parts) -> Result<Option<HeaderValue>, Refusal> {
+fn on_behalf(url: &str, tls: &ClientTls, parts: &Parts) -> Result<Option<HeaderValue>, Refusal> {
     if parts.headers.contains_key(header::AUTHORIZATION) {
         return Ok(None);
     }
     let caller = parts.extensions.get::<Caller>().map(|Caller(name)| name.as_str());
-    if there.knows_us() {
+    if url.starts_with("https://") && tls.identity.is_some() {
         let name = HeaderValue::try_from(segment(caller.unwrap_or_default()));
         return name.map(Some).map_err(|error| Refusal::Broken(error.to_string()));
     }
     match caller {
         None => Ok(None),
         Some(name) => {
-            let (url, caller) = (there.url.to_owned(), name.to_owned());
+            let (url, caller) = (url.to_owned(), name.to_owned());
             Err(Refusal::CallerUnknownThere { url, caller })
         }
     }
 }
 
-async fn bring(url: &str, tls: &Tls, parts: Parts, body: Body) -> Result<Response, Refusal> {
+async fn bring(url: &str, tls: &ClientTls, parts: Parts, body: Body) -> Result<Response, Refusal> {
     let query = next_query(&parts.uri).ok_or_else(Refusal::rebalancing)?;
-    let there = There::new(url, tls)?;
-    let behalf = on_behalf(&there, &parts)?;
-    let body = Limited::new(body, LONGEST_BODY).collect().await;
-    let body = body.map_err(|error| {
+    let behalf = on_behalf(url, tls, &parts)?;
+    let body = to_bytes(body, LONGEST_BODY).await.map_err(|error| {
         Refusal::BadRequest(format!("the body of the request cannot be read: {error}"))
     })?;
-    let path = format!("{}?{query}", parts.uri.path());
-    let stream = connect(&there).await?;
-    let asked = Asked { method: parts.method, path, headers: parts.headers, behalf };
-    exchange(&there, stream, asked, body.to_bytes()).await
+    let mut request = Request::new(body);
+    *request.method_mut() = parts.method;
+    copy(&parts.headers, request.headers_mut(), &ASKED);
+    request.headers_mut().extend(behalf.map(|name| (ON_BEHALF_OF, name)));
+    send(url, tls, &format!("{}?{query}", literal_path(parts.uri.path())?), request).await
 }
 
-/// Tries whether another worker is reached and answers, whatever that is.
+/// Keeps the HTTP client from normalizing a path into that of another connector. The client would
+/// read a backslash as a slash, and remove the segments `.` and `..` however they are encoded.
+fn literal_path(path: &str) -> Result<String, Refusal> {
+    let decoded = path.to_ascii_lowercase().replace("%2e", ".");
+    if decoded.split('/').any(|segment| matches!(segment, "." | "..")) {
+        let text = "A path with the segment . or .. cannot be forwarded; send it to the leader";
+        return Err(Refusal::BadRequest(text.to_owned()));
+    }
+    Ok(path.replace('\\', "%5C"))
+}
+
+/// Checks that another worker responds, with any status.
 ///
 /// # Errors
-/// Why it is not.
-pub(crate) async fn reach(url: &str, tls: &Tls) -> Result<(), Refusal> {
-    let there = There::new(url, tls)?;
-    let headers = HeaderMap::new();
-    let asked = Asked { method: Method::GET, path: PROBE.to_owned(), headers, behalf: None };
-    let answer = async { exchange(&there, connect(&there).await?, asked, Bytes::new()).await };
+/// Why it does not.
+pub(crate) async fn reach(url: &str, tls: &ClientTls) -> Result<(), Refusal> {
     let silent = format!("no answer within {} ms", PROBE_TIMEOUT.as_millis());
-    let answered = timeout(PROBE_TIMEOUT, answer).await;
+    let answered = timeout(PROBE_TIMEOUT, send(url, tls, PROBE, Request::default())).await;
     answered.unwrap_or_else(|_| Err(Refusal::unreached(url, &silent))).map(drop)
 }
 
-struct Asked {
-    method: Method,
-    path: String,
-    headers: HeaderMap,
-    behalf: Option<HeaderValue>,
-}
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-async fn connect(there: &There<'_>) -> Result<Box<dyn Stream>, Refusal> {
-    let host = there.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let port = there.uri.port_u16().unwrap_or(if there.tls.is_some() { 443 } else { 80 });
-    let connecting = async {
-        let tcp = TcpStream::connect((host, port)).await;
-        let tcp = tcp.map_err(|error| Refusal::unreached(there.url, &error.to_string()))?;
-        let _ = tcp.set_nodelay(true);
-        let Some(tls) = there.tls else { return Ok(Box::new(tcp) as Box<dyn Stream>) };
-        let encrypted = highwater_kafka::encrypt(tls, host, tcp).await;
-        encrypted.map(|tls| Box::new(tls) as Box<dyn Stream>).map_err(|why| there.untrusted(why))
-    };
-    let silent = format!("no connection within {} ms", CONNECT_TIMEOUT.as_millis());
-    let connected = timeout(CONNECT_TIMEOUT, connecting).await;
-    connected.unwrap_or_else(|_| Err(Refusal::unreached(there.url, &silent)))
-}
-
-/// The request as a whole has its own bound.
-async fn exchange(
-    there: &There<'_>,
-    stream: Box<dyn Stream>,
-    asked: Asked,
-    body: Bytes,
+/// Sends a request to the worker at `url`. The caller limits the total time.
+async fn send(
+    url: &str,
+    tls: &ClientTls,
+    path: &str,
+    mut request: Request<Bytes>,
 ) -> Result<Response, Refusal> {
-    let broken = |error: hyper::Error| broken(there, &error);
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-    let driver = tokio::spawn(connection);
-    let request = asked.request(there, body).map_err(|error| cut(there, &error.to_string()))?;
-    let answer = sender.send_request(request).await.map_err(broken)?;
+    let untrusted = |why| Refusal::Untrusted { url: url.to_owned(), why };
+    let interrupted = |why: &str| {
+        Refusal::Broken(format!("IO Error trying to forward REST request: {url}: {why}"))
+    };
+    let uri = format!("{}{path}", url.trim_end_matches('/')).parse::<Uri>();
+    let uri = uri.map_err(|_| Refusal::unreached(url, "it is no URL"))?;
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+    let client = Client {
+        tls: url.starts_with("https://").then(|| tls.config()).transpose().map_err(untrusted)?,
+        connect_timeout: CONNECT_TIMEOUT,
+        response_timeout: Duration::MAX,
+        max_response_bytes: LONGEST_BODY,
+    };
+    *request.uri_mut() = uri;
+    request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    let answer = client.send(request).await.map_err(|error| match error {
+        HttpError::Connect(why) => Refusal::unreached(url, &why),
+        HttpError::ConnectTimeout | HttpError::ResponseTimeout => Refusal::unreached(
+            url,
+            &format!("no connection within {} ms", CONNECT_TIMEOUT.as_millis()),
+        ),
+        HttpError::Handshake(why) => untrusted(format!("TLS with {host}: {why}")),
+        HttpError::Alert(why) => untrusted(format!("it does not take our certificate: {why}")),
+        HttpError::Interrupted(why) => interrupted(&why),
+        HttpError::Body(why) => interrupted(&format!("the answer is cut or too long: {why}")),
+    })?;
     let (parts, body) = answer.into_parts();
-    let body = Limited::new(body, LONGEST_BODY).collect().await;
-    driver.abort();
-    let long = |error| cut(there, &format!("the answer is cut or too long: {error}"));
-    let mut response = Response::new(Body::from(body.map_err(long)?.to_bytes()));
+    let mut response = Response::new(Body::from(body));
     *response.status_mut() = parts.status;
     copy(&parts.headers, response.headers_mut(), &ANSWERED);
     Ok(response)
-}
-
-impl Asked {
-    fn request(self, there: &There<'_>, body: Bytes) -> axum::http::Result<Request<Full<Bytes>>> {
-        let authority = there.url.split("://").last().unwrap_or_default().trim_end_matches('/');
-        let mut request = Request::builder()
-            .method(self.method)
-            .uri(self.path)
-            .header(header::HOST, authority)
-            .header(header::CONNECTION, "close")
-            .body(Full::new(body))?;
-        copy(&self.headers, request.headers_mut(), &ASKED);
-        request.headers_mut().extend(self.behalf.map(|name| (ON_BEHALF_OF, name)));
-        Ok(request)
-    }
-}
-
-/// What became of a request that was sent is not known.
-fn cut(there: &There<'_>, why: &str) -> Refusal {
-    let url = there.url;
-    Refusal::Broken(format!("IO Error trying to forward REST request: {url}: {why}"))
-}
-
-/// A server that does not take our certificate says so after the handshake (TLS 1.3), in place of an
-/// answer: nothing was asked of it then.
-fn broken(there: &There<'_>, error: &hyper::Error) -> Refusal {
-    let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
-    while let Some(error) = cause {
-        let io = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-        if let Some(refused @ rustls::Error::AlertReceived(_)) =
-            io.and_then(|inner| inner.downcast_ref())
-        {
-            return there.untrusted(format!("it does not take our certificate: {refused}"));
-        }
-        cause = error.source();
-    }
-    cut(there, &error.to_string())
 }
 
 fn copy(from: &HeaderMap, to: &mut HeaderMap, names: &[HeaderName]) {
@@ -309,5 +239,12 @@ mod tests {
         assert_eq!(next("/c?a=1&forward=true&b=2").unwrap(), "a=1&b=2&forward=false");
         assert_eq!(next("/c?forward=false"), None);
         assert_eq!(next("/c?forward=odd"), None);
+    }
+
+    #[test]
+    fn forwarding_never_addresses_another_connector() {
+        assert_eq!(literal_path(r"/connectors/a\..\b").unwrap(), "/connectors/a%5C..%5Cb");
+        assert!(literal_path("/connectors/./offsets").is_err());
+        assert!(literal_path("/connectors/%2E./config").is_err());
     }
 }

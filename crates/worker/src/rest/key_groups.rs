@@ -1,7 +1,7 @@
 //! Where keys stand in a form: Kafka Connect's groups, orders, widths and titles of its own keys.
 
 /// A key's place.
-pub(crate) struct Place {
+pub(crate) struct KeyPlacement {
     key: &'static str,
     pub(crate) group: Option<&'static str>,
     pub(crate) order: i32,
@@ -15,8 +15,8 @@ const fn place(
     order: i32,
     width: &'static str,
     title: &'static str,
-) -> Place {
-    Place { key, group: Some(group), order, width, title }
+) -> KeyPlacement {
+    KeyPlacement { key, group: Some(group), order, width, title }
 }
 
 const COMMON: &str = "Common";
@@ -25,7 +25,7 @@ const TOPICS: &str = "Topic Creation";
 const ONCE: &str = "Exactly Once Support";
 
 /// Keys of connectors that are the worker's.
-const OF_CONNECTORS: &[Place] = &[
+const OF_CONNECTORS: &[KeyPlacement] = &[
     place("name", COMMON, 1, "MEDIUM", "Connector name"),
     place("connector.class", COMMON, 2, "LONG", "Connector class"),
     place("connector.plugin.version", COMMON, 3, "MEDIUM", "Connector version"),
@@ -79,13 +79,19 @@ const SCHEMAS: &str = "Schemas";
 const SERIALISATION: &str = "Serialization";
 
 /// Keys of converters; transforms and predicates have no places.
-const OF_CONVERTERS: &[Place] = &[
+const OF_CONVERTERS: &[KeyPlacement] = &[
     place("schemas.enable", SCHEMAS, 0, "MEDIUM", "Enable Schemas"),
     place("schemas.cache.size", SCHEMAS, 1, "MEDIUM", "Schema Cache Size"),
     place("schema.content", SCHEMAS, 2, "MEDIUM", "Schema Content"),
     place("decimal.format", SERIALISATION, 0, "MEDIUM", "Decimal Format"),
     place("replace.null.with.default", SERIALISATION, 1, "MEDIUM", "Replace null with default"),
-    Place { key: "converter.encoding", group: None, order: -1, width: "MEDIUM", title: "Encoding" },
+    KeyPlacement {
+        key: "converter.encoding",
+        group: None,
+        order: -1,
+        width: "MEDIUM",
+        title: "Encoding",
+    },
 ];
 
 /// Keys whose default is none with Kafka Connect, where ours is empty or depends on another key.
@@ -112,12 +118,12 @@ const WITHOUT_DEFAULT: &[&str] = &[
 ];
 
 /// The place of a key of connectors, if it has one.
-pub(crate) fn of_connectors(key: &str) -> Option<&'static Place> {
+pub(crate) fn of_connectors(key: &str) -> Option<&'static KeyPlacement> {
     OF_CONNECTORS.iter().find(|place| place.key == key)
 }
 
 /// The place of a key of converters, without its prefix.
-pub(crate) fn of_converters(key: &str) -> Option<&'static Place> {
+pub(crate) fn of_converters(key: &str) -> Option<&'static KeyPlacement> {
     OF_CONVERTERS.iter().find(|place| place.key == key)
 }
 

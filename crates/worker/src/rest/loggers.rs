@@ -7,12 +7,11 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::error::{Refusal, Thing};
 use super::request::{Body, Given, Params, Segments};
-use crate::rest::App;
-use crate::storage::config_records::LOGGER;
-use crate::storage::record::record;
-use crate::telemetry::loggers::{LogLevel, Logger, ROOT};
+use super::{Answer, App};
+use crate::herder::{Refusal, Thing};
+use crate::storage::{LOGGER, record};
+use crate::telemetry::{LogLevel, Logger, ROOT};
 
 /// Query of a change. Any scope but `cluster` is this worker.
 #[derive(Deserialize)]
@@ -26,10 +25,7 @@ pub(crate) async fn list(State(herder): App) -> Json<Value> {
     Json(all.into_iter().map(|(name, logger)| (name, shown(logger))).collect::<Map<_, _>>().into())
 }
 
-pub(crate) async fn get(
-    State(herder): App,
-    Segments(name): Segments<String>,
-) -> Result<Json<Value>, Refusal> {
+pub(crate) async fn get(State(herder): App, Segments(name): Segments<String>) -> Answer {
     let found = herder.config.loggers.all().get(canonical(&name)).copied();
     let missing = || Refusal::Unknown(Thing::Logger, format!("Logger {name} not found."));
     found.map(shown).map(Json).ok_or_else(missing)

@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tower_service::Service as _;
 
-use super::error::Refusal;
+use crate::herder::Refusal;
 
 /// Answers within `limit`. What a request began is not left half done by a client that goes away,
 /// and a panic is the request's alone.

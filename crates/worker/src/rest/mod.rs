@@ -1,10 +1,11 @@
-//! Kafka Connect's REST API: its paths, shapes, codes and error bodies.
+//! Kafka Connect's REST API: routes, bodies, errors and forwarding to other workers.
+//! Uses `herder` and the folders below it.
 
 mod actions;
 mod config_keys;
 mod connectors;
 mod definitions;
-pub(crate) mod error;
+mod error;
 pub(crate) mod forward;
 mod key_groups;
 mod loggers;
@@ -12,7 +13,7 @@ mod middleware;
 pub(crate) mod offsets;
 mod openapi;
 mod plugins;
-pub(crate) mod request;
+mod request;
 mod schemas;
 mod topics;
 
@@ -25,15 +26,14 @@ use axum::routing::{MethodRouter, get, post, put};
 use axum::{Json, Router};
 use serde_json::{Value, json};
 
-use crate::herder::Herder;
-use crate::rest::actions as orders;
-use crate::rest::middleware as exchange;
-use crate::telemetry::health::{self, Health};
-use error::Refusal;
+use crate::herder::{Health, Herder, Refusal, health};
 use forward::forwarded;
 
 /// Shared by all handlers.
 pub(crate) type App = State<Arc<Herder>>;
+
+/// A handler's JSON response, or why the request was rejected.
+type Answer = Result<Json<Value>, Refusal>;
 
 /// The version of Kafka Connect whose API this is: clients read in it what they may ask for.
 const CONNECT_VERSION: &str = "4.3.1";
@@ -64,8 +64,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
         ("/connectors/{connector}/tasks/{task}/status", get(connectors::task_status)),
         ("/connectors/{connector}/tasks/{task}/restart", post(connectors::restart_task)),
         ("/connectors/{connector}/offsets", stored),
-        ("/connectors/{connector}/reports/{report}", get(orders::report)),
-        ("/connectors/{connector}/orders/{order}", post(orders::order)),
+        ("/connectors/{connector}/reports/{report}", get(actions::report)),
+        ("/connectors/{connector}/orders/{order}", post(actions::order)),
         ("/connectors/{connector}/topics", get(topics::list)),
         ("/connectors/{connector}/topics/reset", put(topics::reset)),
     ]
@@ -76,19 +76,19 @@ pub(crate) fn router(herder: Arc<Herder>) -> Router {
     let limit = herder.config.request_timeout;
     let router = routes().into_iter().fold(Router::new(), |router, (path, methods)| {
         let allowed = openapi::methods(path);
-        router.route(path, methods.options(async move || exchange::options(&allowed)))
+        router.route(path, methods.options(async move || middleware::options(&allowed)))
     });
     let router = router
         .method_not_allowed_fallback(method_not_allowed)
         .route_layer(from_fn_with_state(Arc::clone(&herder), forwarded))
-        .route_layer(from_fn(exchange::negotiated))
+        .route_layer(from_fn(middleware::negotiated))
         .route_layer(from_fn(move |request: Request, next: Next| {
-            exchange::bounded(limit, request, next)
+            middleware::bounded(limit, request, next)
         }))
         .fallback(not_found)
         .with_state(herder);
     let again = router.clone();
-    router.fallback(async move |request: Request| exchange::without_slash(again, request).await)
+    router.fallback(async move |request: Request| middleware::without_slash(again, request).await)
 }
 
 async fn root(State(herder): App) -> Json<Value> {
@@ -127,8 +127,9 @@ async fn method_not_allowed() -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::collections::BTreeSet;
+
+    use super::*;
 
     #[test]
     fn the_document_names_every_path() {

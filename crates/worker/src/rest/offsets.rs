@@ -6,12 +6,9 @@ use highwater_connector::{SourceOffset, SourcePartition};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::error::Refusal;
 use super::request::{Body, Form, Params, Segments};
-use crate::herder::offset_changes::{Terms, Wanted};
-use crate::rest::App;
-
-type Answer = Result<Json<Value>, Refusal>;
+use super::{Answer, App};
+use crate::herder::{Refusal, Terms, Wanted};
 
 /// Query of a change; ours, beside Kafka Connect's body.
 #[derive(Deserialize)]

@@ -6,18 +6,12 @@ use highwater_connector::Problem;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::config_keys as forms;
-use super::definitions;
-use super::definitions::Described;
-use super::error::{Refusal, Thing};
+use super::definitions::{self, Described};
 use super::request::{Body, Configuration, Params, Segments, truth};
+use super::{Answer, App, config_keys};
 use crate::config::keys;
-use crate::config::resolved_source::Properties;
-use crate::plugins::Plugin;
-use crate::plugins::kinds::{self, Part, VERSION};
-use crate::rest::App;
-
-type Answer = Result<Json<Value>, Refusal>;
+use crate::herder::{Refusal, Thing};
+use crate::plugins::{Part, Plugin, Properties, VERSION, kinds};
 
 /// Query of the list: connectors alone, unless it says otherwise.
 #[derive(Deserialize)]
@@ -71,7 +65,7 @@ pub(crate) async fn config(
 /// The keys of a connector, or of a part of one.
 fn described(connector: Option<&Plugin>, class: &str) -> Option<(Vec<Described>, &'static str)> {
     if let Some(plugin) = connector {
-        return Some((forms::of_plugin(plugin), plugin.version()));
+        return Some((config_keys::of_plugin(plugin), plugin.version()));
     }
     let converter = kinds::keys_of_converter(class);
     let keys = match &converter {
@@ -108,7 +102,7 @@ pub(crate) async fn validate(
     let mut unmasked = given.clone();
     let planned = herder.judged(name_of(&given), &mut unmasked).await;
     let problems = planned.err().unwrap_or_default();
-    let keys = forms::of_config(plugin, &given, &herder.config.converters);
+    let keys = config_keys::of_config(plugin, &given, &herder.config.converters);
     Ok(Json(verdict(&class, &keys, &given, problems)))
 }
 
@@ -129,7 +123,7 @@ fn verdict(
 ) -> Value {
     if name_of(given).is_empty() {
         let message = "is required and has no default".to_owned();
-        problems.push(Problem { key: keys::NAME.to_owned(), message });
+        problems.push(Problem::new(keys::NAME, message));
     }
     let known = |key: &Described| json!({ "definition": key.definition(), "value": key.value(given, &problems) });
     let stray = problems

@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Error as _};
 use serde_json::Value;
 
-use super::error::Refusal;
-use crate::config::resolved_source::Properties;
+use crate::herder::Refusal;
+use crate::plugins::Properties;
 
 /// Parts of the path.
 pub(crate) struct Segments<T>(pub(crate) T);

@@ -3,18 +3,15 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::error::Refusal;
 use super::request::Segments;
-use crate::rest::App;
-use crate::settings::TopicTracking;
+use super::{Answer, App};
+use crate::config::TopicTracking;
+use crate::herder::Refusal;
 
 /// A connector that does not exist uses none, as with Kafka Connect.
-pub(crate) async fn list(
-    State(herder): App,
-    Segments(name): Segments<String>,
-) -> Result<Json<Value>, Refusal> {
+pub(crate) async fn list(State(herder): App, Segments(name): Segments<String>) -> Answer {
     if herder.config.topic_tracking == TopicTracking::Off {
         return Err(off("Topic tracking is disabled."));
     }

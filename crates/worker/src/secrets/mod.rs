@@ -1,6 +1,11 @@
-pub(crate) mod masking;
+//! References to secrets (`${file:…}`), their resolution, and the removal of secrets from messages.
+//! Uses `plugins`.
+
 pub(crate) mod providers;
-pub(crate) mod redact;
+mod redact;
 pub(crate) mod redacting_task;
-pub(crate) mod references;
-pub(crate) mod refresh;
+mod references;
+
+pub(crate) use providers::{Resolved, SecretProviders};
+pub(crate) use redact::{MASK, Redactor};
+pub(crate) use references::{has_reference, is_reference};

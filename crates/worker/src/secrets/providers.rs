@@ -2,31 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::env;
 use std::ffi::OsString;
-use std::fmt;
 use std::fs::OpenOptions;
 use std::io::{self, Read as _};
 use std::path::{Component, Path};
 use std::sync::Arc;
+use std::{env, fmt};
 
 use highwater_connector::{AllowedPaths, Problem};
 use highwater_kafka::properties;
 
-use super::redact::Scrub;
+use super::redact::Redactor;
 use super::references::{Piece, Provider, Reference, has_reference, pieces};
-use crate::config::converter_keys;
-use crate::config::keys;
-use crate::config::resolved_source::Properties;
-use crate::topics::creation;
+use crate::plugins::Properties;
 
 /// Largest file that a reference may lead to, in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
-/// Keys whose value becomes a part of other keys' names, or of what the log answers: no secret has a
-/// place there, and nothing could be scrubbed from a key.
+/// Keys that cannot hold a reference. Their values become parts of other keys or of Kafka's
+/// responses, where a secret could not be redacted.
 const NAMES: [&str; 4] =
-    [converter_keys::TRANSFORMS, converter_keys::PREDICATES, creation::GROUPS, keys::OFFSETS_TOPIC];
+    ["transforms", "predicates", "topic.creation.groups", "offsets.storage.topic"];
 
 /// What references in configurations may lead to: files below folders, and environment variables by
 /// their names. Nothing is remembered: each look is a new one.
@@ -84,8 +80,8 @@ impl SecretProviders {
                 Err(message) => problems.push(Problem { key: key.clone(), message }),
             }
         }
-        let scrub = Scrub::of(look.found);
-        if problems.is_empty() { Ok(Resolved { properties, scrub }) } else { Err(problems) }
+        let redactor = Redactor::of(look.found);
+        if problems.is_empty() { Ok(Resolved { properties, redactor }) } else { Err(problems) }
     }
 }
 
@@ -102,7 +98,7 @@ impl fmt::Debug for SecretProviders {
 pub(crate) struct Resolved {
     pub(crate) properties: Properties,
     /// Takes the secrets out of texts.
-    pub(crate) scrub: Scrub,
+    pub(crate) redactor: Redactor,
 }
 
 /// One look at what all references of a configuration lead to: each file is read once, so that a

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, Problem};
 
-use super::masking::MASK;
 use super::references::has_reference;
-use crate::config::resolved_source::Properties;
+use crate::plugins::Properties;
+
+/// What is shown in place of a password.
+pub(crate) const MASK: &str = "********";
 
 /// A secret as short as this is taken out where it is a word of its own: else every text would be
 /// full of holes.
@@ -18,12 +20,12 @@ const LINE: usize = 8;
 /// What the references of a configuration lead to, to be taken out of texts. It is not printed for
 /// debugging.
 #[derive(Clone, Default)]
-pub(crate) struct Scrub {
+pub(crate) struct Redactor {
     /// Longest first, so that a part of one does not hide the rest of it.
     secrets: Arc<[String]>,
 }
 
-impl Scrub {
+impl Redactor {
     /// Takes out these values, their lines, and both as they look in quotes.
     pub(crate) fn of(values: impl IntoIterator<Item = String>) -> Self {
         let mut secrets: Vec<String> = values.into_iter().flat_map(|value| forms(&value)).collect();
@@ -38,11 +40,11 @@ impl Scrub {
 
     /// A text without them.
     pub(crate) fn text(&self, text: &str) -> String {
-        let scrubbed = |text: String, secret: &String| match secret.len() {
+        let redacted = |text: String, secret: &String| match secret.len() {
             ..=SHORT => without_word(&text, secret),
             _ => text.replace(secret.as_str(), MASK),
         };
-        self.secrets.iter().fold(text.to_owned(), scrubbed)
+        self.secrets.iter().fold(text.to_owned(), redacted)
     }
 
     /// A document without them in its texts.
@@ -70,12 +72,12 @@ impl Scrub {
 
     /// What is wrong with a configuration that was `given` with references, without what they lead to.
     pub(crate) fn problems(&self, problems: Vec<Problem>, given: &Properties) -> Vec<Problem> {
-        let scrubbed = |Problem { key, message }: Problem| {
+        let redacted = |Problem { key, message }: Problem| {
             let by_reference = given.get(&key).is_some_and(|value| has_reference(value));
             let message = if by_reference { unquoted(&message) } else { message };
             Problem { message: self.text(&message), key }
         };
-        if self.is_empty() { problems } else { problems.into_iter().map(scrubbed).collect() }
+        if self.is_empty() { problems } else { problems.into_iter().map(redacted).collect() }
     }
 }
 
@@ -123,11 +125,12 @@ fn without_word(text: &str, word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
 
-    fn scrub(secrets: &[&str]) -> Scrub {
-        Scrub::of(secrets.iter().map(|secret| (*secret).to_owned()))
+    use super::*;
+
+    fn redactor(secrets: &[&str]) -> Redactor {
+        Redactor::of(secrets.iter().map(|secret| (*secret).to_owned()))
     }
 
     #[test]
@@ -139,32 +142,32 @@ mod tests {
             "try s3cret again",
         )
         .keeping("s3cret");
-        let error = scrub(&["s3cret"]).error(error);
+        let error = redactor(&["s3cret"]).error(error);
         assert_eq!(error.what, format!("login of u:{MASK} failed"));
         assert!(!error.to_string().contains("s3cret"), "{error}");
     }
 
     #[test]
     fn a_secret_is_found_in_quotes_and_line_by_line() {
-        let scrub = scrub(&["line \"one\"\nline two\n", "tab\there"]);
+        let redactor = redactor(&["line \"one\"\nline two\n", "tab\there"]);
         for text in ["line \"one\"\nline two", r#"is "line \"one\"\nline two""#, "at line two!"] {
-            assert!(!scrub.text(text).contains("line"), "{text}: {}", scrub.text(text));
+            assert!(!redactor.text(text).contains("line"), "{text}: {}", redactor.text(text));
         }
-        assert_eq!(scrub.text(r"of tab\there."), format!("of {MASK}."));
+        assert_eq!(redactor.text(r"of tab\there."), format!("of {MASK}."));
     }
 
     #[test]
     fn a_short_secret_goes_where_it_is_a_word() {
-        let scrub = scrub(&["a", "42"]);
+        let redactor = redactor(&["a", "42"]);
         assert_eq!(
-            scrub.text("a map of a, 42 and 420"),
+            redactor.text("a map of a, 42 and 420"),
             format!("{MASK} map of {MASK}, {MASK} and 420")
         );
     }
 
     #[test]
     fn the_longer_of_two_goes_whole() {
-        assert_eq!(scrub(&["pass", "password"]).text("is password"), format!("is {MASK}"));
+        assert_eq!(redactor(&["pass", "password"]).text("is password"), format!("is {MASK}"));
     }
 
     #[test]
@@ -174,8 +177,8 @@ mod tests {
         let message =
             highwater_connector::KeyType::Int { min: 1, max: 9 }.check(&long).unwrap_err();
         assert!(message.contains("0123"), "{message}");
-        let problem = Problem { key: "port".to_owned(), message };
-        let told = scrub(&[&long]).problems(vec![problem], &given);
+        let problem = Problem::new("port", message);
+        let told = redactor(&[&long]).problems(vec![problem], &given);
         assert_eq!(
             told[0].message,
             "is given by reference, to a value that does not fit; it must be a whole number from 1 to 9"
@@ -195,7 +198,7 @@ mod tests {
                 .enumerate()
                 .map(|(at, between)| format!("{between}{}", secrets[at % secrets.len()]))
                 .collect();
-            let left = Scrub::of(secrets.clone()).text(&text);
+            let left = Redactor::of(secrets.clone()).text(&text);
             for secret in secrets.iter().map(|secret| secret.trim()) {
                 prop_assert!(secret.len() <= SHORT || !left.contains(secret), "{left}");
             }

@@ -9,46 +9,54 @@ use highwater_connector::{
     SinkTrouble, SourceItem, SourceTask, Start, TaskStore, TopicPartition,
 };
 
-use super::redact::Scrub;
+use super::redact::Redactor;
 
 /// A task of a source or sink, or what it is given, with the secrets to take out of what it says.
-struct Scrubbed<T> {
+struct Redacting<T> {
     inner: T,
-    scrub: Scrub,
+    redactor: Redactor,
 }
 
 /// The same task, in such words.
-pub(crate) fn source(inner: Box<dyn SourceTask>, scrub: &Scrub) -> Box<dyn SourceTask> {
-    if scrub.is_empty() { inner } else { Box::new(Scrubbed { inner, scrub: scrub.clone() }) }
+pub(crate) fn source(inner: Box<dyn SourceTask>, redactor: &Redactor) -> Box<dyn SourceTask> {
+    if redactor.is_empty() {
+        inner
+    } else {
+        Box::new(Redacting { inner, redactor: redactor.clone() })
+    }
 }
 
 /// The same task, in such words.
-pub(crate) fn sink(inner: Box<dyn SinkTask>, scrub: &Scrub) -> Box<dyn SinkTask> {
-    if scrub.is_empty() { inner } else { Box::new(Scrubbed { inner, scrub: scrub.clone() }) }
+pub(crate) fn sink(inner: Box<dyn SinkTask>, redactor: &Redactor) -> Box<dyn SinkTask> {
+    if redactor.is_empty() {
+        inner
+    } else {
+        Box::new(Redacting { inner, redactor: redactor.clone() })
+    }
 }
 
-impl<T> Scrubbed<T> {
+impl<T> Redacting<T> {
     fn facts(&self, facts: Vec<Fact>) -> Vec<Fact> {
-        facts.into_iter().map(|(name, value)| (name, self.scrub.text(&value))).collect()
+        facts.into_iter().map(|(name, value)| (name, self.redactor.text(&value))).collect()
     }
 }
 
 #[async_trait]
-impl SourceTask for Scrubbed<Box<dyn SourceTask>> {
+impl SourceTask for Redacting<Box<dyn SourceTask>> {
     async fn start(
         &mut self,
         start: Start,
         store: Arc<dyn TaskStore>,
     ) -> Result<(), ConnectorError> {
-        self.inner.start(start, store).await.map_err(|error| self.scrub.error(error))
+        self.inner.start(start, store).await.map_err(|error| self.redactor.error(error))
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceItem>, ConnectorError> {
-        self.inner.poll().await.map_err(|error| self.scrub.error(error))
+        self.inner.poll().await.map_err(|error| self.redactor.error(error))
     }
 
     async fn committed(&mut self, position: &dyn Position) -> Result<(), ConnectorError> {
-        self.inner.committed(position).await.map_err(|error| self.scrub.error(error))
+        self.inner.committed(position).await.map_err(|error| self.redactor.error(error))
     }
 
     async fn stop(&mut self) {
@@ -56,7 +64,7 @@ impl SourceTask for Scrubbed<Box<dyn SourceTask>> {
     }
 
     fn activity(&self) -> String {
-        self.scrub.text(&self.inner.activity())
+        self.redactor.text(&self.inner.activity())
     }
 
     fn facts(&self) -> Vec<Fact> {
@@ -69,28 +77,28 @@ impl SourceTask for Scrubbed<Box<dyn SourceTask>> {
 }
 
 #[async_trait]
-impl SinkTask for Scrubbed<Box<dyn SinkTask>> {
+impl SinkTask for Redacting<Box<dyn SinkTask>> {
     async fn start(&mut self, inner: Arc<dyn SinkContext>) -> Result<(), ConnectorError> {
-        let context = Scrubbed { inner, scrub: self.scrub.clone() };
-        self.inner.start(Arc::new(context)).await.map_err(|error| self.scrub.error(error))
+        let context = Redacting { inner, redactor: self.redactor.clone() };
+        self.inner.start(Arc::new(context)).await.map_err(|error| self.redactor.error(error))
     }
 
     async fn open(&mut self, partitions: &SinkOffsets) -> Result<(), ConnectorError> {
-        self.inner.open(partitions).await.map_err(|error| self.scrub.error(error))
+        self.inner.open(partitions).await.map_err(|error| self.redactor.error(error))
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<usize, ConnectorError> {
-        self.inner.put(records).await.map_err(|error| self.scrub.error(error))
+        self.inner.put(records).await.map_err(|error| self.redactor.error(error))
     }
 
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError> {
-        self.inner.pre_commit(accepted).await.map_err(|error| self.scrub.error(error))
+        self.inner.pre_commit(accepted).await.map_err(|error| self.redactor.error(error))
     }
 
     fn trouble(&self) -> Option<SinkTrouble> {
         Some(match self.inner.trouble()? {
-            SinkTrouble::Stalled(error) => SinkTrouble::Stalled(self.scrub.error(error)),
-            SinkTrouble::Failed(error) => SinkTrouble::Failed(self.scrub.error(error)),
+            SinkTrouble::Stalled(error) => SinkTrouble::Stalled(self.redactor.error(error)),
+            SinkTrouble::Failed(error) => SinkTrouble::Failed(self.redactor.error(error)),
         })
     }
 
@@ -111,7 +119,7 @@ impl SinkTask for Scrubbed<Box<dyn SinkTask>> {
     }
 
     fn activity(&self) -> String {
-        self.scrub.text(&self.inner.activity())
+        self.redactor.text(&self.inner.activity())
     }
 
     fn facts(&self) -> Vec<Fact> {
@@ -120,7 +128,7 @@ impl SinkTask for Scrubbed<Box<dyn SinkTask>> {
 }
 
 #[async_trait]
-impl SinkContext for Scrubbed<Arc<dyn SinkContext>> {
+impl SinkContext for Redacting<Arc<dyn SinkContext>> {
     fn rewind(&self, partition: &TopicPartition, offset: i64) {
         self.inner.rewind(partition, offset);
     }
@@ -142,6 +150,6 @@ impl SinkContext for Scrubbed<Arc<dyn SinkContext>> {
         record: &SinkRecord,
         error: ConnectorError,
     ) -> Result<(), ConnectorError> {
-        self.inner.report(record, self.scrub.error(error)).await
+        self.inner.report(record, self.redactor.error(error)).await
     }
 }

@@ -94,8 +94,9 @@ pub(crate) fn is_reference(value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn parts(value: &str) -> Vec<(Provider, &str, &str)> {
         let parts = |piece| match piece {

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::clients::Cluster;
 use super::record::{journal, record};
-use crate::settings::{TopicTracking, WorkerConfig};
+use crate::config::{TopicTracking, WorkerConfig};
 
 const TOPIC: &str = "status-topic-";
 /// No topic's name has a colon in it.

@@ -1,36 +1,16 @@
 //! The log as a worker sees it: one reader and one admin for all, a writer a task.
 
-use highwater_connector::{ConnectorError, ErrorKind};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_connector::{ConnectorError, ErrorKind, OwnRecord, SideTopics};
 use highwater_kafka::{
-    Admin, ErrorCode, KafkaError, Lease, Reader, TransactionSettings, Writer, WriterSettings,
+    Admin, ErrorCode, KafkaError, Lease, ReadRecord, Reader, TransactionSettings, Writer,
+    WriterSettings,
 };
 use parking_lot::Mutex;
-use std::sync::Arc;
-use std::time::Duration;
 
-use crate::WorkerConfig;
-use crate::settings::WriterFactory;
-
-/// How a writer sends.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Sending {
-    /// Largest record, with key and headers.
-    pub(crate) max_record_bytes: usize,
-    /// Bytes that may wait for their acknowledgement.
-    pub(crate) buffer_bytes: usize,
-    /// How long a batch may wait to grow.
-    pub(crate) linger: Duration,
-    /// How long a record may stay unacknowledged.
-    pub(crate) delivery_timeout: Duration,
-}
-
-impl Sending {
-    /// Records up to this size, as it is sent where nobody says otherwise.
-    pub(crate) const fn up_to(max_record_bytes: usize) -> Self {
-        let (linger, delivery_timeout) = (Duration::from_millis(5), Duration::from_secs(120));
-        Self { max_record_bytes, buffer_bytes: 32 << 20, linger, delivery_timeout }
-    }
-}
+use crate::config::{REQUEST_OVERHEAD, Sending, WorkerConfig, WriterFactory};
 
 /// Connections to the log.
 #[derive(Clone)]
@@ -83,8 +63,22 @@ impl Cluster {
     }
 }
 
-/// What a produce request holds beside one record: its headers, the topic's name, the batch.
-pub(crate) const REQUEST_OVERHEAD: usize = 1024;
+#[async_trait]
+impl SideTopics for Cluster {
+    async fn read(
+        &self,
+        topic: &str,
+        take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> Result<(), ConnectorError> {
+        if self.admin.describe_topic(topic).await.map_err(|error| log_error(&error))?.is_none() {
+            return Ok(());
+        }
+        let mut each = |record: ReadRecord| {
+            take(OwnRecord { offset: record.offset, key: record.key, value: record.value });
+        };
+        self.reader.read_all(topic, 0, &mut each).await.map(drop).map_err(|error| log_error(&error))
+    }
+}
 
 /// Refusals that stay as they are until a person has acted.
 const LASTING: [ErrorCode; 10] = [

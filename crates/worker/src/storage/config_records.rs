@@ -1,13 +1,12 @@
-//! Records of the configuration topic that say what operators want: what `configs` reads.
+//! Records of the configuration topic that say what operators want: `config_store` reads them.
 
 use highwater_kafka::OutgoingRecord;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::record::record;
 use super::target_state::TargetState;
 use super::task_configs::TaskConfigs;
-use crate::config::resolved_source::Properties;
-use crate::connectors_dir::diff::Mark;
+use crate::plugins::Properties;
 
 pub(crate) const CONNECTOR: &str = "connector-";
 pub(crate) const TASK: &str = "task-";
@@ -19,11 +18,37 @@ pub(crate) const RESTART: &str = "restart-connector-";
 /// How the keys begin of levels that all workers are told.
 pub(crate) const LOGGER: &str = "logger-cluster-";
 
+/// Key prefix of the records that say how many tasks were fenced.
+pub(crate) const FENCING: &str = "tasks-fencing-";
+
+/// Most tasks that a record is believed: more would be asked for one by one.
+const MOST_TASKS: u64 = 10_000;
+
 /// Which parts of a connector are started anew (KIP-745).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Restart {
     pub(crate) tasks: bool,
     pub(crate) only_failed: bool,
+}
+
+/// Whose a connector is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Mark {
+    /// The file that wants it so.
+    pub(crate) file: String,
+    /// Whether it was not there before the file.
+    pub(crate) made: bool,
+}
+
+impl Mark {
+    pub(crate) fn value(&self) -> Value {
+        json!({ "file": self.file, "made": self.made })
+    }
+
+    pub(crate) fn from_value(value: &Value) -> Option<Self> {
+        let file = value.get("file")?.as_str()?.to_owned();
+        Some(Self { file, made: value.get("made")?.as_bool()? })
+    }
 }
 
 /// Records that set a configuration, its target state, and its tasks.
@@ -86,4 +111,15 @@ pub(crate) fn delete(topic: &str, name: &str, tasks: &TaskConfigs) -> Vec<Outgoi
         .chain([format!("{COMMIT}{name}")])
         .map(|key| record(topic, &key, None))
         .collect()
+}
+
+/// Returns the record that says how many tasks of a connector were fenced.
+pub(crate) fn put_fencing(topic: &str, connector: &str, tasks: usize) -> OutgoingRecord {
+    record(topic, &format!("{FENCING}{connector}"), Some(&json!({ "task-count": tasks })))
+}
+
+/// The number of tasks that a record of the topic says.
+pub(crate) fn tasks_of(value: &Value) -> Option<u32> {
+    let tasks = value.get("task-count")?.as_u64()?;
+    u32::try_from(tasks.min(MOST_TASKS)).ok()
 }

@@ -9,16 +9,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-#[cfg(test)]
-use highwater_kafka::OutgoingRecord;
 use serde_json::Value;
 
-use super::config_records::{COMMIT, CONNECTOR, DECLARED, LOGGER, RESTART, Restart, TARGET, TASK};
+use super::config_records::{
+    COMMIT, CONNECTOR, DECLARED, FENCING, LOGGER, Mark, RESTART, Restart, TARGET, TASK, tasks_of,
+};
 use super::target_state::TargetState;
 use super::task_configs::TaskConfigs;
-use crate::config::resolved_source::Properties;
-use crate::connectors_dir::diff::Mark;
-use crate::herder::fencing::{self, FENCING};
+use crate::plugins::Properties;
+
+#[cfg(test)]
+use highwater_kafka::OutgoingRecord;
 
 /// What a worker does about a record besides keeping it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,6 +87,11 @@ impl ConfigState {
         self.tasks.get(name).unwrap_or(NONE)
     }
 
+    /// Returns the number of a connector's tasks, or 0 if some of their records are missing.
+    pub(crate) fn task_count(&self, name: &str) -> usize {
+        self.tasks(name).committed().map_or(0, |tasks| tasks.len())
+    }
+
     /// How many tasks each connector had when their producers were fenced last. It outlives the
     /// connector: one that is made anew under its name has the same transactional ids.
     pub(crate) const fn fenced(&self) -> &BTreeMap<String, u32> {
@@ -104,12 +110,13 @@ impl ConfigState {
 
     /// Whether the tasks before the present ones are still to be fenced.
     pub(crate) fn is_fence_due(&self, name: &str) -> bool {
-        let tasks = self.tasks(name).committed().map_or(0, |tasks| tasks.len());
+        let tasks = self.task_count(name);
         let fenced = self.fenced.get(name).and_then(|fenced| usize::try_from(*fenced).ok());
         tasks > 0 && (self.unfenced.contains(name) || fenced != Some(tasks))
     }
 
     /// Whether nothing is left of any connector; how many were given is not forgotten.
+    #[cfg(any(test, feature = "fuzz"))]
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self { given: self.given, ..Self::default() }
     }
@@ -127,7 +134,7 @@ impl ConfigState {
             self.apply_commit(name, value)
         } else if let Some(name) = key.strip_prefix(FENCING) {
             self.unfenced.remove(name);
-            put(&mut self.fenced, name, value, fencing::tasks_of)
+            put(&mut self.fenced, name, value, tasks_of)
         } else if let Some(name) = key.strip_prefix(DECLARED) {
             put(&mut self.marks, name, value, Mark::from_value)
         } else {

@@ -1,13 +1,26 @@
-pub(crate) mod active_topics;
+//! Kafka clients, topic creation, and the configuration, offset and status topics in Kafka
+//! Connect's formats. Uses `plan`, `distributed` and the folders below them.
+
+mod active_topics;
 pub(crate) mod clients;
 pub(crate) mod config_records;
-pub(crate) mod config_store;
+mod config_store;
 pub(crate) mod offset_store;
-pub(crate) mod offset_topics;
+mod offset_topics;
 pub(crate) mod record;
-pub(crate) mod replay;
-pub(crate) mod restore;
+mod replay;
 pub(crate) mod status_store;
-pub(crate) mod target_state;
-pub(crate) mod task_configs;
-pub(crate) mod trace;
+mod target_state;
+mod task_configs;
+pub(crate) mod topics;
+
+pub(crate) use active_topics::{ActiveTopics, UsedTopics};
+pub(crate) use clients::{Cluster, TRANSACTION_TIMED_OUT, log_error};
+pub(crate) use config_records::{LOGGER, Mark, Restart, put_fencing};
+pub(crate) use config_store::{ConfigState, Effect};
+pub(crate) use offset_store::StoredOffset;
+pub(crate) use offset_topics::OffsetTopics;
+pub(crate) use record::{journal, record};
+pub(crate) use replay::{News, Replay};
+pub(crate) use status_store::{Book, Speaker};
+pub(crate) use target_state::TargetState;

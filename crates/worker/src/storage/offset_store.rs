@@ -41,7 +41,7 @@ pub(crate) struct LastChange {
 }
 
 /// The topic, and what it says up to where it was read.
-pub(crate) struct Offsets {
+pub(crate) struct OffsetStore {
     topic: String,
     book: Mutex<Book>,
 }
@@ -54,7 +54,7 @@ struct Book {
 /// By connector, and by partition as text with sorted keys.
 pub(crate) type Entries = BTreeMap<(String, String), StoredOffset>;
 
-impl Offsets {
+impl OffsetStore {
     pub(crate) async fn open(cluster: &Cluster, topic: &str) -> Result<Self, KafkaError> {
         let replay = Replay::open(&cluster.reader, &cluster.admin, topic).await?;
         let book = Mutex::new(Book { replay, entries: Entries::new() });
@@ -179,9 +179,10 @@ pub(crate) fn edited_record(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use highwater_connector::{Generation, TailEntry};
     use serde_json::json;
+
+    use super::*;
 
     fn partition() -> SourcePartition {
         serde_json::from_value(json!({ "server": "shop" })).unwrap()

@@ -5,26 +5,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_connector::{Problem, Routing, SourceOffset, SourcePartition, Topics};
+use highwater_connector::{SourceOffset, SourcePartition};
 use highwater_kafka::KafkaError;
 use tokio::sync::Mutex;
 
 use super::clients::Cluster;
-use super::offset_store::{Offsets, StoredOffset};
-use crate::config::keys;
-use crate::topics;
+use super::offset_store::{OffsetStore, StoredOffset};
+use super::topics;
 
 /// See the module's text.
 pub(crate) struct OffsetTopics {
     cluster: Cluster,
-    own: Offsets,
+    own: OffsetStore,
     /// Opened when first needed; at most one a connector.
-    named: Mutex<BTreeMap<String, Arc<Offsets>>>,
+    named: Mutex<BTreeMap<String, Arc<OffsetStore>>>,
 }
 
 impl OffsetTopics {
     pub(crate) async fn open(cluster: &Cluster, own: &str) -> Result<Self, KafkaError> {
-        let own = Offsets::open(cluster, own).await?;
+        let own = OffsetStore::open(cluster, own).await?;
         Ok(Self { cluster: cluster.clone(), own, named: Mutex::default() })
     }
 
@@ -80,65 +79,15 @@ impl OffsetTopics {
     }
 
     /// The topic of this name, made where it is missing; `None` for the worker's own.
-    async fn other(&self, named: Option<&str>) -> Result<Option<Arc<Offsets>>, KafkaError> {
+    async fn other(&self, named: Option<&str>) -> Result<Option<Arc<OffsetStore>>, KafkaError> {
         let Some(name) = named.filter(|name| *name != self.own.topic()) else { return Ok(None) };
         let mut open = self.named.lock().await;
         if let Some(offsets) = open.get(name) {
             return Ok(Some(Arc::clone(offsets)));
         }
         topics::ensure_internal(&self.cluster.admin, name).await?;
-        let offsets = Arc::new(Offsets::open(&self.cluster, name).await?);
+        let offsets = Arc::new(OffsetStore::open(&self.cluster, name).await?);
         open.insert(name.to_owned(), Arc::clone(&offsets));
         Ok(Some(offsets))
-    }
-}
-
-/// A connector must not write records where its offsets are, nor offsets where the server keeps
-/// something else.
-pub(crate) fn problem(named: Option<&str>, own: &str, written_to: &Topics) -> Option<Problem> {
-    let named = named.filter(|named| *named != own)?;
-    let written = match &written_to.routing {
-        Routing::Trail(topic) => topic == named,
-        Routing::Shared(topics) => topics.iter().any(|topic| topic == named),
-        Routing::Tables(prefix) => {
-            named.strip_prefix(prefix.as_str()).is_some_and(|rest| rest.starts_with('.'))
-        }
-    };
-    if let Some(message) = topics::unnameable(named) {
-        return Some(Problem::new(keys::OFFSETS_TOPIC, message));
-    }
-    let message = if written || written_to.schema.as_deref() == Some(named) {
-        "is a topic that the connector writes its records to"
-    } else if named.starts_with("highwater.") {
-        "begins with highwater., as the server's own topics do"
-    } else {
-        return None;
-    };
-    Some(Problem { key: keys::OFFSETS_TOPIC.to_owned(), message: message.to_owned() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn offsets_do_not_go_where_records_or_the_servers_own_state_are() {
-        let trail = Routing::Trail("shop".to_owned());
-        let tables = Routing::Tables("shop".to_owned());
-        let refused = |routing: &Routing, named| {
-            let topics = Topics {
-                routing: routing.clone(),
-                schema: Some("shop.schema".to_owned()),
-                side: Vec::new(),
-            };
-            problem(named, "highwater.offsets", &topics).is_some()
-        };
-        assert!(refused(&trail, Some("shop")) && refused(&trail, Some("shop.schema")));
-        assert!(refused(&tables, Some("shop.public.t")));
-        assert!(refused(&trail, Some("highwater.configs")));
-        assert!(refused(&trail, Some("a/b")) && refused(&trail, Some("")));
-        for fine in [None, Some("highwater.offsets"), Some("shop.offsets")] {
-            assert!(!refused(&trail, fine), "{fine:?}");
-        }
     }
 }

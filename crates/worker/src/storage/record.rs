@@ -2,7 +2,8 @@
 
 use highwater_kafka::{Journal, OutgoingRecord};
 
-use super::clients::{Cluster, Sending};
+use super::clients::Cluster;
+use crate::config::Sending;
 
 /// Largest record of state: a configuration with a generous certificate in it.
 const MAX_RECORD_BYTES: usize = 4 << 20;

@@ -8,23 +8,11 @@ use highwater_kafka::OutgoingRecord;
 use serde_json::{Value, json};
 
 use super::record::record;
-use crate::distributed::assignment::Work;
-use crate::task::status::{State, Status};
+use crate::distributed::Work;
+use crate::status::{State, Status, StoredStatus};
 
 const CONNECTOR: &str = "status-connector-";
 const TASK: &str = "status-task-";
-
-/// What the topic says of a part.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct StoredStatus {
-    pub(crate) state: State,
-    pub(crate) trace: Option<String>,
-    /// Who said so.
-    pub(crate) worker_id: String,
-    /// Generation of its group.
-    pub(crate) generation: i64,
-    pub(crate) version: Option<String>,
-}
 
 /// The statuses of all parts, as the topic says them up to its end.
 pub(crate) type Book = BTreeMap<Work, StoredStatus>;

@@ -6,9 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::resolved_source::Properties;
-
-const TASK_CLASS: &str = "task.class";
+use crate::plugins::Properties;
 
 /// See the module's text.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -71,23 +69,6 @@ impl TaskConfigs {
     }
 }
 
-/// A task's configuration as it is stored: with the task's class, as Kafka Connect's connectors name
-/// it beside their own. A worker of Kafka Connect that comes after this one reads it.
-pub(crate) fn stored(mut properties: Properties, classes: &[&str]) -> Properties {
-    if let Some(class) = classes.first() {
-        let stem = class.strip_suffix("Connector").unwrap_or(class);
-        properties.insert(TASK_CLASS.to_owned(), format!("{stem}Task"));
-    }
-    properties
-}
-
-/// The same as the connector gave it.
-pub(crate) fn given(stored: &Properties) -> Properties {
-    let mut properties = stored.clone();
-    properties.remove(TASK_CLASS);
-    properties
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,13 +112,6 @@ mod tests {
         assert_eq!(files(&tasks), None, "it is not committed");
         tasks.commit(Some(2));
         assert_eq!(files(&tasks), Some(vec!["c", "d"]));
-    }
-
-    #[test]
-    fn a_stored_task_has_the_class_beside_its_connectors() {
-        let stored = stored(properties("a"), &["org.example.FileConnector", "File"]);
-        assert_eq!(stored["task.class"], "org.example.FileTask");
-        assert_eq!(stored["file"], "a");
     }
 
     #[test]

@@ -1,7 +1,16 @@
-pub(crate) mod backoff;
-pub(crate) mod conversion_chain;
-pub(crate) mod error_tolerance;
+//! Runs one task: `runner` starts, retries and drains it, and `source` and `sink` hold the poll
+//! loops. Uses `storage` and the folders below it.
+
+mod fencing;
+mod overlong;
+mod retention_probe;
 pub(crate) mod runner;
+mod shared;
 pub(crate) mod sink;
 pub(crate) mod source;
-pub(crate) mod status;
+mod topics;
+
+pub(crate) use fencing::Fences;
+pub(crate) use retention_probe::RetentionProbe;
+pub(crate) use runner::{Line, TaskWish, failed};
+pub(crate) use shared::Shared;

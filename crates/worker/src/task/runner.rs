@@ -5,35 +5,23 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_connector::{ConnectorError, Retry, SourceOffset};
-use highwater_kafka::{Journal, OutgoingRecord};
 use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
+use super::overlong::Overlong;
+use super::shared::{Shared, StopSignal};
 use super::sink::startup as sink_opening;
-use super::source::exactly_once::{Delivery, Overlong};
-use super::source::poll_loop::StopSignal;
 use super::source::readers::Readers;
 use super::source::startup;
-use super::status::{State, Status};
-use crate::WorkerConfig;
-use crate::config::resolved_source::Pipeline;
-use crate::config::task_plan::TaskPlan;
-use crate::distributed::assignment::Work;
-use crate::distributed::local_assignment::Standing;
-use crate::herder::fencing::{self, Fences};
-use crate::herder::retention_probe::Looking;
-use crate::plugins::panic_guard::isolated;
-use crate::storage::active_topics::ActiveTopics;
-use crate::storage::clients::Cluster;
-use crate::storage::offset_topics::OffsetTopics;
-use crate::storage::status_store::{Book, Speaker};
-use crate::telemetry::counters;
-use crate::telemetry::health::LogProbe;
-use crate::telemetry::registry::Meters;
-use crate::telemetry::task_metrics::TaskMeter;
+use crate::config::Delivery;
+use crate::distributed::Work;
+use crate::plan::{SourcePipeline, TaskPlan};
+use crate::plugins::isolated;
+use crate::status::{State, Status};
+use crate::telemetry::{TaskMetrics, counters};
 
 /// What a runner is told. Sending the same again restarts.
 #[derive(Clone)]
@@ -48,67 +36,6 @@ pub(crate) enum TaskWish {
 
 /// How long a task may take, beyond its drain, before it is dropped.
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long a status may take to be written; it can be read from the worker all the same.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// What all runners of a worker share.
-pub(crate) struct Shared {
-    pub(crate) cluster: Cluster,
-    pub(crate) offsets: OffsetTopics,
-    pub(crate) journal: Journal,
-    pub(crate) active_topics: Arc<ActiveTopics>,
-    pub(crate) status_topic: String,
-    pub(crate) worker_id: String,
-    /// What tasks are planned with once more when they start.
-    pub(crate) worker: WorkerConfig,
-    pub(crate) looking: Looking,
-    pub(crate) fences: Fences,
-    /// The topic of offsets was made anew at this start, beside connectors that were there.
-    pub(crate) lost_offsets: bool,
-    pub(crate) meters: Meters,
-    pub(crate) probe: LogProbe,
-    /// What of the work is this worker's.
-    pub(crate) standing: watch::Sender<Standing>,
-    /// How all parts stand, as the log says.
-    pub(crate) statuses: watch::Sender<Book>,
-}
-
-impl Shared {
-    /// Fences who ran the tasks of a source before.
-    pub(crate) async fn pass_fence(self: &Arc<Self>, name: &str) -> Result<(), ConnectorError> {
-        let (shared, connector) = (Arc::clone(self), name.to_owned());
-        // Seen to its end though nobody waits for it any more: what is said of one fence while the next is
-        // begun lets tasks start that the next cuts off.
-        let passing = async move { shared.fences.pass(&connector, &shared).await };
-        let passed = tokio::spawn(passing.in_current_span()).await;
-        passed.unwrap_or_else(|_| Err(fencing::not_fenced(name)))
-    }
-
-    /// Says in the log how a part stands. That nobody runs it is not said over the word of another
-    /// worker that has it since.
-    pub(crate) async fn say(&self, part: Work, status: &Status, version: Option<&str>) {
-        let Self { worker_id, status_topic, .. } = self;
-        let generation = self.standing.borrow().generation();
-        let is_others = self.statuses.borrow().get(&part).is_some_and(|said| {
-            said.worker_id != *worker_id && said.generation > i64::from(generation)
-        });
-        if status.state == State::Unassigned && is_others {
-            return;
-        }
-        let speaker = Speaker { worker_id, generation };
-        let record = part.status_record(status_topic, status, speaker, version);
-        self.write_statuses(vec![record]).await;
-    }
-
-    /// Writes records of the status topic, within a bound.
-    pub(crate) async fn write_statuses(&self, records: Vec<OutgoingRecord>) {
-        let written = tokio::time::timeout(STATUS_TIMEOUT, self.journal.write(records)).await;
-        if !matches!(written, Ok(Ok(()))) {
-            tracing::warn!("its status could not be written to the log");
-        }
-    }
-}
 
 /// What a task's runner is told and says. Cheap to clone.
 #[derive(Clone)]
@@ -170,7 +97,7 @@ struct Runner {
     shared: Arc<Shared>,
     trouble: Option<Trouble>,
     overlong: Overlong,
-    meter: Arc<TaskMeter>,
+    meter: Arc<TaskMetrics>,
     /// Whether it was told last to pause.
     paused: bool,
 }
@@ -214,11 +141,11 @@ impl Runner {
     }
 
     /// Waits for another wish; meanwhile what the source keeps is looked at.
-    async fn idle(&mut self, pipeline: Option<Arc<Pipeline>>) {
-        let looking = self.shared.looking.clone().on(pipeline, self.status.clone());
+    async fn idle(&mut self, pipeline: Option<Arc<SourcePipeline>>) {
+        let retention_probe = self.shared.retention_probe.clone().on(pipeline, self.status.clone());
         tokio::select! {
             () = self.changed() => {}
-            never = looking => match never {},
+            never = retention_probe => match never {},
         }
     }
 
@@ -384,7 +311,7 @@ impl Runner {
         trouble.attempts = trouble.attempts.saturating_add(1);
         match error.retry {
             Retry::Never => None,
-            Retry::Backoff => plan.settings().backoff.delay(
+            Retry::Backoff => plan.settings().tolerance.retry.delay(
                 trouble.attempts,
                 now.duration_since(trouble.since),
                 rand::random(),
@@ -424,14 +351,14 @@ struct Signals {
     opened: oneshot::Sender<String>,
     stopped: StopSignal,
     is_paused: watch::Receiver<bool>,
-    shown: (watch::Sender<Status>, Arc<TaskMeter>),
+    shown: (watch::Sender<Status>, Arc<TaskMetrics>),
 }
 
 /// A task from the look at its secrets to its end.
 async fn live(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {
     let plan = isolated(plan.fresh(&shared.worker)).await?;
-    let scrub = plan.scrub().clone();
-    isolated(run(plan, shared, signals)).await.map_err(|error| scrub.error(error))
+    let redactor = plan.redactor().clone();
+    isolated(run(plan, shared, signals)).await.map_err(|error| redactor.error(error))
 }
 
 async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {

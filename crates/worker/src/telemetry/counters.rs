@@ -1,4 +1,4 @@
-//! What the worker shows through the `metrics` facade; the numbers of tasks are in `meters`.
+//! What the worker shows through the `metrics` facade; the numbers of tasks are in `registry`.
 
 use metrics::describe_gauge;
 

@@ -1,5 +1,10 @@
+//! Metrics of connectors and tasks, and the interface for log levels. Uses no other folder.
+
 pub(crate) mod counters;
-pub(crate) mod health;
 pub(crate) mod loggers;
-pub(crate) mod registry;
-pub(crate) mod task_metrics;
+mod registry;
+mod task_metrics;
+
+pub(crate) use loggers::{LogLevel, Logger, Loggers, NoLoggers, ROOT};
+pub(crate) use registry::MeterRegistry;
+pub(crate) use task_metrics::{Move, TaskMetrics};

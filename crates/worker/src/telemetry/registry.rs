@@ -9,30 +9,30 @@ use std::sync::atomic::Ordering;
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 use parking_lot::Mutex;
 
-use super::task_metrics::{COMMIT_BOUNDS, TaskMeter};
+use super::task_metrics::{COMMIT_BOUNDS, TaskMetrics};
 
 /// A task: its connector's name and its id.
 type TaskName = (String, u32);
 
-/// See the module's text.
+/// The metrics of every task on this worker.
 #[derive(Debug, Default)]
-pub(crate) struct Meters(Mutex<BTreeMap<TaskName, Arc<TaskMeter>>>);
+pub(crate) struct MeterRegistry(Mutex<BTreeMap<TaskName, Arc<TaskMetrics>>>);
 
-impl Meters {
+impl MeterRegistry {
     /// The meter of a task, which is shown until [`Self::end`].
-    pub(crate) fn begin(&self, connector: &str, task: u32) -> Arc<TaskMeter> {
+    pub(crate) fn begin(&self, connector: &str, task: u32) -> Arc<TaskMetrics> {
         let meter = Arc::default();
         self.0.lock().insert((connector.to_owned(), task), Arc::clone(&meter));
         meter
     }
 
     /// The meter of a task that is kept.
-    pub(crate) fn of(&self, connector: &str, task: u32) -> Option<Arc<TaskMeter>> {
+    pub(crate) fn of(&self, connector: &str, task: u32) -> Option<Arc<TaskMetrics>> {
         self.0.lock().get(&(connector.to_owned(), task)).cloned()
     }
 
     /// The task is gone. One that took its place keeps its own meter.
-    pub(crate) fn end(&self, connector: &str, task: u32, meter: &Arc<TaskMeter>) {
+    pub(crate) fn end(&self, connector: &str, task: u32, meter: &Arc<TaskMetrics>) {
         let name = (connector.to_owned(), task);
         let mut kept = self.0.lock();
         if kept.get(&name).is_some_and(|kept| Arc::ptr_eq(kept, meter)) {
@@ -63,13 +63,13 @@ fn labels(connector: &str, task: u32) -> String {
 
 /// What a series shows of a task.
 enum Shows {
-    Counter(fn(&TaskMeter) -> u64),
+    Counter(fn(&TaskMetrics) -> u64),
     /// Of sources alone.
-    SourceCounter(fn(&TaskMeter) -> u64),
+    SourceCounter(fn(&TaskMetrics) -> u64),
     /// Of sinks alone.
-    SinkCounter(fn(&TaskMeter) -> u64),
+    SinkCounter(fn(&TaskMetrics) -> u64),
     /// Left out while it is not known.
-    Gauge(fn(&TaskMeter) -> Option<f64>),
+    Gauge(fn(&TaskMetrics) -> Option<f64>),
     /// The times of commits.
     Commits,
 }
@@ -83,7 +83,7 @@ impl Shows {
         }
     }
 
-    fn write(&self, name: &str, labels: &str, meter: &TaskMeter, text: &mut String) {
+    fn write(&self, name: &str, labels: &str, meter: &TaskMetrics, text: &mut String) {
         let is_sink = meter.is_sink.load(Ordering::Relaxed);
         let value = match self {
             Self::SourceCounter(_) if is_sink => None,
@@ -104,7 +104,7 @@ impl Shows {
     }
 }
 
-fn write_commits(name: &str, labels: &str, meter: &TaskMeter, text: &mut String) {
+fn write_commits(name: &str, labels: &str, meter: &TaskMetrics, text: &mut String) {
     let up_to_each = meter.commits.up_to_each();
     let bounds = COMMIT_BOUNDS.iter().map(|bound| format!("{}", *bound as f64 / 1e3));
     for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(up_to_each) {
@@ -118,7 +118,7 @@ fn write_commits(name: &str, labels: &str, meter: &TaskMeter, text: &mut String)
 struct Family(&'static str, Shows, &'static str);
 
 impl Family {
-    fn write(&self, kept: &[(String, Arc<TaskMeter>)], text: &mut String) {
+    fn write(&self, kept: &[(String, Arc<TaskMetrics>)], text: &mut String) {
         let Self(name, shows, meaning) = self;
         let mut series = String::new();
         for (labels, meter) in kept {
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn the_series_of_a_task_end_with_it() {
-        let meters = Meters::default();
+        let meters = MeterRegistry::default();
         assert_eq!(meters.text(), "");
         let (one, other) = (meters.begin("a", 0), meters.begin("a", 1));
         one.moved_on(3);
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn a_name_breaks_no_line() {
-        let meters = Meters::default();
+        let meters = MeterRegistry::default();
         let _meter = meters.begin("a\"b\\c\nd", 0);
         let label = "{connector=\"a\\\"b\\\\c\\nd\",task=\"0\"}";
         assert!(meters.text().contains(&format!("highwater_task_failures_total{label} 0\n")));
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_histogram_is_cumulative_and_whole() {
-        let meters = Meters::default();
+        let meters = MeterRegistry::default();
         let meter = meters.begin("a", 0);
         meter.commits.took(Duration::from_millis(3));
         meter.commits.took(Duration::from_mins(1));

@@ -88,9 +88,9 @@ pub(crate) struct Move {
     pub(crate) at: Timestamp,
 }
 
-/// See the module's text. Numbers grow over the runs of the task; levels are unknown between them.
+/// One task's metrics. Counters continue across restarts; gauges are unknown between runs.
 #[derive(Debug, Default)]
-pub(crate) struct TaskMeter {
+pub(crate) struct TaskMetrics {
     /// Whether the task writes to a sink, and does not read a source.
     pub(crate) is_sink: AtomicBool,
     /// Records that the log has acknowledged, or the sink accepted.
@@ -130,7 +130,7 @@ pub(crate) struct TaskMeter {
     pub(crate) refused_since: Level,
 }
 
-impl TaskMeter {
+impl TaskMetrics {
     /// Records were acknowledged, or accepted, just now.
     pub(crate) fn moved_on(&self, records: usize) {
         if records > 0 {
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn a_level_is_unknown_until_it_is_set_and_after_a_run() {
-        let meter = TaskMeter::default();
+        let meter = TaskMetrics::default();
         assert_eq!((meter.lag.get(), meter.last_record.get()), (None, None));
         meter.lag.set(Some(0));
         meter.moved_on(0);
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn a_failed_commit_has_no_time() {
-        let meter = TaskMeter::default();
+        let meter = TaskMetrics::default();
         meter.committed::<(), ()>(Duration::from_secs(9), &Err(()));
         meter.committed::<(), ()>(Duration::ZERO, &Ok(()));
         assert_eq!((meter.commit_failures.get(), meter.commits.up_to_each()[8]), (1, 1));

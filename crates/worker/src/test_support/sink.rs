@@ -16,11 +16,12 @@ use highwater_log::{Log, LogConfig, RealFileSystem};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::WorkerConfig;
-use crate::storage::clients::Cluster;
-use crate::task::sink::startup::{self, SinkPipeline};
-use crate::task::status::Status;
-use crate::telemetry::task_metrics::TaskMeter;
+use crate::config::WorkerConfig;
+use crate::plan::SinkPipeline;
+use crate::status::Status;
+use crate::storage::Cluster;
+use crate::task::sink::startup;
+use crate::telemetry::TaskMetrics;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) const TOPIC: &str = "orders";
@@ -277,7 +278,7 @@ pub(crate) struct Running {
     pub(crate) stop: watch::Sender<Option<tokio::time::Instant>>,
     pub(crate) paused: watch::Sender<bool>,
     pub(crate) status: watch::Receiver<Status>,
-    pub(crate) meter: Arc<TaskMeter>,
+    pub(crate) meter: Arc<TaskMetrics>,
 }
 
 impl Running {

@@ -1,10 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::config::resolved_source::Properties;
 use crate::connectors_dir::files::Stamp;
-use crate::storage::config_records;
-use crate::storage::target_state::TargetState;
+use crate::plugins::Properties;
+use crate::storage::{TargetState, config_records};
 
 fn properties(name: &str, version: u8) -> Properties {
     [("name", name.to_owned()), ("connector.class", "Fake".to_owned()), ("v", version.to_string())]

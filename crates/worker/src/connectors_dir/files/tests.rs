@@ -83,8 +83,8 @@ fn other_files_are_no_connectors() {
     let dir = folder(&names.map(|name| (name, FULL)));
     assert_eq!(look(&dir), Look::default());
     // A mounted volume has links to files elsewhere.
-    let elsewhere = folder(&[("a.json", FULL)]);
-    symlink(elsewhere.path().join("a.json"), dir.path().join("a.json")).unwrap();
+    let remote = folder(&[("a.json", FULL)]);
+    symlink(remote.path().join("a.json"), dir.path().join("a.json")).unwrap();
     assert!(matches!(found(&look(&dir), "a.json"), Found::Read(Ok(_))));
     assert!(Look::at(&dir.path().join("none"), &Look::default()).is_err());
 }

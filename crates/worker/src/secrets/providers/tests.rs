@@ -134,9 +134,9 @@ fn what_becomes_a_part_of_keys_is_no_reference() {
 fn what_was_found_is_taken_out_of_texts() {
     let (_dir, providers) = providers();
     let given = Properties::from([("port".to_owned(), "1${env:PGPASSWORD}".to_owned())]);
-    let Resolved { properties, scrub } = providers.resolve(&given).unwrap();
+    let Resolved { properties, redactor } = providers.resolve(&given).unwrap();
     let message = KeyType::Boolean.check(&properties["port"]).unwrap_err();
-    assert!(message.contains(SECRET) && !scrub.text(&message).contains(SECRET), "{message}");
+    assert!(message.contains(SECRET) && !redactor.text(&message).contains(SECRET), "{message}");
 }
 
 #[test]

@@ -11,29 +11,29 @@ use highwater_connector::{
 use parking_lot::{Mutex, MutexGuard};
 
 use super::dead_letters::{Cause, DeadLetters};
-use super::offset_tracker::SinkLedger;
-use super::reporter::Receipts;
-use crate::task::error_tolerance::{Stage, Tolerance, Verdict, or_tolerated};
-use crate::telemetry::task_metrics::TaskMeter;
+use super::offset_tracker::SinkOffsetTracker;
+use super::reporter::Reporter;
+use crate::config::{ErrorTolerance, Stage, Verdict, or_tolerated};
+use crate::telemetry::TaskMetrics;
 
-/// See the module's text.
-pub(crate) struct Desk {
+/// The worker's [`SinkContext`], shared by a sink and its poll loop.
+pub(crate) struct WorkerSinkContext {
     pub(crate) connector: String,
     pub(crate) task: u32,
     /// Class of the sink.
     pub(crate) class: &'static str,
-    pub(crate) tolerance: Tolerance,
+    pub(crate) tolerance: ErrorTolerance,
     pub(crate) dead_letters: Option<tokio::sync::Mutex<DeadLetters>>,
-    pub(crate) receipts: Receipts,
-    pub(crate) ledger: Mutex<SinkLedger>,
+    pub(crate) reporter: Reporter,
+    pub(crate) tracker: Mutex<SinkOffsetTracker>,
     pub(crate) rewinds: Mutex<SinkOffsets>,
     pub(crate) commit_asked: AtomicBool,
-    pub(crate) meter: Arc<TaskMeter>,
+    pub(crate) meter: Arc<TaskMetrics>,
 }
 
-impl Desk {
-    pub(crate) fn ledger(&self) -> MutexGuard<'_, SinkLedger> {
-        self.ledger.lock()
+impl WorkerSinkContext {
+    pub(crate) fn tracker(&self) -> MutexGuard<'_, SinkOffsetTracker> {
+        self.tracker.lock()
     }
 
     /// The rewinds asked for since.
@@ -61,7 +61,7 @@ impl Desk {
         self.meter.record_failures.one();
         self.meter.skipped.one();
         let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
-        self.ledger().bury(&record.from, record.offset);
+        self.tracker().dead_letter_sent(&record.from, record.offset);
         let (connector, task) = (self.connector.as_str(), self.task);
         let cause = Cause { connector, task, stage, class, error };
         let sent = dead_letters.lock().await.send(record, &cause).await;
@@ -92,29 +92,30 @@ impl Desk {
     /// Takes in which dead letters are acknowledged.
     pub(crate) async fn collect(&self) -> Result<(), ConnectorError> {
         let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
-        let safe = dead_letters.lock().await.collect();
-        let safe = safe.inspect_err(|_| self.meter.dead_letter_failures.one())?;
-        self.bury_all(&safe);
-        Ok(())
+        self.mark_dead_lettered(dead_letters.lock().await.collect())
     }
 
     /// Waits until all dead letters are acknowledged.
     pub(crate) async fn settle(&self) -> Result<(), ConnectorError> {
         let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
-        let safe = dead_letters.lock().await.settle().await;
-        let safe = safe.inspect_err(|_| self.meter.dead_letter_failures.one())?;
-        self.bury_all(&safe);
-        Ok(())
+        self.mark_dead_lettered(dead_letters.lock().await.settle().await)
     }
 
-    fn bury_all(&self, safe: &[(TopicPartition, i64)]) {
-        let mut ledger = self.ledger();
-        safe.iter().for_each(|(partition, offset)| ledger.buried(partition, *offset));
+    fn mark_dead_lettered(
+        &self,
+        acknowledged: Result<Vec<(TopicPartition, i64)>, ConnectorError>,
+    ) -> Result<(), ConnectorError> {
+        let safe = acknowledged.inspect_err(|_| self.meter.dead_letter_failures.one())?;
+        let mut tracker = self.tracker();
+        for (partition, offset) in safe {
+            tracker.dead_letter_acknowledged(&partition, offset);
+        }
+        Ok(())
     }
 }
 
 #[async_trait]
-impl SinkContext for Desk {
+impl SinkContext for WorkerSinkContext {
     fn rewind(&self, partition: &TopicPartition, offset: i64) {
         self.rewinds.lock().insert(partition.clone(), offset);
     }
@@ -128,7 +129,7 @@ impl SinkContext for Desk {
     }
 
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {
-        self.receipts.publish(receipts).await
+        self.reporter.publish(receipts).await
     }
 
     async fn report(

@@ -8,10 +8,8 @@ use bytes::Bytes;
 use highwater_connector::{ConnectorError, LogRecord, TopicPartition};
 use highwater_kafka::{NewTopic, OutgoingRecord, Writer};
 
-use crate::config::sink_keys::DEAD_LETTER_REPLICAS;
-use crate::storage::clients::{Cluster, Sending, log_error};
-use crate::task::error_tolerance::{DeadLetterSettings, Stage};
-use crate::topics;
+use crate::config::{DEAD_LETTER_REPLICAS, DeadLetterSettings, Sending, Stage};
+use crate::storage::{Cluster, log_error, topics};
 
 /// Why a record is bad, and whose it is.
 pub(crate) struct Cause<'a> {

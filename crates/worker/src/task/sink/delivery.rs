@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use highwater_connector::{ConnectorError, LogRecord, Retry, SinkRecord, TopicPartition};
 use highwater_kafka::ReadRecord;
+use highwater_net::Backoff;
 use highwater_transforms::Record;
 
 use super::batch::SinkBatch;
 use super::poll_loop::RunningSink;
-use crate::task::conversion_chain::Failure;
-use crate::task::error_tolerance::{Stage, Verdict, or_tolerated};
+use crate::config::{Stage, Verdict, or_tolerated};
+use crate::plan::Failure;
 
-/// Greatest pause before a sink that is full is given the rest again.
-const FULL_PAUSE: Duration = Duration::from_millis(500);
+/// Delays before a full sink is offered the remaining records again.
+const FULL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 impl RunningSink {
     pub(crate) fn receive(&mut self, records: Vec<(TopicPartition, ReadRecord)>) {
@@ -40,10 +41,10 @@ impl RunningSink {
         if !self.batch.is_empty() {
             return;
         }
-        let mut ledger = self.desk.ledger();
-        for partition in ledger.accepted().into_keys() {
+        let mut tracker = self.context.tracker();
+        for partition in tracker.accepted().into_keys() {
             if let Some(position) = self.consumer.position(&partition) {
-                ledger.pass(&partition, position);
+                tracker.pass(&partition, position);
             }
         }
     }
@@ -65,7 +66,7 @@ impl RunningSink {
             return Ok(());
         }
         while let Some(record) = self.batch.raw().front() {
-            let goes_on = match self.path.read(record).await {
+            let goes_on = match self.conversion.read(record).await {
                 Ok(read) => self.transform(read).await?,
                 Err(failure) => self.unread(failure).await?,
             };
@@ -82,7 +83,7 @@ impl RunningSink {
 
     /// Whether the batch goes on, as after [`Self::unread`].
     async fn transform(&mut self, read: Record) -> Result<bool, ConnectorError> {
-        match self.path.transform(read) {
+        match self.conversion.transform(read) {
             Ok(transformed) => {
                 self.batch.goes_on();
                 let original = self.batch.take();
@@ -104,12 +105,12 @@ impl RunningSink {
         }
         let (attempt, failing_for) = self.batch.refused();
         let Failure { stage, class, error } = *failure;
-        match self.desk.tolerance.judge(stage, &error, attempt, failing_for, rand::random()) {
+        match self.context.tolerance.judge(stage, &error, attempt, failing_for, rand::random()) {
             // The offset that is kept is then that of the record which stops the task.
             Verdict::Stop if !is_first => Ok(false),
             Verdict::Again(pause) => {
-                self.desk.meter.retries.one();
-                self.desk.meter.refuses();
+                self.context.meter.retries.one();
+                self.context.meter.refuses();
                 tracing::warn!(%error, attempt, "a record cannot be read yet");
                 self.batch.wait(pause);
                 self.trouble = Some(format!("A record is tried again: {}", error.what));
@@ -117,14 +118,14 @@ impl RunningSink {
             }
             Verdict::Skip => {
                 if let Some(record) = self.batch.raw().front() {
-                    self.desk.skip(record, stage, &class, &error).await?;
+                    self.context.skip(record, stage, &class, &error).await?;
                 }
                 self.batch.take();
                 self.batch.goes_on();
                 Ok(true)
             }
             Verdict::Stop => {
-                self.desk.meter.record_failures.one();
+                self.context.meter.record_failures.one();
                 Err(or_tolerated(error))
             }
         }
@@ -152,14 +153,14 @@ impl RunningSink {
         if count == 0 {
             return;
         }
-        let mut ledger = self.desk.ledger();
+        let mut tracker = self.context.tracker();
         let mut bytes = 0;
         for record in self.batch.records().iter().take(count) {
-            ledger.accept(&record.original.from, record.original.offset);
+            tracker.accept(&record.original.from, record.original.offset);
             bytes += size_of(&record.original);
         }
-        drop(ledger);
-        let meter = &self.desk.meter;
+        drop(tracker);
+        let meter = &self.context.meter;
         meter.moved_on(count);
         meter.bytes.add(bytes);
         meter.batches.one();
@@ -175,27 +176,26 @@ impl RunningSink {
     fn full(&mut self, count: usize) {
         let attempt = if count == 0 { self.batch.refused().0 } else { 1 };
         if count == 0 {
-            self.desk.meter.refuses();
+            self.context.meter.refuses();
         }
-        let pause = Duration::from_millis(10).saturating_mul(1 << attempt.min(6));
-        self.batch.wait(pause.min(FULL_PAUSE));
+        self.batch.wait(FULL_BACKOFF.delay_at(attempt));
         self.trouble = (count == 0).then(|| takes_nothing("it is full"));
     }
 
     fn refused(&mut self, error: ConnectorError) -> Result<(), ConnectorError> {
         let (attempt, failing_for) = self.batch.refused();
-        let tolerance = &self.desk.tolerance;
+        let tolerance = &self.context.tolerance;
         match tolerance.judge(Stage::TaskPut, &error, attempt, failing_for, rand::random()) {
             Verdict::Again(pause) => {
-                self.desk.meter.retries.one();
-                self.desk.meter.refuses();
+                self.context.meter.retries.one();
+                self.context.meter.refuses();
                 tracing::warn!(%error, attempt, "the sink is given the same records again");
                 self.batch.wait(pause);
                 self.trouble = Some(takes_nothing(&error.what));
                 Ok(())
             }
             Verdict::Skip | Verdict::Stop => {
-                self.desk.meter.record_failures.one();
+                self.context.meter.record_failures.one();
                 Err(error)
             }
         }

@@ -35,13 +35,13 @@ impl Account {
     }
 }
 
-/// See the module's text.
+/// Decides which offset is safe to commit in each partition of a sink task.
 #[derive(Debug, Default)]
-pub(crate) struct SinkLedger {
+pub(crate) struct SinkOffsetTracker {
     accounts: BTreeMap<TopicPartition, Account>,
 }
 
-impl SinkLedger {
+impl SinkOffsetTracker {
     /// These partitions are read from these offsets on.
     pub(crate) fn open(&mut self, offsets: &SinkOffsets) {
         let account = |(at, offset): (&TopicPartition, &i64)| (at.clone(), Account::at(*offset));
@@ -80,14 +80,14 @@ impl SinkLedger {
     }
 
     /// The record at `offset` is bad, and is being put elsewhere.
-    pub(crate) fn bury(&mut self, partition: &TopicPartition, offset: i64) {
+    pub(crate) fn dead_letter_sent(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.dying.insert(offset);
         }
     }
 
     /// The bad record at `offset` is safe elsewhere.
-    pub(crate) fn buried(&mut self, partition: &TopicPartition, offset: i64) {
+    pub(crate) fn dead_letter_acknowledged(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.dying.remove(&offset);
         }

@@ -13,13 +13,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::batch::SinkBatch;
-use super::context::Desk;
-use crate::storage::active_topics::UsedTopics;
-use crate::storage::clients::log_error;
-use crate::task::conversion_chain::RecordPath;
-use crate::task::error_tolerance::{Stage, Verdict};
-use crate::task::source::poll_loop::StopSignal;
-use crate::task::status::Status;
+use super::context::WorkerSinkContext;
+use crate::config::{Stage, Verdict};
+use crate::plan::ConversionChain;
+use crate::status::Status;
+use crate::storage::{UsedTopics, log_error};
+use crate::task::shared::StopSignal;
 
 /// How long a poll may wait: so soon a stop, a pause or what the sink asks for is seen.
 const POLL: Duration = Duration::from_millis(100);
@@ -34,9 +33,9 @@ const REPORT_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct RunningSink {
     pub(crate) task: Box<dyn SinkTask>,
     pub(crate) consumer: Consumer,
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) context: Arc<WorkerSinkContext>,
     /// What lies between the log and the sink.
-    pub(crate) path: Arc<RecordPath>,
+    pub(crate) conversion: Arc<ConversionChain>,
     pub(crate) group: String,
     pub(crate) flush_interval: Duration,
     /// How long the sink may take to say what is durable.
@@ -74,7 +73,7 @@ impl RunningSink {
         match (&self.trouble, self.consumer.awaited()) {
             (Some(trouble), _) => trouble.clone(),
             (None, None) => self.task.activity(),
-            (None, Some(awaited)) if self.desk.ledger().is_empty() => {
+            (None, Some(awaited)) if self.context.tracker().is_empty() => {
                 format!("Waits for {}", waits_for(awaited))
             }
             (None, Some(awaited)) => {
@@ -101,10 +100,10 @@ impl RunningSink {
     }
 
     async fn until_stopped(&mut self) -> Result<(), ConnectorError> {
-        let context: Arc<dyn SinkContext> = Arc::clone(&self.desk) as _;
+        let context: Arc<dyn SinkContext> = Arc::clone(&self.context) as _;
         self.task.start(context).await?;
         while self.stop.borrow().is_none() {
-            self.desk.meter.turns();
+            self.context.meter.turns();
             self.turn().await?;
             if let Some(error) = self.failure() {
                 if let Err(unstored) = self.finish().boxed().await {
@@ -125,7 +124,7 @@ impl RunningSink {
         };
         let stalled_for = self.stalled_since.insert(since.unwrap_or_else(Instant::now)).elapsed();
         if let Verdict::Again(_) =
-            self.desk.tolerance.judge(Stage::TaskPut, &error, 1, stalled_for, 0.0)
+            self.context.tolerance.judge(Stage::TaskPut, &error, 1, stalled_for, 0.0)
         {
             return None;
         }
@@ -136,7 +135,7 @@ impl RunningSink {
 
     async fn turn(&mut self) -> Result<(), ConnectorError> {
         self.rewind();
-        self.desk.collect().await?;
+        self.context.collect().await?;
         let paused = *self.paused.borrow();
         self.task.set_paused(paused);
         if self.batch.is_due() && !paused {
@@ -160,7 +159,7 @@ impl RunningSink {
             .await
             .map_err(|error| group_error(&error))?;
         self.take(polled).boxed().await?;
-        if self.desk.take_commit() || self.flushed.elapsed() >= self.flush_interval {
+        if self.context.take_commit() || self.flushed.elapsed() >= self.flush_interval {
             self.flush().await?;
         }
         self.report();
@@ -174,14 +173,14 @@ impl RunningSink {
                 self.note_topics().await;
             }
             Polled::Assigned(offsets) => {
-                self.desk.ledger().open(&offsets);
+                self.context.tracker().open(&offsets);
                 self.task.open(&offsets).await?;
             }
             Polled::Revoking(partitions) => {
                 // What the sink has not accepted is read by whoever gets the partition.
                 self.batch.clear();
                 self.task.drain(&partitions).await;
-                if timeout(self.flush_timeout, self.desk.settle()).await.is_err() {
+                if timeout(self.flush_timeout, self.context.settle()).await.is_err() {
                     tracing::warn!(
                         "dead letters are not acknowledged in time; their records come again"
                     );
@@ -201,50 +200,50 @@ impl RunningSink {
 
     async fn let_go(&mut self, partitions: Vec<TopicPartition>) {
         self.task.close(&partitions).await;
-        self.desk.ledger().close(&partitions);
+        self.context.tracker().close(&partitions);
     }
 
     /// The log has lost where a partition was read. Going forward skips what retention took, which
     /// nobody can deliver any more; going back delivers again.
     fn moved(&mut self, partition: &TopicPartition, from: i64, to: i64) {
         tracing::error!(%partition, from, to, "the log lacks the offset; reading goes on elsewhere");
-        self.desk.meter.moved(partition, from, to);
-        self.desk.ledger().rewind(partition, to);
+        self.context.meter.moved(partition, from, to);
+        self.context.tracker().rewind(partition, to);
     }
 
     /// Reads on where the sink wants to.
     fn rewind(&mut self) {
-        for (partition, offset) in self.desk.take_rewinds() {
+        for (partition, offset) in self.context.take_rewinds() {
             if !self.consumer.seek(&partition, offset) {
                 tracing::warn!(%partition, offset, "a partition that is not held is not rewound");
                 continue;
             }
             self.batch.forget(&partition);
-            self.desk.ledger().rewind(&partition, offset);
+            self.context.tracker().rewind(&partition, offset);
             // Stored before the sink is given more: a crash would else begin behind what it has lost.
-            self.desk.request_commit();
+            self.context.request_commit();
         }
     }
 
     /// Asks the sink what is durable, and stores that.
     async fn flush(&mut self) -> Result<(), ConnectorError> {
         self.flushed = Instant::now();
-        self.desk.collect().await?;
-        if !self.consumer.is_assigned() || self.desk.ledger().is_settled() {
+        self.context.collect().await?;
+        if !self.consumer.is_assigned() || self.context.tracker().is_settled() {
             return Ok(());
         }
         let begun = Instant::now();
         let settled = self.settle_and_commit().await;
-        self.desk.meter.committed(begun.elapsed(), &settled);
+        self.context.meter.committed(begun.elapsed(), &settled);
         settled
     }
 
     async fn settle_and_commit(&mut self) -> Result<(), ConnectorError> {
-        let accepted = self.desk.ledger().accepted();
+        let accepted = self.context.tracker().accepted();
         let asked = timeout(self.flush_timeout, self.task.pre_commit(&accepted)).await;
         match asked.unwrap_or_else(|_| Err(slow(self.flush_timeout))) {
             Ok(durable) => {
-                let refused = self.desk.ledger().settle(durable);
+                let refused = self.context.tracker().settle(durable);
                 for (partition, offset) in refused {
                     tracing::warn!(%partition, offset, "the sink calls durable what it was not given");
                 }
@@ -259,10 +258,10 @@ impl RunningSink {
     }
 
     async fn commit(&mut self) -> Result<(), ConnectorError> {
-        let due: SinkOffsets = self.desk.ledger().due();
+        let due: SinkOffsets = self.context.tracker().due();
         let committed = self.consumer.commit(&due).await.map_err(|error| log_error(&error))?;
         if committed == Commit::Stored {
-            self.desk.ledger().committed(&due);
+            self.context.tracker().committed(&due);
         }
         Ok(())
     }
@@ -270,9 +269,9 @@ impl RunningSink {
     /// Stores what is durable before it ends.
     async fn finish(&mut self) -> Result<(), ConnectorError> {
         self.batch.clear();
-        let open: Vec<_> = self.desk.ledger().accepted().into_keys().collect();
+        let open: Vec<_> = self.context.tracker().accepted().into_keys().collect();
         self.task.drain(&open).await;
-        self.desk.settle().await?;
+        self.context.settle().await?;
         self.flush().await?;
         self.let_go(open).await;
         Ok(())
@@ -287,7 +286,7 @@ impl RunningSink {
 
     /// How far it is behind.
     fn measure(&self) {
-        let meter = &self.desk.meter;
+        let meter = &self.context.meter;
         let unread = self.consumer.lag();
         let waiting = self.batch.waiting().count() as i64;
         meter.lag_records.set(unread.map(|unread| unread + waiting));
@@ -326,41 +325,26 @@ const LASTING: [ErrorCode; 6] = [
     ErrorCode::GROUP_MAX_SIZE_REACHED,
 ];
 
-/// A failure to read as a member of a group.
+/// Converts a failure of the consumer group into a connector error.
 fn group_error(error: &KafkaError) -> ConnectorError {
-    if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) {
+    let (code, kind, remedy) = if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) {
         let remedy = "set the offset through the connector's offsets, or \
                       consumer.override.auto.offset.reset to where reading shall begin, then restart \
                       the connector";
-        return ConnectorError::stop(
-            "SINK_NO_OFFSET",
-            ErrorKind::Position,
-            error.to_string(),
-            remedy,
-        );
-    }
-    if error.is(ErrorCode::INVALID_SESSION_TIMEOUT) {
+        ("SINK_NO_OFFSET", ErrorKind::Position, remedy)
+    } else if error.is(ErrorCode::INVALID_SESSION_TIMEOUT) {
         let remedy = "set consumer.override.session.timeout.ms to what the brokers take, from their \
                       group.min.session.timeout.ms (6000) to group.max.session.timeout.ms (1800000), \
                       then restart the connector";
-        return ConnectorError::stop(
-            "SINK_GROUP_REFUSED",
-            ErrorKind::Log,
-            error.to_string(),
-            remedy,
-        );
-    }
-    if LASTING.into_iter().any(|lasting| error.is(lasting)) {
+        ("SINK_GROUP_REFUSED", ErrorKind::Log, remedy)
+    } else if LASTING.into_iter().any(|lasting| error.is(lasting)) {
         let remedy = "change the group or the connector's consumer.override settings, then restart \
                       the connector";
-        return ConnectorError::stop(
-            "SINK_GROUP_REFUSED",
-            ErrorKind::Log,
-            error.to_string(),
-            remedy,
-        );
-    }
-    log_error(error)
+        ("SINK_GROUP_REFUSED", ErrorKind::Log, remedy)
+    } else {
+        return log_error(error);
+    };
+    ConnectorError::stop(code, kind, error.to_string(), remedy)
 }
 
 /// Code of [`slow`].

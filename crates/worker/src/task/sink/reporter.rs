@@ -4,17 +4,17 @@ use highwater_connector::{ConnectorError, Receipt};
 use highwater_kafka::{Journal, OutgoingRecord};
 use tokio::sync::Mutex;
 
-use crate::config::task_settings::TaskSettings;
-use crate::storage::clients::{Cluster, log_error};
-use crate::task::source::topics::TaskTopics;
+use crate::config::TaskSettings;
+use crate::storage::{Cluster, log_error};
+use crate::task::topics::TaskTopics;
 
-/// See the module's text. It connects to the log with the first receipt.
-pub(crate) struct Receipts {
+/// Publishes a sink's receipts. It connects to Kafka for the first one.
+pub(crate) struct Reporter {
     journal: Journal,
     topics: Mutex<TaskTopics>,
 }
 
-impl Receipts {
+impl Reporter {
     pub(crate) fn new(cluster: &Cluster, settings: &TaskSettings) -> Self {
         let (admin, own) = (cluster.admin.clone(), cluster.own_topics.clone());
         let topics = TaskTopics::fixed([]).with_tables(admin, settings.creation.clone(), own);

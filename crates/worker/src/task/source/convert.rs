@@ -8,9 +8,9 @@ use highwater_kafka::OutgoingRecord;
 use highwater_transforms::Record;
 use tokio::time::Instant;
 
-use crate::task::conversion_chain::{Failure, RecordPath};
-use crate::task::error_tolerance::{Tolerance, Verdict, or_tolerated};
-use crate::telemetry::task_metrics::TaskMeter;
+use crate::config::{ErrorTolerance, Verdict, or_tolerated};
+use crate::plan::{ConversionChain, Failure};
+use crate::telemetry::TaskMetrics;
 
 /// What becomes of a record.
 #[derive(Debug)]
@@ -30,22 +30,22 @@ pub(crate) struct Attempts {
     count: u32,
 }
 
-/// See the module's text.
-pub(crate) struct SourceValues {
-    pub(crate) path: Arc<RecordPath>,
-    pub(crate) tolerance: Tolerance,
-    pub(crate) meter: Arc<TaskMeter>,
+/// Transforms and converts a source's records, and applies the error tolerance.
+pub(crate) struct SourceConverter {
+    pub(crate) conversion: Arc<ConversionChain>,
+    pub(crate) tolerance: ErrorTolerance,
+    pub(crate) meter: Arc<TaskMetrics>,
     pub(crate) task: u32,
 }
 
-impl SourceValues {
+impl SourceConverter {
     /// What transforms make of a record; none when it is left out.
     ///
     /// # Errors
     /// They cannot work on it, and that is not tolerated.
     pub(crate) fn transform(&self, record: Record) -> Result<Option<Record>, ConnectorError> {
         let topic = Arc::clone(&record.topic);
-        match self.path.transform(record) {
+        match self.conversion.transform(record) {
             Ok(transformed) => Ok(transformed),
             Err(failure) => {
                 let again = failure.error.clone();
@@ -67,7 +67,7 @@ impl SourceValues {
         record: &Record,
         attempts: &mut Attempts,
     ) -> Result<Outcome, ConnectorError> {
-        match self.path.write(record).await {
+        match self.conversion.write(record).await {
             Ok(outgoing) => Ok(Outcome::Send(outgoing)),
             Err(failure) => self.judge(failure, &record.topic, attempts),
         }

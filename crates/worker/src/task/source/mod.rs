@@ -1,13 +1,13 @@
+//! A source task. `startup` reads the stored offset, `poll_loop` polls the source, `record_writer`
+//! sends records, and `offset_tracker` decides what can be stored. Uses neither `sink` nor `runner`.
+
 mod convert;
-pub(crate) mod exactly_once;
-mod offset_tracker;
+pub(crate) mod offset_tracker;
 mod outgoing;
-pub(crate) mod poll_loop;
+mod poll_loop;
 pub(crate) mod readers;
 mod record_writer;
-pub(crate) mod stall;
 mod start_position;
 pub(crate) mod startup;
 mod tail_check;
-pub(crate) mod topics;
-pub(crate) mod transaction_boundary;
+mod transaction_boundary;

@@ -71,9 +71,9 @@ pub(crate) enum Cover {
     All,
 }
 
-/// See the module's text.
+/// Decides which source offset is safe to store, and which position the source may be told.
 #[derive(Debug)]
-pub(crate) struct Ledger {
+pub(crate) struct OffsetTracker {
     cover: Cover,
     phase: Phase,
     in_flight: VecDeque<InFlight>,
@@ -89,8 +89,8 @@ pub(crate) struct Ledger {
     commit_time_us: Option<i64>,
 }
 
-impl Ledger {
-    /// A ledger for a run that begins at an offset record with this `tail`.
+impl OffsetTracker {
+    /// A tracker for a run that begins at an offset record with this `tail`.
     pub(crate) const fn new(cover: Cover, tail: Tail, now: Instant) -> Self {
         Self {
             cover,
@@ -129,7 +129,7 @@ impl Ledger {
     /// The log holds a record, and all that were sent before it.
     ///
     /// # Errors
-    /// When it is not the next one; the ledger has then failed.
+    /// When it is not the next one; the offset tracker has then failed.
     pub(crate) fn acknowledged(&mut self, ack: &Acknowledgement) -> Result<(), OutOfOrder> {
         match self.in_flight.pop_front() {
             Some(next) if next.sequence == ack.sequence => {
@@ -236,7 +236,7 @@ impl Ledger {
         matches!(self.phase, Phase::Failed)
     }
 
-    /// An outcome is unknown: nothing of this ledger may be reported as safe any more.
+    /// An outcome is unknown: nothing of this offset tracker may be reported as safe any more.
     pub(crate) fn failed(&mut self) {
         self.phase = Phase::Failed;
     }

@@ -28,7 +28,7 @@ impl RecordLimit {
     }
 }
 
-/// The record as the log gets it, with what the ledger needs.
+/// The record as the log gets it, with what the offset tracker needs.
 pub(crate) fn outgoing(record: SourceRecord) -> (OutgoingRecord, Option<Hw>, Arc<dyn Position>) {
     let SourceRecord { topic, partition, key, value, other_key, hw, states, position, .. } = record;
     let further = record.headers;

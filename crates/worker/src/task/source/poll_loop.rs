@@ -13,10 +13,11 @@ use highwater_transforms::Record;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
-use super::convert::{Attempts, Outcome, SourceValues};
-use super::record_writer::Outbox;
-use crate::task::status::{Held, Status};
-use crate::telemetry::task_metrics::TaskMeter;
+use super::convert::{Attempts, Outcome, SourceConverter};
+use super::record_writer::RecordWriter;
+use crate::status::{Held, Status};
+use crate::task::shared::StopSignal;
+use crate::telemetry::TaskMetrics;
 
 /// How long a failed task may take to store what is acknowledged.
 const LAST_STORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,18 +25,15 @@ const LAST_STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A status tells of progress no more often than this: what a person can follow.
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The outbox, while records are put into it.
-type OpenOutbox = OwnedMutexGuard<Outbox>;
-
-/// `Some` once the task shall stop: at the end of a transaction, or at this time.
-pub(crate) type StopSignal = watch::Receiver<Option<Instant>>;
+/// The record writer, while records are put into it.
+type LockedWriter = OwnedMutexGuard<RecordWriter>;
 
 /// See the module's text.
 pub(crate) struct Running {
     pub(crate) task: Box<dyn SourceTask>,
-    pub(crate) outbox: Arc<Mutex<Outbox>>,
+    pub(crate) writer: Arc<Mutex<RecordWriter>>,
     /// What becomes of records that are values.
-    pub(crate) values: Option<SourceValues>,
+    pub(crate) values: Option<SourceConverter>,
     /// Why a record waits, while one does.
     pub(crate) trouble: Option<String>,
     pub(crate) flush_interval: Duration,
@@ -45,7 +43,7 @@ pub(crate) struct Running {
     pub(crate) status: watch::Sender<Status>,
     /// The connector, as what its source keeps names it.
     pub(crate) name: String,
-    pub(crate) meter: Arc<TaskMeter>,
+    pub(crate) meter: Arc<TaskMetrics>,
     pub(crate) unreported: Unreported,
 }
 
@@ -74,8 +72,8 @@ impl Running {
     /// What the source or the log says. What was acknowledged but not stored is then delivered
     /// again at the next start.
     pub(crate) async fn run(mut self) -> Result<(), ConnectorError> {
-        let pulse = self.outbox.lock().await.pulse();
-        self.status.send_modify(|status| status.pulse = pulse);
+        let stall = self.writer.lock().await.stall();
+        self.status.send_modify(|status| status.stall = stall);
         let ended = match self.until_stopped().await {
             Ok(()) => self.finish().await,
             Err(error) => {
@@ -89,7 +87,7 @@ impl Running {
 
     async fn keep_what_is_safe(&mut self, error: &ConnectorError) {
         let keep = async {
-            let kept = self.outbox.lock().await.keep_what_is_safe().await;
+            let kept = self.writer.lock().await.keep_what_is_safe().await;
             // Whether it got on is for its runner to see.
             self.report().await;
             kept
@@ -122,67 +120,67 @@ impl Running {
         if items.iter().any(|item| !matches!(item, SourceItem::Idle(_))) {
             self.meter.batches.one();
         }
-        let mut outbox = Arc::clone(&self.outbox).lock_owned().await;
+        let mut writer = Arc::clone(&self.writer).lock_owned().await;
         for item in items {
             if self.must_stop() {
                 return Ok(());
             }
             match item {
                 SourceItem::Idle(position) => {
-                    outbox.idle(position);
+                    writer.idle(position);
                     continue;
                 }
                 SourceItem::Record(record) => {
                     self.in_transaction = !record.boundary;
-                    outbox.accept(record).await?;
+                    writer.accept(record).await?;
                 }
-                SourceItem::Values(record) => match self.send_values(record, outbox).await? {
-                    Some(held) => outbox = held,
+                SourceItem::Values(record) => match self.send_values(record, writer).await? {
+                    Some(held) => writer = held,
                     None => return Ok(()),
                 },
             }
-            if outbox.ends_at_record(!self.in_transaction) {
-                let position = outbox.store().await?;
+            if writer.ends_at_record(!self.in_transaction) {
+                let position = writer.store().await?;
                 self.tell(position).await?;
             }
         }
         Ok(())
     }
 
-    /// Sends a record once it is transformed and converted, or leaves it out. The outbox comes back,
+    /// Sends a record once it is transformed and converted, or leaves it out. The record writer comes back,
     /// unless the task must stop before that.
     async fn send_values(
         &mut self,
         record: ValueRecord,
-        outbox: OpenOutbox,
-    ) -> Result<Option<OpenOutbox>, ConnectorError> {
+        writer: LockedWriter,
+    ) -> Result<Option<LockedWriter>, ConnectorError> {
         let (record, hw, position, boundary) = divided(record);
         let converted = match self.values()?.transform(record)? {
-            Some(record) => self.converted(&record, outbox).await?,
-            None => Some((None, outbox)),
+            Some(record) => self.converted(&record, writer).await?,
+            None => Some((None, writer)),
         };
-        let Some((outgoing, mut outbox)) = converted else { return Ok(None) };
+        let Some((outgoing, mut writer)) = converted else { return Ok(None) };
         self.trouble = None;
         match outgoing {
             Some(mut outgoing) => {
                 outgoing
                     .headers
                     .extend(hw.as_ref().map(|hw| (HW_HEADER.into(), hw.encode().into())));
-                outbox.send(outgoing, hw, position).await?;
+                writer.send(outgoing, hw, position).await?;
             }
-            None => outbox.leave_out(position),
+            None => writer.leave_out(position),
         }
         self.in_transaction = !boundary;
-        Ok(Some(outbox))
+        Ok(Some(writer))
     }
 
-    /// The bytes of a record, none where it is left out, and the outbox; while it has to be tried
+    /// The bytes of a record, none where it is left out, and the record writer; while it has to be tried
     /// again, what is before it goes its way. None when the task must stop before that.
     async fn converted(
         &mut self,
         record: &Record,
-        mut outbox: OpenOutbox,
-    ) -> Result<Option<(Option<OutgoingRecord>, OpenOutbox)>, ConnectorError> {
+        mut writer: LockedWriter,
+    ) -> Result<Option<(Option<OutgoingRecord>, LockedWriter)>, ConnectorError> {
         let mut attempts = Attempts::default();
         loop {
             let converted = {
@@ -199,24 +197,24 @@ impl Running {
             };
             let Some(outcome) = converted else { return Ok(None) };
             let (pause, why) = match outcome {
-                Outcome::Send(outgoing) => return Ok(Some((Some(outgoing), outbox))),
-                Outcome::LeaveOut => return Ok(Some((None, outbox))),
+                Outcome::Send(outgoing) => return Ok(Some((Some(outgoing), writer))),
+                Outcome::LeaveOut => return Ok(Some((None, writer))),
                 Outcome::Again(pause, why) => (pause, why),
             };
             tracing::warn!(why, "a record cannot be converted yet");
             self.trouble = Some(format!("A record is tried again: {why}"));
-            drop(outbox);
+            drop(writer);
             self.turn().await?;
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = cut(self.stop.clone(), self.in_transaction) => return Ok(None),
             }
-            outbox = Arc::clone(&self.outbox).lock_owned().await;
+            writer = Arc::clone(&self.writer).lock_owned().await;
         }
     }
 
     /// Only a source that says so yields values.
-    fn values(&self) -> Result<&SourceValues, ConnectorError> {
+    fn values(&self) -> Result<&SourceConverter, ConnectorError> {
         self.values.as_ref().ok_or_else(|| {
             let what = "the source yields values, and has not said that it does";
             ConnectorError::stop("RECORD_UNCONVERTIBLE", ErrorKind::Source, what, "report it")
@@ -225,10 +223,10 @@ impl Running {
 
     async fn turn(&mut self) -> Result<(), ConnectorError> {
         let (acknowledged, position) = {
-            let mut outbox = self.outbox.lock().await;
-            outbox.collect()?;
-            let position = outbox.store_due(self.flush_interval, self.in_transaction).await?;
-            (outbox.take_acknowledged(), position)
+            let mut writer = self.writer.lock().await;
+            writer.collect()?;
+            let position = writer.store_due(self.flush_interval, self.in_transaction).await?;
+            (writer.take_acknowledged(), position)
         };
         self.unreported.acknowledged += acknowledged;
         self.tell(position).await?;
@@ -241,8 +239,8 @@ impl Running {
     /// Waits for what is in flight and stores it, so that a drained stop delivers nothing twice.
     async fn finish(&mut self) -> Result<(), ConnectorError> {
         let position = {
-            let mut outbox = self.outbox.lock().await;
-            outbox.close(self.in_transaction).await?
+            let mut writer = self.writer.lock().await;
+            writer.close(self.in_transaction).await?
         };
         self.tell(position).await?;
         self.report().await;
@@ -261,7 +259,7 @@ impl Running {
         self.unreported.last = Some(Instant::now());
         let (activity, facts) = (self.activity(), self.task.facts());
         let hold = self.task.hold().map(|hold| hold.of(&self.name));
-        let stored = self.outbox.lock().await.stored().cloned();
+        let stored = self.writer.lock().await.stored().cloned();
         self.status.send_if_modified(|status| {
             if acknowledged > 0 {
                 status.last_record = Some(jiff::Timestamp::now());
@@ -284,7 +282,7 @@ impl Running {
     }
 }
 
-/// A record apart from what the ledger keeps of it.
+/// A record apart from what the offset tracker keeps of it.
 fn divided(record: ValueRecord) -> (Record, Option<Hw>, Arc<dyn Position>, bool) {
     let ValueRecord { topic, partition, key, value, headers, timestamp, hw, position, boundary } =
         record;

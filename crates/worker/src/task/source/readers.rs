@@ -1,5 +1,5 @@
-//! A task that reads several partitions of its source. Each has a loop, an outbox and a ledger of its own; they
-//! stop together, and their statuses are shown as one (ADR 15).
+//! A task that reads several partitions of its source (ADR 15). Each partition has its own poll
+//! loop and record writer. They stop together and report one status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::poll_loop::{Running, StopSignal};
+use super::poll_loop::Running;
 use super::startup;
-use crate::config::resolved_source::Pipeline;
-use crate::task::runner::Shared;
-use crate::task::status::Status;
-use crate::telemetry::task_metrics::TaskMeter;
+use crate::plan::SourcePipeline;
+use crate::status::Status;
+use crate::task::shared::{Shared, StopSignal};
+use crate::telemetry::TaskMetrics;
 
 /// How often the statuses are put together.
 const REPORT_PAUSE: Duration = Duration::from_millis(200);
@@ -29,9 +29,9 @@ pub(crate) struct Readers {
 impl Readers {
     /// Opens all, or none.
     pub(crate) async fn open(
-        task: &Pipeline,
+        task: &SourcePipeline,
         shared: &Shared,
-        meter: &Arc<TaskMeter>,
+        meter: &Arc<TaskMetrics>,
     ) -> Result<Self, ConnectorError> {
         let Shared { cluster, offsets, active_topics, .. } = shared;
         let stop = watch::Sender::new(None);
@@ -97,8 +97,8 @@ fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
             }
         }
         task.last_record = task.last_record.max(reader.last_record);
-        if reader.pulse.silence(Timestamp::now()).is_some() {
-            task.pulse = reader.pulse.clone();
+        if reader.stall.silence(Timestamp::now()).is_some() {
+            task.stall = reader.stall.clone();
         }
     }
     (task.activity, task.facts) = (sentences.join(". "), facts);

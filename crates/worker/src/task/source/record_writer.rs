@@ -1,4 +1,4 @@
-//! Sends records and stores the offsets behind them: the I/O around the ledger.
+//! Sends records and stores the offsets behind them: the I/O around the offset tracker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,20 +7,20 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_connector::{
     ConnectorError, ErrorKind, GenerationMark, Hw, OwnRecord, Position, RecordKind, SourceOffset,
-    SourceRecord, TaskStore,
+    SourceRecord, Tail, TaskStore,
 };
 use highwater_kafka::{KafkaError, OutgoingRecord, ReadRecord, Reader, Writer};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::offset_tracker::{Ledger, Pending};
+use super::offset_tracker::{Cover, OffsetTracker, Pending};
 use super::outgoing::{RecordLimit, outgoing, size_of, too_large, without_key};
-use super::stall::Pulse;
-use super::topics::TaskTopics;
 use super::transaction_boundary::Boundaries;
-use crate::storage::clients::{Sending, log_error};
-use crate::storage::offset_store;
-use crate::telemetry::task_metrics::TaskMeter;
+use crate::config::Sending;
+use crate::status::StallDetector;
+use crate::storage::{log_error, offset_store};
+use crate::task::topics::TaskTopics;
+use crate::telemetry::TaskMetrics;
 
 /// How much longer than the writer's own time-out the log may take to acknowledge what is in flight:
 /// that one says more about the cause.
@@ -41,38 +41,52 @@ pub(crate) enum Contract {
     ExactlyOnce(Boundaries),
 }
 
-/// See the module's text.
-pub(crate) struct Outbox {
+/// Writes a source task's records, then the offsets that cover them.
+pub(crate) struct RecordWriter {
     writer: Box<dyn Writer>,
     contract: Contract,
-    ledger: Ledger,
+    tracker: OffsetTracker,
     slot: OffsetSlot,
     sending: Sending,
     topics: TaskTopics,
     /// Records acknowledged that nobody has asked for yet.
     acknowledged: u64,
     stored: Option<SourceOffset>,
-    pulse: Pulse,
-    meter: Arc<TaskMeter>,
+    stall: StallDetector,
+    meter: Arc<TaskMetrics>,
 }
 
-impl Outbox {
+impl RecordWriter {
     pub(crate) fn new(
         writer: Box<dyn Writer>,
         contract: Contract,
-        ledger: Ledger,
+        tail: Tail,
         slot: OffsetSlot,
         sending: Sending,
         topics: TaskTopics,
     ) -> Self {
-        let pulse = Pulse::default();
-        let (acknowledged, stored) = (0, None);
-        let meter = Arc::default();
-        Self { writer, contract, ledger, slot, sending, topics, acknowledged, stored, pulse, meter }
+        let cover = match contract {
+            Contract::AtLeastOnce => Cover::Acknowledged,
+            Contract::ExactlyOnce(_) => Cover::All,
+        };
+        let tracker = OffsetTracker::new(cover, tail, Instant::now().into_std());
+        let (acknowledged, stored, stall, meter) = Default::default();
+        Self {
+            writer,
+            contract,
+            tracker,
+            slot,
+            sending,
+            topics,
+            acknowledged,
+            stored,
+            stall,
+            meter,
+        }
     }
 
     /// Counts there from now on.
-    pub(crate) fn metered(mut self, meter: &Arc<TaskMeter>) -> Self {
+    pub(crate) fn metered(mut self, meter: &Arc<TaskMetrics>) -> Self {
         self.meter = Arc::clone(meter);
         self
     }
@@ -112,8 +126,8 @@ impl Outbox {
         if !limit.admits(size) {
             return Err(too_large(&outgoing, size, &limit, position.as_ref()));
         }
-        if self.ledger.in_flight() == 0 {
-            self.pulse.sent();
+        if self.tracker.in_flight() == 0 {
+            self.stall.sent();
         }
         if let Contract::ExactlyOnce(boundaries) = &mut self.contract {
             boundaries.sends(Instant::now().into_std());
@@ -126,7 +140,7 @@ impl Outbox {
         match sent {
             Ok(sequence) => {
                 self.meter.bytes.add(size);
-                self.ledger.sent(sequence, hw, position);
+                self.tracker.sent(sequence, hw, position);
                 Ok(())
             }
             Err(error) => Err(self.fail(&error)),
@@ -135,27 +149,27 @@ impl Outbox {
 
     /// A record is left out; `position` holds once all before it is acknowledged.
     pub(crate) fn leave_out(&mut self, position: Arc<dyn Position>) {
-        self.ledger.left_out(position);
+        self.tracker.left_out(position);
     }
 
     /// Takes note that the source moved on without a record.
     pub(crate) fn idle(&mut self, position: Arc<dyn Position>) {
-        self.ledger.idle(position);
+        self.tracker.idle(position);
     }
 
     /// Takes in what the log has acknowledged since; does not wait.
     pub(crate) fn collect(&mut self) -> Result<(), ConnectorError> {
         let acks = self.writer.acknowledged().map_err(|error| self.fail(&error))?;
         for ack in &acks {
-            self.ledger.acknowledged(ack).map_err(|error| {
+            self.tracker.acknowledged(ack).map_err(|error| {
                 ConnectorError::again("LOG_OUT_OF_ORDER", ErrorKind::Log, error.to_string())
             })?;
             self.acknowledged += 1;
         }
         if !acks.is_empty() {
-            self.pulse.taken(self.ledger.in_flight() > 0);
+            self.stall.taken(self.tracker.in_flight() > 0);
             self.meter.moved_on(acks.len());
-            let behind = self.ledger.commit_time_us().map(millis_since);
+            let behind = self.tracker.commit_time_us().map(millis_since);
             self.meter.lag.set(behind);
         }
         Ok(())
@@ -172,7 +186,7 @@ impl Outbox {
         match tokio::time::timeout(limit, self.settle_unbounded()).await {
             Ok(settled) => settled,
             Err(_) => {
-                self.ledger.failed();
+                self.tracker.failed();
                 let what = format!("the log acknowledged nothing for {limit:?}");
                 Err(ConnectorError::again("LOG_SILENT", ErrorKind::Log, what))
             }
@@ -181,7 +195,7 @@ impl Outbox {
 
     async fn settle_unbounded(&mut self) -> Result<(), ConnectorError> {
         self.collect()?;
-        while self.ledger.in_flight() > 0 {
+        while self.tracker.in_flight() > 0 {
             if let Err(error) = self.writer.ready().await {
                 return Err(self.fail(&error));
             }
@@ -199,10 +213,10 @@ impl Outbox {
     ) -> Result<Option<Arc<dyn Position>>, ConnectorError> {
         let now = Instant::now().into_std();
         let is_due = match &self.contract {
-            Contract::AtLeastOnce => self.ledger.is_due(now, interval),
+            Contract::AtLeastOnce => self.tracker.is_due(now, interval),
             Contract::ExactlyOnce(open) if open.is_open() => open.ends_at_poll(now, in_transaction),
             // Nothing was sent, but records may have been left out.
-            Contract::ExactlyOnce(_) => self.ledger.is_due(now, interval),
+            Contract::ExactlyOnce(_) => self.tracker.is_due(now, interval),
         };
         if is_due { self.store().await } else { Ok(None) }
     }
@@ -228,7 +242,7 @@ impl Outbox {
             return Ok(None);
         }
         self.settle().await?;
-        if self.ledger.is_waiting() { self.store().await } else { Ok(None) }
+        if self.tracker.is_waiting() { self.store().await } else { Ok(None) }
     }
 
     /// After an error of the source the log is as good as before: what it acknowledges is stored, so
@@ -236,15 +250,15 @@ impl Outbox {
     /// need not wait. After an error of the log nothing is done: its outcome is unknown.
     pub(crate) async fn keep_what_is_safe(&mut self) -> Result<(), ConnectorError> {
         match self.contract {
-            _ if self.ledger.has_failed() => Ok(()),
+            _ if self.tracker.has_failed() => Ok(()),
             Contract::ExactlyOnce(_) => self.give_up().await,
             Contract::AtLeastOnce => self.close(false).await.map(drop),
         }
     }
 
-    /// Aborts the transaction. What the ledger has of it is no more: the outbox is at its end.
+    /// Aborts the transaction. What the offset tracker has of it is no more: the record writer is at its end.
     async fn give_up(&mut self) -> Result<(), ConnectorError> {
-        self.ledger.failed();
+        self.tracker.failed();
         self.writer.abort().await.map_err(|error| log_error(&error))
     }
 
@@ -253,7 +267,7 @@ impl Outbox {
         if matches!(self.contract, Contract::ExactlyOnce(_)) {
             self.settle().await?;
         }
-        match self.ledger.store() {
+        match self.tracker.store() {
             Some(pending) => self.write(pending).await,
             None => Ok(None),
         }
@@ -265,7 +279,7 @@ impl Outbox {
         offset: SourceOffset,
     ) -> Result<(), ConnectorError> {
         self.settle().await?;
-        match self.ledger.store_explicit(offset) {
+        match self.tracker.store_explicit(offset) {
             Some(pending) => self.write(pending).await.map(drop),
             None => Err(ConnectorError::again(
                 "LOG_WRITE_FAILED",
@@ -281,16 +295,16 @@ impl Outbox {
     ) -> Result<Option<Arc<dyn Position>>, ConnectorError> {
         let OffsetSlot { topic, key, mark } = &self.slot;
         let record = offset_store::task_record(topic, key, &pending.offset, &pending.tail, mark);
-        self.pulse.sent();
+        self.stall.sent();
         let begun = Instant::now();
         let finished = self.finish(record).await;
         self.meter.committed(begun.elapsed(), &finished);
         if let Err(error) = finished {
             return Err(self.fail(&error));
         }
-        self.pulse.taken(self.ledger.in_flight() > 0);
+        self.stall.taken(self.tracker.in_flight() > 0);
         self.stored = Some(pending.offset);
-        Ok(self.ledger.stored(Instant::now().into_std()))
+        Ok(self.tracker.stored(Instant::now().into_std()))
     }
 
     /// Sends an offset record and waits until it counts.
@@ -304,8 +318,8 @@ impl Outbox {
     }
 
     /// Tells whether the log takes what is sent, whoever waits for it meanwhile.
-    pub(crate) fn pulse(&self) -> Pulse {
-        self.pulse.clone()
+    pub(crate) fn stall(&self) -> StallDetector {
+        self.stall.clone()
     }
 
     /// The newest offset that this run stored.
@@ -314,7 +328,7 @@ impl Outbox {
     }
 
     fn fail(&mut self, error: &KafkaError) -> ConnectorError {
-        self.ledger.failed();
+        self.tracker.failed();
         log_error(error)
     }
 }
@@ -325,15 +339,15 @@ fn millis_since(time_us: i64) -> i64 {
 }
 
 /// What a source task keeps in the log.
-pub(crate) struct OutboxStore {
-    pub(crate) outbox: Arc<Mutex<Outbox>>,
+pub(crate) struct WriterStore {
+    pub(crate) record_writer: Arc<Mutex<RecordWriter>>,
     pub(crate) reader: Reader,
 }
 
 #[async_trait]
-impl TaskStore for OutboxStore {
+impl TaskStore for WriterStore {
     async fn store(&self, offset: &SourceOffset) -> Result<(), ConnectorError> {
-        self.outbox.lock().await.store_explicit(offset.clone()).await
+        self.record_writer.lock().await.store_explicit(offset.clone()).await
     }
 
     async fn read_back(

@@ -18,7 +18,7 @@ pub(crate) struct Known {
 
 /// Where a run begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct StartPosition {
     /// The offset to start at.
     pub(crate) offset: Option<SourceOffset>,
     /// What every record and offset record of the run bears.
@@ -34,20 +34,22 @@ pub(crate) struct Origin {
 /// under a new generation. That part may lie in the log without being covered by the stored
 /// offset, so a changed fingerprint keeps its generation only where the log provably holds
 /// nothing behind the stored offset; else a reader would take new events for old ones.
-pub(crate) fn decide(known: Known, fingerprint: &str, minted: Generation) -> Origin {
+pub(crate) fn decide(known: Known, fingerprint: &str, minted: Generation) -> StartPosition {
     let Known { offset, mark, before_open_transaction, may_hold_more } = known;
     let mark_of = |generation| GenerationMark { generation, fingerprint: fingerprint.to_owned() };
     match mark {
-        Some(mark) if mark.fingerprint == fingerprint => Origin { offset, mark, must_store: false },
-        Some(mark) if before_open_transaction.is_none() && !may_hold_more => {
-            Origin { offset, mark: mark_of(mark.generation), must_store: true }
+        Some(mark) if mark.fingerprint == fingerprint => {
+            StartPosition { offset, mark, must_store: false }
         }
-        Some(_) => Origin {
+        Some(mark) if before_open_transaction.is_none() && !may_hold_more => {
+            StartPosition { offset, mark: mark_of(mark.generation), must_store: true }
+        }
+        Some(_) => StartPosition {
             offset: before_open_transaction.or(offset),
             mark: mark_of(minted),
             must_store: true,
         },
-        None => Origin { offset, mark: mark_of(minted), must_store: true },
+        None => StartPosition { offset, mark: mark_of(minted), must_store: true },
     }
 }
 
@@ -78,30 +80,30 @@ mod tests {
     fn the_first_start_mints_and_stores() {
         let known =
             Known { offset: None, mark: None, before_open_transaction: None, may_hold_more: true };
-        let origin = decide(known, "f", NEW);
-        assert_eq!((origin.offset, origin.mark.generation), (None, NEW));
-        assert!(origin.must_store);
+        let start_at = decide(known, "f", NEW);
+        assert_eq!((start_at.offset, start_at.mark.generation), (None, NEW));
+        assert!(start_at.must_store);
     }
 
     #[test]
     fn a_restart_goes_on_under_its_generation() {
-        let origin = decide(Known { may_hold_more: true, ..known("f") }, "f", NEW);
-        assert_eq!((origin.offset, origin.mark.generation), (Some(offset(9, 0)), OLD));
-        assert!(!origin.must_store);
+        let start_at = decide(Known { may_hold_more: true, ..known("f") }, "f", NEW);
+        assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), OLD));
+        assert!(!start_at.must_store);
     }
 
     #[test]
     fn an_offset_without_the_header_mints() {
-        let origin = decide(Known { mark: None, ..known("f") }, "f", NEW);
-        assert_eq!((origin.offset, origin.mark.generation), (Some(offset(9, 0)), NEW));
-        assert!(origin.must_store);
+        let start_at = decide(Known { mark: None, ..known("f") }, "f", NEW);
+        assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), NEW));
+        assert!(start_at.must_store);
     }
 
     #[test]
     fn another_fingerprint_keeps_the_generation_at_a_clean_transaction_end() {
-        let origin = decide(known("old"), "new", NEW);
-        assert_eq!((origin.mark.generation, origin.mark.fingerprint.as_str()), (OLD, "new"));
-        assert!(origin.must_store);
+        let start_at = decide(known("old"), "new", NEW);
+        assert_eq!((start_at.mark.generation, start_at.mark.fingerprint.as_str()), (OLD, "new"));
+        assert!(start_at.must_store);
     }
 
     #[test]
@@ -111,15 +113,15 @@ mod tests {
             before_open_transaction: Some(offset(8, 0)),
             ..known("old")
         };
-        let origin = decide(known, "new", NEW);
-        assert_eq!((origin.offset, origin.mark.generation), (Some(offset(8, 0)), NEW));
-        assert!(origin.must_store);
+        let start_at = decide(known, "new", NEW);
+        assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(8, 0)), NEW));
+        assert!(start_at.must_store);
     }
 
     #[test]
     fn another_fingerprint_mints_when_the_log_may_hold_part_of_the_next_transaction() {
-        let origin = decide(Known { may_hold_more: true, ..known("old") }, "new", NEW);
-        assert_eq!((origin.offset, origin.mark.generation), (Some(offset(9, 0)), NEW));
+        let start_at = decide(Known { may_hold_more: true, ..known("old") }, "new", NEW);
+        assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), NEW));
     }
 
     #[test]
@@ -129,7 +131,7 @@ mod tests {
             before_open_transaction: Some(offset(8, 0)),
             ..known("f")
         };
-        let origin = decide(known, "f", NEW);
-        assert_eq!((origin.offset, origin.mark.generation), (Some(offset(9, 3)), OLD));
+        let start_at = decide(known, "f", NEW);
+        assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 3)), OLD));
     }
 }

@@ -3,46 +3,43 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::schema::topic::History;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, GenerationMark, Routing, Start, TableDescription, Tail,
     TaskStore,
 };
 use highwater_kafka::{ReadRecord, Writer};
 use tokio::sync::{Mutex, watch};
-use tokio::time::Instant;
 
-use super::convert::SourceValues;
-use super::exactly_once::Delivery;
-use super::offset_tracker::{Cover, Ledger};
-use super::poll_loop::{Running, StopSignal, Unreported};
-use super::record_writer::{Contract, OffsetSlot, Outbox, OutboxStore};
-use super::start_position::{self, Known, Origin};
+use super::convert::SourceConverter;
+use super::poll_loop::{Running, Unreported};
+use super::record_writer::{Contract, OffsetSlot, RecordWriter, WriterStore};
+use super::start_position::{self, Known, StartPosition};
 use super::tail_check;
-use super::topics as task_topics;
-use super::topics::TaskTopics;
 use super::transaction_boundary::Boundaries;
-use crate::config::resolved_source::Pipeline;
+use crate::config::Delivery;
+use crate::plan::SourcePipeline;
 use crate::secrets::redacting_task;
-use crate::storage::active_topics::UsedTopics;
-use crate::storage::clients::{Cluster, log_error};
-use crate::storage::offset_store::{self, StoredOffset};
-use crate::storage::offset_topics::OffsetTopics;
-use crate::task::error_tolerance::Tolerance;
-use crate::task::status::Status;
-use crate::telemetry::task_metrics::TaskMeter;
-use crate::topics;
+use crate::status::Status;
+use crate::storage::{
+    Cluster, OffsetTopics, StoredOffset, UsedTopics, log_error, offset_store, topics,
+};
+use crate::task::shared::StopSignal;
+use crate::task::topics as task_topics;
+use crate::task::topics::TaskTopics;
+use crate::telemetry::TaskMetrics;
 
 /// Opens the source of `pipeline` where its stored offset says.
 ///
 /// # Errors
 /// When the log lost what the offset relies on, a topic is unfit, or the source cannot be opened.
 pub(crate) async fn open(
-    pipeline: &Pipeline,
+    pipeline: &SourcePipeline,
     cluster: &Cluster,
     offsets: &OffsetTopics,
     used: UsedTopics,
     stop: StopSignal,
-    shown: (watch::Sender<Status>, Arc<TaskMeter>),
+    shown: (watch::Sender<Status>, Arc<TaskMetrics>),
 ) -> Result<Running, ConnectorError> {
     let (status, meter) = shown;
     // First of all, since it fences whoever runs the task still: what that one was committing is then
@@ -61,24 +58,25 @@ pub(crate) async fn open(
     topics::ensure_connector(&cluster.admin, pipeline).await?;
 
     let tail = stored.tail.clone();
-    let origin = decide(pipeline, stored, may_hold_more);
+    let start_at = decide(pipeline, stored, may_hold_more);
     status.send_modify(|status| {
-        status.generation = Some(origin.mark.generation);
-        status.position.clone_from(&origin.offset);
+        status.generation = Some(start_at.mark.generation);
+        status.position.clone_from(&start_at.offset);
     });
     let slot = OffsetSlot {
         topic: offsets.written(named).to_owned(),
         key: offset_store::key(&pipeline.name, &pipeline.partition),
-        mark: origin.mark.clone(),
+        mark: start_at.mark.clone(),
     };
-    let mut outbox = outbox(pipeline, cluster, writer, tail, slot, used).await?.metered(&meter);
-    if origin.must_store {
-        outbox.store_explicit(origin.offset.clone().unwrap_or_default()).await?;
+    let mut record_writer =
+        record_writer(pipeline, cluster, writer, tail, slot, used).await?.metered(&meter);
+    if start_at.must_store {
+        record_writer.store_explicit(start_at.offset.clone().unwrap_or_default()).await?;
     }
-    start(pipeline, cluster, origin, outbox, stop, (status, meter)).await
+    start(pipeline, cluster, start_at, record_writer, stop, (status, meter)).await
 }
 
-fn nothing_stored(pipeline: &Pipeline) -> StoredOffset {
+fn nothing_stored(pipeline: &SourcePipeline) -> StoredOffset {
     StoredOffset {
         last_change: None,
         partition: pipeline.partition.clone(),
@@ -90,7 +88,10 @@ fn nothing_stored(pipeline: &Pipeline) -> StoredOffset {
 }
 
 /// A record that cannot be read hides a position: taking it for none would begin anew.
-fn undamaged(pipeline: &Pipeline, stored: StoredOffset) -> Result<StoredOffset, ConnectorError> {
+fn undamaged(
+    pipeline: &SourcePipeline,
+    stored: StoredOffset,
+) -> Result<StoredOffset, ConnectorError> {
     let Some(damage) = stored.damage else { return Ok(stored) };
     let name = &pipeline.name;
     Err(ConnectorError::stop(
@@ -105,7 +106,7 @@ fn undamaged(pipeline: &Pipeline, stored: StoredOffset) -> Result<StoredOffset, 
     .keeping("everything already in the log; nothing was read from the source"))
 }
 
-fn decide(pipeline: &Pipeline, stored: StoredOffset, may_hold_more: bool) -> Origin {
+fn decide(pipeline: &SourcePipeline, stored: StoredOffset, may_hold_more: bool) -> StartPosition {
     let before_open_transaction = stored
         .offset
         .as_ref()
@@ -113,19 +114,22 @@ fn decide(pipeline: &Pipeline, stored: StoredOffset, may_hold_more: bool) -> Ori
     let known =
         Known { offset: stored.offset, mark: stored.mark, before_open_transaction, may_hold_more };
     let minted = Generation::mint();
-    let origin = start_position::decide(known, &pipeline.fingerprint, minted);
-    let GenerationMark { generation, .. } = origin.mark;
+    let start_at = start_position::decide(known, &pipeline.fingerprint, minted);
+    let GenerationMark { generation, .. } = start_at.mark;
     tracing::info!(
         %generation,
         new_generation = generation == minted,
-        offset = origin.offset.as_ref().map(ToString::to_string),
+        offset = start_at.offset.as_ref().map(ToString::to_string),
         "task starts"
     );
-    origin
+    start_at
 }
 
 /// A writer that is ready to write.
-async fn writer(pipeline: &Pipeline, cluster: &Cluster) -> Result<Box<dyn Writer>, ConnectorError> {
+async fn writer(
+    pipeline: &SourcePipeline,
+    cluster: &Cluster,
+) -> Result<Box<dyn Writer>, ConnectorError> {
     let transactions = match &pipeline.settings.delivery {
         Delivery::AtLeastOnce => None,
         Delivery::ExactlyOnce(own) => {
@@ -138,27 +142,28 @@ async fn writer(pipeline: &Pipeline, cluster: &Cluster) -> Result<Box<dyn Writer
     Ok(writer)
 }
 
-async fn outbox(
-    pipeline: &Pipeline,
+async fn record_writer(
+    pipeline: &SourcePipeline,
     cluster: &Cluster,
     writer: Box<dyn Writer>,
     tail: Tail,
     slot: OffsetSlot,
     used: UsedTopics,
-) -> Result<Outbox, ConnectorError> {
+) -> Result<RecordWriter, ConnectorError> {
     let topics = task_topics(pipeline, cluster).await?.telling(used);
-    let (contract, cover) = match &pipeline.settings.delivery {
-        Delivery::AtLeastOnce => (Contract::AtLeastOnce, Cover::Acknowledged),
+    let contract = match &pipeline.settings.delivery {
+        Delivery::AtLeastOnce => Contract::AtLeastOnce,
         Delivery::ExactlyOnce(own) => {
-            let boundaries = Boundaries::new(own.boundary, own.timeout);
-            (Contract::ExactlyOnce(boundaries), Cover::All)
+            Contract::ExactlyOnce(Boundaries::new(own.boundary, own.timeout))
         }
     };
-    let ledger = Ledger::new(cover, tail, Instant::now().into());
-    Ok(Outbox::new(writer, contract, ledger, slot, pipeline.settings.sending, topics))
+    Ok(RecordWriter::new(writer, contract, tail, slot, pipeline.settings.sending, topics))
 }
 
-async fn task_topics(pipeline: &Pipeline, cluster: &Cluster) -> Result<TaskTopics, ConnectorError> {
+async fn task_topics(
+    pipeline: &SourcePipeline,
+    cluster: &Cluster,
+) -> Result<TaskTopics, ConnectorError> {
     let admin = &cluster.admin;
     let mut known = Vec::new();
     let side = pipeline.topics.side.iter().map(|side| &side.name);
@@ -175,41 +180,43 @@ async fn task_topics(pipeline: &Pipeline, cluster: &Cluster) -> Result<TaskTopic
 }
 
 async fn start(
-    pipeline: &Pipeline,
+    pipeline: &SourcePipeline,
     cluster: &Cluster,
-    origin: Origin,
-    outbox: Outbox,
+    start_at: StartPosition,
+    record_writer: RecordWriter,
     stop: StopSignal,
-    (status, meter): (watch::Sender<Status>, Arc<TaskMeter>),
+    (status, meter): (watch::Sender<Status>, Arc<TaskMetrics>),
 ) -> Result<Running, ConnectorError> {
     let tables = match &pipeline.topics.schema {
         Some(schema) => table_descriptions(cluster, schema).await?,
         None => Vec::new(),
     };
-    let in_transaction = origin
+    let in_transaction = start_at
         .offset
         .as_ref()
         .is_some_and(|offset| pipeline.connector.before_open_transaction(offset).is_some());
-    let outbox = Arc::new(Mutex::new(outbox));
-    let store: Arc<dyn TaskStore> =
-        Arc::new(OutboxStore { outbox: Arc::clone(&outbox), reader: cluster.reader.clone() });
+    let record_writer = Arc::new(Mutex::new(record_writer));
+    let store: Arc<dyn TaskStore> = Arc::new(WriterStore {
+        record_writer: Arc::clone(&record_writer),
+        reader: cluster.reader.clone(),
+    });
     let task = pipeline.connector.task(&pipeline.config)?;
-    let mut task = redacting_task::source(task, &pipeline.scrub);
-    let start = Start { offset: origin.offset, generation: origin.mark.generation, tables };
+    let mut task = redacting_task::source(task, &pipeline.redactor);
+    let start = Start { offset: start_at.offset, generation: start_at.mark.generation, tables };
     if let Err(error) = task.start(start, store).await {
         task.stop().await;
         return Err(error);
     }
     let name = pipeline.name.clone();
-    let values = pipeline.path.as_ref().map(|path| SourceValues {
-        path: Arc::clone(path),
-        tolerance: Tolerance::of(&pipeline.settings),
+    let values = pipeline.conversion.as_ref().map(|conversion| SourceConverter {
+        conversion: Arc::clone(conversion),
+        tolerance: pipeline.settings.tolerance,
         meter: Arc::clone(&meter),
         task: pipeline.task,
     });
     Ok(Running {
         task,
-        outbox,
+        writer: record_writer,
         values,
         trouble: None,
         flush_interval: pipeline.settings.flush_interval,
@@ -227,23 +234,12 @@ async fn table_descriptions(
     cluster: &Cluster,
     topic: &str,
 ) -> Result<Vec<TableDescription>, ConnectorError> {
-    let mut found = std::collections::BTreeMap::new();
-    let mut unreadable = None;
-    let mut each = |record: ReadRecord| match record.value.as_deref() {
-        None => {}
-        Some(value) => match serde_json::from_slice::<TableDescription>(value) {
-            Ok(table) => drop(found.insert(table.key(), table)),
-            Err(error) => unreadable = Some((record.offset, error)),
-        },
-    };
+    let mut history = History::default();
+    let mut each = |record: ReadRecord| history.add(record.offset, record.value.as_deref());
     cluster.reader.read_all(topic, 0, &mut each).await.map_err(|error| log_error(&error))?;
-    match unreadable {
-        None => Ok(found.into_values().collect()),
-        Some((offset, error)) => Err(ConnectorError::stop(
-            "SCHEMA_UNREADABLE",
-            ErrorKind::Log,
-            format!("record {offset} of topic {topic} is no table description: {error}"),
-            "write only table descriptions to that topic, or name another topic.prefix",
-        )),
-    }
+    history.finish().map_err(|(offset, error)| {
+        let what = format!("record {offset} of topic {topic} is no table description: {error}");
+        let remedy = "write only table descriptions to that topic, or name another topic.prefix";
+        ConnectorError::stop("SCHEMA_UNREADABLE", ErrorKind::Log, what, remedy)
+    })
 }

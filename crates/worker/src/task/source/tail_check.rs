@@ -1,6 +1,7 @@
 //! Whether the log still holds what the stored offset relies on (rule P2).
 
-use highwater_connector::{ConnectorError, ErrorKind, HW_HEADER, Hw, Routing, Tail, TailEntry};
+use highwater_cdc::decode::hw_header;
+use highwater_connector::{ConnectorError, ErrorKind, Routing, Tail, TailEntry};
 use highwater_kafka::{ErrorCode, KafkaError, OffsetSpec, ReadRecord, Reader};
 
 /// Bytes fetched to see one record.
@@ -135,11 +136,7 @@ async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<Found, KafkaError
 
 /// Text of a record's identity; empty for a record without a readable `hw` header.
 fn identity(record: &ReadRecord) -> String {
-    record
-        .header(HW_HEADER)
-        .and_then(|header| Hw::decode(header).ok())
-        .map(|hw| hw.record_id().to_string())
-        .unwrap_or_default()
+    hw_header(&record.headers).map(|hw| hw.record_id().to_string()).unwrap_or_default()
 }
 
 #[cfg(test)]

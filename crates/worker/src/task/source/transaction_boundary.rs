@@ -5,16 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-/// Kafka Connect's `transaction.boundary`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Boundary {
-    /// After what a poll has brought.
-    Poll,
-    /// After what a poll has brought, once this long has passed since the transaction began.
-    Interval(Duration),
-    /// After each record that ends a transaction of the source, and nowhere else.
-    Connector,
-}
+use crate::config::Boundary;
 
 /// The transaction that is open, if one is, and when it ends.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ fn at(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-fn opened(offset: i64) -> SinkLedger {
-    let mut ledger = SinkLedger::default();
-    ledger.open(&[(at(0), offset)].into());
-    ledger
+fn opened(offset: i64) -> SinkOffsetTracker {
+    let mut tracker = SinkOffsetTracker::default();
+    tracker.open(&[(at(0), offset)].into());
+    tracker
 }
 
 fn offsets(offset: i64) -> SinkOffsets {
@@ -18,75 +18,75 @@ fn offsets(offset: i64) -> SinkOffsets {
 
 #[test]
 fn only_what_is_durable_moves_the_offset() {
-    let mut ledger = opened(10);
-    (10..20).for_each(|offset| ledger.accept(&at(0), offset));
-    assert_eq!(ledger.accepted(), offsets(20));
-    assert_eq!(ledger.due(), offsets(10), "where it began is stored once");
-    ledger.committed(&offsets(10));
-    assert!(ledger.due().is_empty());
-    assert!(ledger.settle(offsets(15)).is_empty());
-    assert_eq!(ledger.due(), offsets(15));
-    ledger.settle(offsets(12));
-    assert_eq!(ledger.due(), offsets(15), "what was durable stays so");
+    let mut tracker = opened(10);
+    (10..20).for_each(|offset| tracker.accept(&at(0), offset));
+    assert_eq!(tracker.accepted(), offsets(20));
+    assert_eq!(tracker.due(), offsets(10), "where it began is stored once");
+    tracker.committed(&offsets(10));
+    assert!(tracker.due().is_empty());
+    assert!(tracker.settle(offsets(15)).is_empty());
+    assert_eq!(tracker.due(), offsets(15));
+    tracker.settle(offsets(12));
+    assert_eq!(tracker.due(), offsets(15), "what was durable stays so");
 }
 
 #[test]
 fn what_holds_nothing_for_the_sink_is_passed_once_all_before_is_durable() {
-    let mut ledger = opened(0);
-    ledger.accept(&at(0), 4);
-    ledger.pass(&at(0), 9);
-    ledger.settle(offsets(4));
-    assert_eq!(ledger.due(), offsets(4));
-    ledger.settle(offsets(5));
-    assert_eq!(ledger.due(), offsets(9));
-    ledger.committed(&offsets(9));
-    assert!(ledger.is_settled());
+    let mut tracker = opened(0);
+    tracker.accept(&at(0), 4);
+    tracker.pass(&at(0), 9);
+    tracker.settle(offsets(4));
+    assert_eq!(tracker.due(), offsets(4));
+    tracker.settle(offsets(5));
+    assert_eq!(tracker.due(), offsets(9));
+    tracker.committed(&offsets(9));
+    assert!(tracker.is_settled());
 }
 
 #[test]
 fn a_bad_record_is_not_passed_before_its_letter_is_acknowledged() {
-    let mut ledger = opened(0);
-    ledger.accept(&at(0), 0);
-    ledger.bury(&at(0), 1);
-    ledger.pass(&at(0), 5);
-    ledger.settle(offsets(5));
-    assert_eq!(ledger.due(), offsets(1));
-    ledger.buried(&at(0), 1);
-    assert_eq!(ledger.due(), offsets(5));
+    let mut tracker = opened(0);
+    tracker.accept(&at(0), 0);
+    tracker.dead_letter_sent(&at(0), 1);
+    tracker.pass(&at(0), 5);
+    tracker.settle(offsets(5));
+    assert_eq!(tracker.due(), offsets(1));
+    tracker.dead_letter_acknowledged(&at(0), 1);
+    assert_eq!(tracker.due(), offsets(5));
 }
 
 #[test]
 fn more_than_was_accepted_is_refused() {
-    let mut ledger = opened(0);
-    ledger.accept(&at(0), 0);
+    let mut tracker = opened(0);
+    tracker.accept(&at(0), 0);
     let claims = SinkOffsets::from([(at(0), 7), (at(1), 1)]);
-    assert_eq!(ledger.settle(claims.clone()), claims);
-    assert_eq!(ledger.due(), offsets(0));
+    assert_eq!(tracker.settle(claims.clone()), claims);
+    assert_eq!(tracker.due(), offsets(0));
 }
 
 #[test]
 fn a_rewind_is_counted_from_and_a_closed_partition_not_at_all() {
-    let mut ledger = opened(0);
-    (0..10).for_each(|offset| ledger.accept(&at(0), offset));
-    ledger.settle(offsets(10));
-    ledger.committed(&offsets(10));
-    ledger.rewind(&at(0), 3);
-    assert_eq!(ledger.due(), offsets(3), "the sink has lost the rest");
-    ledger.close(&[at(0)]);
-    assert!(ledger.due().is_empty() && ledger.accepted().is_empty());
+    let mut tracker = opened(0);
+    (0..10).for_each(|offset| tracker.accept(&at(0), offset));
+    tracker.settle(offsets(10));
+    tracker.committed(&offsets(10));
+    tracker.rewind(&at(0), 3);
+    assert_eq!(tracker.due(), offsets(3), "the sink has lost the rest");
+    tracker.close(&[at(0)]);
+    assert!(tracker.due().is_empty() && tracker.accepted().is_empty());
 }
 
 #[test]
 fn a_rewind_makes_nothing_durable() {
-    let mut ledger = opened(0);
-    (0..10).for_each(|offset| ledger.accept(&at(0), offset));
-    ledger.settle(offsets(4));
-    ledger.rewind(&at(0), 7);
-    assert_eq!(ledger.due(), offsets(4));
-    ledger.settle(offsets(7));
-    assert_eq!(ledger.due(), offsets(7));
-    ledger.rewind(&at(0), 20);
-    assert_eq!(ledger.due(), offsets(20), "the sink has what lies between");
+    let mut tracker = opened(0);
+    (0..10).for_each(|offset| tracker.accept(&at(0), offset));
+    tracker.settle(offsets(4));
+    tracker.rewind(&at(0), 7);
+    assert_eq!(tracker.due(), offsets(4));
+    tracker.settle(offsets(7));
+    assert_eq!(tracker.due(), offsets(7));
+    tracker.rewind(&at(0), 20);
+    assert_eq!(tracker.due(), offsets(20), "the sink has what lies between");
 }
 
 /// What becomes of a record, in the model.
@@ -131,7 +131,7 @@ struct Model {
     fates: Vec<Fate>,
     next: i64,
     committed: i64,
-    ledger: SinkLedger,
+    tracker: SinkOffsetTracker,
 }
 
 impl Model {
@@ -140,12 +140,12 @@ impl Model {
         self.fates.truncate(index);
         self.fates.push(fate);
         match fate {
-            Fate::Accepted => self.ledger.accept(&at(0), self.next),
-            Fate::Dying => self.ledger.bury(&at(0), self.next),
+            Fate::Accepted => self.tracker.accept(&at(0), self.next),
+            Fate::Dying => self.tracker.dead_letter_sent(&at(0), self.next),
             _ => {}
         }
         self.next += 1;
-        self.ledger.pass(&at(0), self.next);
+        self.tracker.pass(&at(0), self.next);
     }
 
     fn back_to(&mut self, offset: i64) {
@@ -161,24 +161,24 @@ impl Model {
             Step::Acknowledge => {
                 if let Some(index) = self.fates.iter().position(|fate| *fate == Fate::Dying) {
                     self.fates[index] = Fate::Buried;
-                    self.ledger.buried(&at(0), i64::try_from(index).unwrap());
+                    self.tracker.dead_letter_acknowledged(&at(0), i64::try_from(index).unwrap());
                 }
             }
             Step::Harden(count) => self.harden(count),
             Step::Commit => {
-                let due = self.ledger.due();
+                let due = self.tracker.due();
                 self.committed = due.get(&at(0)).copied().unwrap_or(self.committed);
-                self.ledger.committed(&due);
+                self.tracker.committed(&due);
             }
             Step::Rewind(back) => {
                 self.back_to((self.next - back).max(0));
-                self.ledger.rewind(&at(0), self.next);
+                self.tracker.rewind(&at(0), self.next);
                 // As the task does, before it gives the sink more.
                 self.apply(Step::Commit);
             }
             Step::Crash => {
                 self.back_to(self.committed);
-                self.ledger = opened(self.committed);
+                self.tracker = opened(self.committed);
             }
         }
     }
@@ -191,7 +191,7 @@ impl Model {
             durable = Some(offset + 1);
         }
         if let Some(durable) = durable {
-            assert!(self.ledger.settle(offsets(durable)).is_empty());
+            assert!(self.tracker.settle(offsets(durable)).is_empty());
         }
     }
 
@@ -209,7 +209,7 @@ proptest! {
 
     #[test]
     fn a_stored_offset_never_passes_what_is_open(steps in proptest::collection::vec(step(), 1..120)) {
-        let mut model = Model { fates: Vec::new(), next: 0, committed: 0, ledger: opened(0) };
+        let mut model = Model { fates: Vec::new(), next: 0, committed: 0, tracker: opened(0) };
         for step in steps {
             model.apply(step);
             if matches!(step, Step::Commit | Step::Crash) {
@@ -218,13 +218,13 @@ proptest! {
         }
         // Once all is durable and acknowledged, all is stored.
         model.harden(usize::MAX);
-        let accepted = model.ledger.accepted();
-        prop_assert!(model.ledger.settle(accepted).is_empty());
+        let accepted = model.tracker.accepted();
+        prop_assert!(model.tracker.settle(accepted).is_empty());
         while model.fates.contains(&Fate::Dying) {
             model.apply(Step::Acknowledge);
         }
         model.apply(Step::Commit);
         prop_assert_eq!(model.committed, model.next);
-        prop_assert!(model.ledger.is_settled());
+        prop_assert!(model.tracker.is_settled());
     }
 }

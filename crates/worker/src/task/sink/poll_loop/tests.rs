@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use highwater_kafka::NewTopic;
 
 use super::*;
-use crate::telemetry::task_metrics::TaskMeter;
+use crate::telemetry::TaskMetrics;
 use crate::test_support::sink::{BAD, PATIENCE, Put, Rig, TOPIC};
 
 /// Another that comes back is let in at once.
@@ -221,7 +221,7 @@ async fn a_task_that_is_paused_while_its_records_wait_takes_no_turn_after_the_ot
 }
 
 /// A turn takes 200 ms where nothing is to be done.
-async fn assert_calm(meter: &TaskMeter) {
+async fn assert_calm(meter: &TaskMetrics) {
     // Longer than the pause before records are given again.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let before = meter.rounds.get();

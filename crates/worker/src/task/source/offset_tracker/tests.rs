@@ -1,4 +1,4 @@
-//! The ledger against a model: any order of sends, acknowledgements, idle positions, stores,
+//! The offset tracker against a model: any order of sends, acknowledgements, idle positions, stores,
 //! answers and failures.
 
 use std::collections::BTreeMap;
@@ -121,18 +121,18 @@ impl Model {
     }
 }
 
-fn apply(model: &mut Model, ledger: &mut Ledger, step: &Step) -> Result<(), TestCaseError> {
+fn apply(model: &mut Model, tracker: &mut OffsetTracker, step: &Step) -> Result<(), TestCaseError> {
     match step {
         Step::Send { partition } => {
             let at = model.next();
             model.sequence += 1;
             model.in_flight.push((model.sequence, at, *partition));
             model.last_sent = at;
-            ledger.sent(model.sequence, Some(hw(at)), position(at));
+            tracker.sent(model.sequence, Some(hw(at)), position(at));
         }
         Step::Acknowledge if !model.in_flight.is_empty() => {
             let (sequence, at, partition) = model.in_flight.remove(0);
-            let accepted = ledger.acknowledged(&ack(sequence, partition, model.acknowledged));
+            let accepted = tracker.acknowledged(&ack(sequence, partition, model.acknowledged));
             prop_assert!(accepted.is_ok());
             model.touched.insert(partition, (model.acknowledged, at));
             model.acknowledged += 1;
@@ -144,17 +144,17 @@ fn apply(model: &mut Model, ledger: &mut Ledger, step: &Step) -> Result<(), Test
             if model.in_flight.is_empty() {
                 model.covered = at;
             }
-            ledger.left_out(position(at));
+            tracker.left_out(position(at));
         }
         Step::Idle => {
             let at = model.next();
             if model.in_flight.is_empty() {
                 model.covered = at;
             }
-            ledger.idle(position(at));
+            tracker.idle(position(at));
         }
         Step::Store => {
-            if let Some(pending) = ledger.store() {
+            if let Some(pending) = tracker.store() {
                 prop_assert!(!model.failed && model.storing.is_none());
                 let offset = ordinal(&pending.offset);
                 prop_assert!(
@@ -169,7 +169,7 @@ fn apply(model: &mut Model, ledger: &mut Ledger, step: &Step) -> Result<(), Test
             let at = model.next();
             let mut offset = SourceOffset::default();
             offset.set("at", at);
-            if let Some(pending) = ledger.store_explicit(offset) {
+            if let Some(pending) = tracker.store_explicit(offset) {
                 prop_assert!(!model.failed && model.storing.is_none());
                 prop_assert!(model.in_flight.is_empty(), "stored over what is in flight");
                 model.covered = at;
@@ -177,7 +177,7 @@ fn apply(model: &mut Model, ledger: &mut Ledger, step: &Step) -> Result<(), Test
             }
         }
         Step::Answer { safe: true } => {
-            let told = ledger.stored(Instant::now()).map(|position| ordinal(&position.offset()));
+            let told = tracker.stored(Instant::now()).map(|position| ordinal(&position.offset()));
             match model.storing.take() {
                 Some((offset, tell)) if !model.failed => {
                     model.stored = offset;
@@ -187,11 +187,11 @@ fn apply(model: &mut Model, ledger: &mut Ledger, step: &Step) -> Result<(), Test
             }
         }
         Step::Answer { safe: false } => {
-            ledger.failed();
+            tracker.failed();
             model.failed = true;
         }
         Step::WrongAcknowledgement => {
-            prop_assert!(ledger.acknowledged(&ack(u64::MAX, 0, 0)).is_err());
+            prop_assert!(tracker.acknowledged(&ack(u64::MAX, 0, 0)).is_err());
             model.failed = true;
             model.in_flight.clear();
         }
@@ -207,12 +207,12 @@ proptest! {
         steps in prop::collection::vec(step(), 0..80),
     ) {
         let mut model = Model::default();
-        let mut ledger = Ledger::new(Cover::Acknowledged, Tail::default(), Instant::now());
+        let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
         for step in &steps {
-            apply(&mut model, &mut ledger, step)?;
+            apply(&mut model, &mut tracker, step)?;
             if model.failed {
-                prop_assert!(ledger.store().is_none(), "stored after a failure");
-                prop_assert!(ledger.stored(Instant::now()).is_none(), "told after a failure");
+                prop_assert!(tracker.store().is_none(), "stored after a failure");
+                prop_assert!(tracker.stored(Instant::now()).is_none(), "told after a failure");
                 return Ok(());
             }
         }
@@ -224,12 +224,12 @@ proptest! {
         steps in prop::collection::vec(step(), 0..80),
     ) {
         let mut model = Model { in_transactions: true, ..Model::default() };
-        let mut ledger = Ledger::new(Cover::All, Tail::default(), Instant::now());
+        let mut tracker = OffsetTracker::new(Cover::All, Tail::default(), Instant::now());
         for step in &steps {
-            apply(&mut model, &mut ledger, step)?;
+            apply(&mut model, &mut tracker, step)?;
             if model.failed {
-                prop_assert!(ledger.store().is_none(), "stored after a failure");
-                prop_assert!(ledger.stored(Instant::now()).is_none(), "told after a failure");
+                prop_assert!(tracker.store().is_none(), "stored after a failure");
+                prop_assert!(tracker.stored(Instant::now()).is_none(), "told after a failure");
                 return Ok(());
             }
         }
@@ -251,15 +251,15 @@ proptest! {
         ),
     ) {
         let mut model = Model::default();
-        let mut ledger = Ledger::new(Cover::Acknowledged, Tail::default(), Instant::now());
+        let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
         for step in &steps {
-            apply(&mut model, &mut ledger, step)?;
+            apply(&mut model, &mut tracker, step)?;
         }
         while !model.in_flight.is_empty() {
-            apply(&mut model, &mut ledger, &Step::Acknowledge)?;
+            apply(&mut model, &mut tracker, &Step::Acknowledge)?;
         }
         for step in [Step::Answer { safe: true }, Step::Store, Step::Answer { safe: true }] {
-            apply(&mut model, &mut ledger, &step)?;
+            apply(&mut model, &mut tracker, &step)?;
         }
         prop_assert_eq!(model.stored, model.at);
     }
@@ -270,59 +270,59 @@ const SECOND: Duration = Duration::from_secs(1);
 #[test]
 fn an_acknowledged_position_is_due_after_the_interval() {
     let start = Instant::now();
-    let mut ledger = Ledger::new(Cover::Acknowledged, Tail::default(), start);
-    ledger.sent(1, None, position(1));
-    assert!(!ledger.is_due(start + 9 * SECOND, SECOND), "nothing is acknowledged");
-    ledger.acknowledged(&ack(1, 0, 0)).unwrap();
-    assert!(!ledger.is_due(start + SECOND / 2, SECOND));
-    assert!(ledger.is_due(start + SECOND, SECOND));
+    let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), start);
+    tracker.sent(1, None, position(1));
+    assert!(!tracker.is_due(start + 9 * SECOND, SECOND), "nothing is acknowledged");
+    tracker.acknowledged(&ack(1, 0, 0)).unwrap();
+    assert!(!tracker.is_due(start + SECOND / 2, SECOND));
+    assert!(tracker.is_due(start + SECOND, SECOND));
 }
 
 #[test]
 fn an_idle_position_is_due_at_most_once_a_second_and_never_over_records_in_flight() {
     let start = Instant::now();
-    let mut ledger = Ledger::new(Cover::Acknowledged, Tail::default(), start);
-    ledger.idle(position(1));
+    let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), start);
+    tracker.idle(position(1));
     let short = Duration::from_millis(10);
-    assert!(!ledger.is_due(start + SECOND / 2, short));
-    assert!(ledger.is_due(start + SECOND, short));
-    ledger.sent(1, None, position(2));
-    ledger.idle(position(3));
-    assert!(!ledger.is_due(start + 9 * SECOND, short), "a record is in flight");
+    assert!(!tracker.is_due(start + SECOND / 2, short));
+    assert!(tracker.is_due(start + SECOND, short));
+    tracker.sent(1, None, position(2));
+    tracker.idle(position(3));
+    assert!(!tracker.is_due(start + 9 * SECOND, short), "a record is in flight");
 }
 
 #[test]
 fn a_record_that_is_left_out_waits_for_those_before_it() {
-    let mut ledger = Ledger::new(Cover::Acknowledged, Tail::default(), Instant::now());
-    ledger.left_out(position(1));
-    assert_eq!(ordinal(&ledger.store().unwrap().offset), 1, "nothing is before it");
-    ledger.stored(Instant::now());
-    ledger.sent(1, None, position(2));
-    ledger.left_out(position(3));
-    assert!(ledger.store().is_none(), "record 2 is in flight");
-    ledger.acknowledged(&ack(1, 0, 0)).unwrap();
-    assert_eq!(ordinal(&ledger.store().unwrap().offset), 3);
+    let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
+    tracker.left_out(position(1));
+    assert_eq!(ordinal(&tracker.store().unwrap().offset), 1, "nothing is before it");
+    tracker.stored(Instant::now());
+    tracker.sent(1, None, position(2));
+    tracker.left_out(position(3));
+    assert!(tracker.store().is_none(), "record 2 is in flight");
+    tracker.acknowledged(&ack(1, 0, 0)).unwrap();
+    assert_eq!(ordinal(&tracker.store().unwrap().offset), 3);
 }
 
 #[test]
 fn an_offset_only_write_repeats_the_tail() {
-    let mut ledger = Ledger::new(Cover::Acknowledged, Tail::default(), Instant::now());
-    ledger.sent(1, Some(hw(1)), position(1));
-    ledger.acknowledged(&ack(1, 0, 17)).unwrap();
-    let first = ledger.store().unwrap();
+    let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
+    tracker.sent(1, Some(hw(1)), position(1));
+    tracker.acknowledged(&ack(1, 0, 17)).unwrap();
+    let first = tracker.store().unwrap();
     assert_eq!(first.tail.0[0].offset, 17);
-    assert!(ledger.stored(Instant::now()).is_some());
-    ledger.idle(position(2));
-    assert_eq!(ledger.store().unwrap().tail, first.tail);
+    assert!(tracker.stored(Instant::now()).is_some());
+    tracker.idle(position(2));
+    assert_eq!(tracker.store().unwrap().tail, first.tail);
 }
 
 #[test]
 fn a_second_store_waits_for_the_answer_to_the_first() {
-    let mut ledger = Ledger::new(Cover::Acknowledged, Tail::default(), Instant::now());
-    ledger.idle(position(1));
-    assert!(ledger.store().is_some());
-    ledger.idle(position(2));
-    assert!(ledger.store().is_none());
-    ledger.stored(Instant::now());
-    assert!(ledger.store().is_some());
+    let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
+    tracker.idle(position(1));
+    assert!(tracker.store().is_some());
+    tracker.idle(position(2));
+    assert!(tracker.store().is_none());
+    tracker.stored(Instant::now());
+    assert!(tracker.store().is_some());
 }

@@ -12,16 +12,14 @@ use highwater_connector::{
 use highwater_kafka::OutgoingRecord;
 
 use super::*;
-use crate::DefaultConverters;
-use crate::secrets::redact::Scrub;
-use crate::storage::clients::Sending;
-use crate::task::backoff::Backoff;
-use crate::task::conversion_chain::RecordPath;
-use crate::task::error_tolerance::Tolerance;
-use crate::task::source::offset_tracker::{Cover, Ledger};
+use crate::config::retry_policy::RetryPolicy;
+use crate::config::{Boundary, DefaultConverters, ErrorTolerance, Sending};
+use crate::plan::ConversionChain;
+use crate::secrets::Redactor;
 use crate::task::source::record_writer::{Contract, OffsetSlot};
-use crate::task::source::topics::TaskTopics;
-use crate::task::source::transaction_boundary::{Boundaries, Boundary};
+use crate::task::source::transaction_boundary::Boundaries;
+use crate::task::topics::TaskTopics;
+use crate::test_support::properties;
 use crate::test_support::source::MemoryWriter;
 
 type Poll = Result<Vec<SourceItem>, ConnectorError>;
@@ -111,10 +109,6 @@ fn exactly_once(boundary: Boundary, polls: Vec<Poll>) -> Bench {
 }
 
 fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
-    let cover = match contract {
-        Contract::AtLeastOnce => Cover::Acknowledged,
-        Contract::ExactlyOnce(_) => Cover::All,
-    };
     let writer = MemoryWriter::default();
     let told = Log::default();
     let (stop, stopped) = watch::channel(None);
@@ -123,17 +117,17 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         key: Bytes::from_static(b"k"),
         mark: GenerationMark { generation: Generation::from_bits(1), fingerprint: String::new() },
     };
-    let outbox = Outbox::new(
+    let record_writer = RecordWriter::new(
         Box::new(writer.clone()),
         contract,
-        Ledger::new(cover, Tail::default(), Instant::now().into_std()),
+        Tail::default(),
         slot,
         Sending::up_to(1 << 20),
         TaskTopics::fixed([]),
     );
     let running = Running {
         task: Box::new(ScriptedTask { polls: polls.into(), told: told.clone() }),
-        outbox: Arc::new(Mutex::new(outbox)),
+        writer: Arc::new(Mutex::new(record_writer)),
         values: None,
         trouble: None,
         flush_interval: Duration::from_secs(1),
@@ -339,9 +333,10 @@ async fn an_idle_position_is_a_transaction_of_its_own() {
 async fn what_a_source_does_is_counted() {
     let polls = vec![Ok(vec![item(1, false), item(2, true)]), Ok(vec![]), Ok(vec![item(3, true)])];
     let Bench { stop, running, .. } = bench(polls);
-    let outbox = Arc::into_inner(running.outbox).unwrap().into_inner().metered(&running.meter);
+    let record_writer =
+        Arc::into_inner(running.writer).unwrap().into_inner().metered(&running.meter);
     let meter = Arc::clone(&running.meter);
-    let running = Running { outbox: Arc::new(Mutex::new(outbox)), ..running };
+    let running = Running { writer: Arc::new(Mutex::new(record_writer)), ..running };
     let running = tokio::spawn(running.run());
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!((meter.records.get(), meter.batches.get()), (3, 2));
@@ -367,15 +362,17 @@ fn value(at: i64) -> SourceItem {
     })
 }
 
-fn values(pairs: &[(&str, &str)], skips: bool) -> SourceValues {
-    let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-    let properties = pairs.iter().map(pair).collect();
-    let path =
-        RecordPath::new(&properties, &DefaultConverters::default(), &Scrub::default()).unwrap();
-    let backoff = Backoff { cap: Duration::from_secs(1), give_up_after: Some(Duration::ZERO) };
-    SourceValues {
-        path: Arc::new(path),
-        tolerance: Tolerance { skips, backoff, logs: true, logs_records: true },
+fn values(pairs: &[(&str, &str)], skips: bool) -> SourceConverter {
+    let conversion = ConversionChain::new(
+        &properties(pairs),
+        &DefaultConverters::default(),
+        &Redactor::default(),
+    )
+    .unwrap();
+    let retry = RetryPolicy { cap: Duration::from_secs(1), give_up_after: Some(Duration::ZERO) };
+    SourceConverter {
+        conversion: Arc::new(conversion),
+        tolerance: ErrorTolerance { skips, retry, logs: true, logs_records: true },
         meter: Arc::default(),
         task: 0,
     }
@@ -444,7 +441,7 @@ async fn a_task_whose_registry_is_away_stops_when_it_shall_and_keeps_its_positio
         ("value.converter.max.retries", "0"),
     ];
     let mut values = values(&avro, true);
-    values.tolerance.backoff.give_up_after = None;
+    values.tolerance.retry.give_up_after = None;
     bench.running.values = Some(values);
     let (writer, told) = (bench.writer.clone(), bench.told.clone());
     let mut seen = bench.running.status.subscribe();

@@ -1,12 +1,11 @@
-//! The outbox over a log in memory.
+//! The record writer over a log in memory.
 
 use std::sync::Arc;
 
 use highwater_connector::{ColumnStates, Generation, OtherKey, Tail};
 
 use super::*;
-use crate::task::source::offset_tracker::Cover;
-use crate::task::source::topics::TopicFacts;
+use crate::task::topics::TopicFacts;
 use crate::test_support::source::MemoryWriter;
 
 fn record(kind: RecordKind, value: &str) -> SourceRecord {
@@ -27,16 +26,16 @@ fn record(kind: RecordKind, value: &str) -> SourceRecord {
     }
 }
 
-fn outbox(writer: &MemoryWriter, limit: usize, facts: TopicFacts) -> Outbox {
+fn record_writer(writer: &MemoryWriter, limit: usize, facts: TopicFacts) -> RecordWriter {
     let slot = OffsetSlot {
         topic: "offsets".to_owned(),
         key: Bytes::from_static(b"k"),
         mark: GenerationMark { generation: Generation::from_bits(1), fingerprint: String::new() },
     };
-    let ledger = Ledger::new(Cover::Acknowledged, Tail::default(), std::time::Instant::now());
+
     let topics = TaskTopics::fixed([("shop".into(), facts)]);
     let (writer, sending) = (Box::new(writer.clone()), Sending::up_to(limit));
-    Outbox::new(writer, Contract::AtLeastOnce, ledger, slot, sending, topics)
+    RecordWriter::new(writer, Contract::AtLeastOnce, Tail::default(), slot, sending, topics)
 }
 
 const WIDE: usize = 1 << 20;
@@ -45,11 +44,11 @@ const FREE: TopicFacts = TopicFacts { max_message_bytes: None, compacted: false 
 #[tokio::test]
 async fn a_table_description_is_acknowledged_before_anything_behind_it_is_sent() {
     let writer = MemoryWriter::default();
-    let mut outbox = outbox(&writer, WIDE, FREE);
+    let mut record_writer = record_writer(&writer, WIDE, FREE);
     writer.0.lock().unwrap().held = true;
-    outbox.accept(record(RecordKind::Event, "a")).await.unwrap();
+    record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
 
-    let description = outbox.accept(record(RecordKind::TableDescription, "t"));
+    let description = record_writer.accept(record(RecordKind::TableDescription, "t"));
     let waited = tokio::time::timeout(Duration::from_millis(20), description).await;
     assert!(waited.is_err(), "it went on while the description was in flight");
 }
@@ -58,10 +57,10 @@ async fn a_table_description_is_acknowledged_before_anything_behind_it_is_sent()
 async fn a_record_above_the_connectors_limit_stops_by_name() {
     let writer = MemoryWriter::default();
     let facts = TopicFacts { max_message_bytes: Some(1_000), ..FREE };
-    let mut outbox = outbox(&writer, 60, facts);
+    let mut record_writer = record_writer(&writer, 60, facts);
     let value =
         format!(r#"{{"source":{{"schema":"public","table":"orders"}},"after":"{:80}"}}"#, "");
-    let error = outbox.accept(record(RecordKind::Event, &value)).await.unwrap_err();
+    let error = record_writer.accept(record(RecordKind::Event, &value)).await.unwrap_err();
     let size = (value.len() + 8).to_string();
     for part in [
         "RECORD_TOO_LARGE",
@@ -79,20 +78,21 @@ async fn a_record_above_the_connectors_limit_stops_by_name() {
 #[tokio::test]
 async fn a_record_above_the_topics_limit_stops_too() {
     let facts = TopicFacts { max_message_bytes: Some(200), ..FREE };
-    let mut outbox = outbox(&MemoryWriter::default(), 10_000, facts);
-    outbox.accept(record(RecordKind::Event, &"x".repeat(60))).await.unwrap();
-    let error = outbox.accept(record(RecordKind::Event, &"x".repeat(190))).await.unwrap_err();
+    let mut record_writer = record_writer(&MemoryWriter::default(), 10_000, facts);
+    record_writer.accept(record(RecordKind::Event, &"x".repeat(60))).await.unwrap();
+    let error =
+        record_writer.accept(record(RecordKind::Event, &"x".repeat(190))).await.unwrap_err();
     assert_eq!(error.code, "RECORD_TOO_LARGE");
 }
 
 #[tokio::test]
 async fn a_record_without_key_stops_before_a_compacted_topic() {
     let writer = MemoryWriter::default();
-    let mut outbox = outbox(&writer, WIDE, TopicFacts { compacted: true, ..FREE });
-    outbox.accept(record(RecordKind::Event, "a")).await.unwrap();
+    let mut record_writer = record_writer(&writer, WIDE, TopicFacts { compacted: true, ..FREE });
+    record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
     let truncated = r#"{"source":{"schema":"public","table":"orders"},"op":"t"}"#;
     let keyless = SourceRecord { key: None, ..record(RecordKind::Event, truncated) };
-    let error = outbox.accept(keyless).await.unwrap_err();
+    let error = record_writer.accept(keyless).await.unwrap_err();
     assert_eq!(error.code, "RECORD_WITHOUT_KEY");
     assert!(error.what.contains("public.orders") && error.what.contains("topic shop"), "{error}");
     assert_eq!(writer.0.lock().unwrap().records.len(), 1);
@@ -101,9 +101,12 @@ async fn a_record_without_key_stops_before_a_compacted_topic() {
 #[tokio::test]
 async fn the_other_key_of_a_row_goes_into_a_header() {
     let writer = MemoryWriter::default();
-    let mut outbox = outbox(&writer, WIDE, FREE);
+    let mut record_writer = record_writer(&writer, WIDE, FREE);
     let other_key = Some(OtherKey::New(Bytes::from_static(br#"{"id":8}"#)));
-    outbox.accept(SourceRecord { other_key, ..record(RecordKind::Event, "d") }).await.unwrap();
+    record_writer
+        .accept(SourceRecord { other_key, ..record(RecordKind::Event, "d") })
+        .await
+        .unwrap();
     let memory = writer.0.lock().unwrap();
     let header = ("__debezium.newkey".into(), Bytes::from_static(br#"{"id":8}"#));
     assert_eq!(memory.records[0].headers, [header]);
@@ -112,11 +115,11 @@ async fn the_other_key_of_a_row_goes_into_a_header() {
 #[tokio::test]
 async fn further_headers_stand_behind_those_that_every_source_has() {
     let writer = MemoryWriter::default();
-    let mut outbox = outbox(&writer, WIDE, FREE);
+    let mut record_writer = record_writer(&writer, WIDE, FREE);
     let other_key = Some(OtherKey::Old(Bytes::from_static(b"k")));
     let headers = vec![("cdc.scn", "42".into()), ("cdc.xid", "1.2.3".into())];
     let event = SourceRecord { other_key, headers, ..record(RecordKind::Event, "d") };
-    outbox.accept(event).await.unwrap();
+    record_writer.accept(event).await.unwrap();
     let memory = writer.0.lock().unwrap();
     let headers: Vec<(&str, &[u8])> =
         memory.records[0].headers.iter().map(|(name, value)| (&**name, &**value)).collect();
@@ -128,9 +131,9 @@ async fn further_headers_stand_behind_those_that_every_source_has() {
 #[tokio::test]
 async fn an_explicit_offset_waits_for_what_is_in_flight() {
     let writer = MemoryWriter::default();
-    let mut outbox = outbox(&writer, WIDE, FREE);
-    outbox.accept(record(RecordKind::Event, "a")).await.unwrap();
-    outbox.store_explicit(SourceOffset::default()).await.unwrap();
+    let mut record_writer = record_writer(&writer, WIDE, FREE);
+    record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
+    record_writer.store_explicit(SourceOffset::default()).await.unwrap();
     let memory = writer.0.lock().unwrap();
     assert_eq!(memory.offsets[0].0, 1, "the offset record went before the record");
 }
@@ -138,20 +141,20 @@ async fn an_explicit_offset_waits_for_what_is_in_flight() {
 #[tokio::test]
 async fn a_failed_offset_write_gives_nothing_out_any_more() {
     let writer = MemoryWriter::default();
-    let mut outbox = outbox(&writer, WIDE, FREE);
-    outbox.accept(record(RecordKind::Event, "a")).await.unwrap();
-    outbox.settle().await.unwrap();
+    let mut record_writer = record_writer(&writer, WIDE, FREE);
+    record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
+    record_writer.settle().await.unwrap();
     writer.0.lock().unwrap().offsets_fail = true;
-    let error = outbox.store().await.unwrap_err();
+    let error = record_writer.store().await.unwrap_err();
     assert_eq!(
         (error.code, error.retry),
         ("LOG_WRITE_FAILED", highwater_connector::Retry::Backoff)
     );
 
     writer.0.lock().unwrap().offsets_fail = false;
-    outbox.accept(record(RecordKind::Event, "b")).await.unwrap();
-    outbox.settle().await.unwrap();
-    assert!(outbox.store().await.unwrap().is_none());
-    assert!(outbox.stored().is_none());
-    assert!(outbox.store_explicit(SourceOffset::default()).await.is_err());
+    record_writer.accept(record(RecordKind::Event, "b")).await.unwrap();
+    record_writer.settle().await.unwrap();
+    assert!(record_writer.store().await.unwrap().is_none());
+    assert!(record_writer.stored().is_none());
+    assert!(record_writer.store_explicit(SourceOffset::default()).await.is_err());
 }

@@ -10,13 +10,37 @@ use highwater_connector::{AllowedPaths, Problem};
 use highwater_data::{Converter, Role, SIMPLE_HEADER_CONVERTER, unknown_options};
 use highwater_kafka::{Bootstrap, KafkaError, Tls, Writer, WriterSettings};
 
-use crate::config::validation_pool::Checks;
-use crate::secrets::providers::SecretProviders;
-use crate::telemetry::loggers::{Loggers, NoLoggers};
+use super::validation_pool::ValidationPool;
+use crate::secrets::SecretProviders;
+use crate::telemetry::{Loggers, NoLoggers};
 
 /// Makes the writer of a task, under the delivery contract that its settings name.
 pub type WriterFactory =
     Arc<dyn Fn(&WriterSettings) -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
+
+/// How a writer sends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sending {
+    /// Largest record, with key and headers.
+    pub(crate) max_record_bytes: usize,
+    /// Bytes that may wait for their acknowledgement.
+    pub(crate) buffer_bytes: usize,
+    /// How long a batch may wait to grow.
+    pub(crate) linger: Duration,
+    /// How long a record may stay unacknowledged.
+    pub(crate) delivery_timeout: Duration,
+}
+
+impl Sending {
+    /// Records up to this size, as it is sent where nobody says otherwise.
+    pub(crate) const fn up_to(max_record_bytes: usize) -> Self {
+        let (linger, delivery_timeout) = (Duration::from_millis(5), Duration::from_secs(120));
+        Self { max_record_bytes, buffer_bytes: 32 << 20, linger, delivery_timeout }
+    }
+}
+
+/// What a produce request holds beside one record: its headers, the topic's name, the batch.
+pub(crate) const REQUEST_OVERHEAD: usize = 1024;
 
 /// Whether source connectors write in transactions: Kafka Connect's
 /// `exactly.once.source.support`, and one value more.
@@ -210,7 +234,7 @@ pub struct WorkerConfig {
     /// Levels of log lines, for who may change them over REST.
     pub loggers: Arc<dyn Loggers>,
     /// Threads for code of connectors that checks a configuration.
-    pub checks: Checks,
+    pub checks: ValidationPool,
     /// See [`WriterFactory`].
     pub writers: WriterFactory,
 }
@@ -242,7 +266,7 @@ impl WorkerConfig {
             secrets: SecretProviders::new(AllowedPaths::new("none", []), "none", []),
             converters: DefaultConverters::default(),
             loggers: Arc::new(NoLoggers),
-            checks: Checks::default(),
+            checks: ValidationPool::default(),
             writers: Arc::new(highwater_kafka::writer),
         }
     }

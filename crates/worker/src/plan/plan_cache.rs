@@ -6,15 +6,15 @@ use std::sync::Arc;
 use highwater_connector::Problem;
 use parking_lot::Mutex;
 
-use super::resolved_source::Properties;
 use super::task_plan::Plan;
+use crate::plugins::Properties;
 
 /// A plan, or what is wrong with the configuration.
 pub(crate) type Planned = Result<Arc<Plan>, Vec<Problem>>;
 
-/// See the module's text.
+/// Each connector's plan, kept until its configuration changes.
 #[derive(Default)]
-pub(crate) struct Plans(Mutex<BTreeMap<String, Known>>);
+pub(crate) struct PlanCache(Mutex<BTreeMap<String, Known>>);
 
 struct Known {
     /// Of which time that the connector was given.
@@ -32,7 +32,7 @@ pub(crate) enum Division {
     Stored,
 }
 
-impl Plans {
+impl PlanCache {
     /// The one of a connector; without it there is nothing that could be run.
     pub(crate) fn get(&self, name: &str) -> Planned {
         self.0.lock().get(name).map_or_else(|| Err(Vec::new()), |known| known.planned.clone())
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn what_was_planned_of_an_earlier_configuration_is_not_put_over_the_later_ones() {
-        let plans = Plans::default();
-        let first = |plans: &Plans| plans.get("a").err().unwrap()[0].key.clone();
+        let plans = PlanCache::default();
+        let first = |plans: &PlanCache| plans.get("a").err().unwrap()[0].key.clone();
         plans.set("a", 2, wrong("new"), Division::Own);
         plans.set("a", 1, wrong("old"), Division::Own);
         assert_eq!(first(&plans), "new");

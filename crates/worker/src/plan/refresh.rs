@@ -5,15 +5,12 @@ use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, ErrorKind, Problem};
 
-use super::references::has_reference;
-use crate::WorkerConfig;
-use crate::config::keys;
-use crate::config::resolved_source::{Pipeline, Properties};
-use crate::config::task_plan::TaskPlan;
-use crate::config::validation_pool::{Unanswered, none_free};
-use crate::herder::retention_probe::silent;
-use crate::plugins::panic_guard;
-use crate::task::sink::startup::SinkPipeline;
+use super::sink_pipeline::SinkPipeline;
+use super::source_pipeline::SourcePipeline;
+use super::task_plan::TaskPlan;
+use crate::config::{Unanswered, WorkerConfig, keys, none_free};
+use crate::plugins::{Properties, listed, panic_guard, silent};
+use crate::secrets::has_reference;
 
 impl TaskPlan {
     /// See the module's text.
@@ -28,7 +25,7 @@ impl TaskPlan {
     }
 }
 
-impl Pipeline {
+impl SourcePipeline {
     /// See the module's text.
     ///
     /// # Errors
@@ -99,7 +96,8 @@ async fn renewed<T: Send + 'static>(
         let looked = worker.secrets.resolve(&given).map_err(|problems| unavailable(&problems))?;
         // Between both looks a file may change: what the second one finds wrong is said by its key.
         let planned = panic_guard::caught(|| plan(&worker));
-        let planned = planned.map_err(|panic| panic_guard::panicked(&looked.scrub.text(&panic)))?;
+        let planned =
+            planned.map_err(|panic| panic_guard::panicked(&looked.redactor.text(&panic)))?;
         planned.map_err(|problems| unfit(&problems))
     };
     match checks.run(limit, work).await {
@@ -110,12 +108,6 @@ async fn renewed<T: Send + 'static>(
         Err(Unanswered::Silent) => Err(silent("its secrets", limit)),
         Err(Unanswered::Broken(error)) => Err(panic_guard::panicked(&error.to_string())),
     }
-}
-
-/// All of them in one line.
-pub(crate) fn listed(problems: &[Problem]) -> String {
-    let text = |problem: &Problem| format!("{} {}", problem.key, problem.message);
-    problems.iter().map(text).collect::<Vec<_>>().join("; ")
 }
 
 /// It may be that somebody is exchanging the file just now.

@@ -2,9 +2,9 @@
 
 use crate::plugins::Plugin;
 
-/// See the module's text.
+/// The consequence of each condition, as the doctor reports it.
 #[derive(Clone, Copy)]
-pub(crate) struct Undone {
+pub(crate) struct Impact {
     /// While a task has failed.
     pub(crate) failed: &'static str,
     /// While a task is tried again.
@@ -15,7 +15,7 @@ pub(crate) struct Undone {
     pub(crate) still: &'static str,
 }
 
-impl Undone {
+impl Impact {
     pub(crate) const BY_SOURCE: Self = Self {
         failed: "nothing is captured until it is mended",
         retried: "nothing is captured meanwhile",

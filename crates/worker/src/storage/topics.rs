@@ -1,45 +1,20 @@
 //! Makes the topics that a worker needs, and refuses existing ones that would break a promise
 //! (rules L1 and R2).
 
-pub(crate) mod creation;
-mod options;
-
 use std::collections::BTreeMap;
 
 use highwater_connector::{ConnectorError, ErrorKind, Keeps, Routing, Writers};
-use highwater_kafka::{Admin, ErrorCode, KafkaError, NewTopic, TOPIC_NAME_RULE, is_topic_name};
+use highwater_kafka::{Admin, ErrorCode, KafkaError, NewTopic};
 
-use crate::config::resolved_source::Pipeline;
-use crate::storage::clients::{REQUEST_OVERHEAD, log_error};
-use creation::TopicSettings;
+use super::clients::log_error;
+use crate::config::{REQUEST_OVERHEAD, TopicSettings};
+use crate::plan::SourcePipeline;
 
 /// Topic configuration of the embedded log that says when a write is safe (rule L1).
 const FLUSH: &str = "highwater.flush";
 const DURABLE: &str = "durable";
 /// The same, that says who alone writes a topic (rule R2).
 const OWNER: &str = "highwater.owner";
-
-/// How the names of the server's own topics begin.
-pub(crate) const RESERVED: &str = "highwater.";
-
-/// Rule A4: what lies there is for the server and admins.
-pub(crate) fn is_internal(topic: &str) -> bool {
-    topic.starts_with(RESERVED) || matches!(topic, "__consumer_offsets" | "__transaction_state")
-}
-
-/// Why a connector may not name this topic, behind the key that does.
-pub(crate) fn misnamed(topic: &str) -> Option<String> {
-    if is_internal(topic) {
-        return Some(format!("names {topic}, which is the server's own"));
-    }
-    unnameable(topic)
-}
-
-/// Why no topic can be called so, behind the key that names it.
-pub(crate) fn unnameable(topic: &str) -> Option<String> {
-    (!is_topic_name(topic))
-        .then(|| format!("leads to {topic:?}, which is no name of a topic: {TOPIC_NAME_RULE}"))
-}
 
 /// Topics of state are compacted, and read whole at start: small segments have compaction keep them small.
 const STATE: [(&str, &str); 3] =
@@ -57,7 +32,7 @@ pub(crate) async fn ensure_internal(admin: &Admin, name: &str) -> Result<bool, K
 /// cannot be asked.
 pub(crate) async fn ensure_connector(
     admin: &Admin,
-    pipeline: &Pipeline,
+    pipeline: &SourcePipeline,
 ) -> Result<(), ConnectorError> {
     if let Routing::Trail(trail) = &pipeline.topics.routing {
         ensure_trail(admin, trail, pipeline).await?;
@@ -100,7 +75,7 @@ async fn ensure_beside(
 async fn ensure_trail(
     admin: &Admin,
     trail: &str,
-    pipeline: &Pipeline,
+    pipeline: &SourcePipeline,
 ) -> Result<(), ConnectorError> {
     let max_bytes =
         pipeline.settings.sending.max_record_bytes.saturating_add(REQUEST_OVERHEAD).to_string();
@@ -260,6 +235,7 @@ fn unfit(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_support::properties;
 
     #[test]
     fn more_replicas_than_brokers_stop_by_the_key_that_asks_for_them() {
@@ -277,27 +253,23 @@ mod tests {
         assert_eq!(not_made(&error, -1, "the.key").retry, Retry::Backoff, "the cluster's own");
     }
 
-    fn config(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    }
-
     #[test]
     fn what_others_write_for_a_connector_is_in_one_partition() {
-        assert_eq!(unfit(Use::Inbox, 1, &config(&[])), None);
-        assert!(unfit(Use::Inbox, 3, &config(&[])).is_some());
+        assert_eq!(unfit(Use::Inbox, 1, &properties(&[])), None);
+        assert!(unfit(Use::Inbox, 3, &properties(&[])).is_some());
     }
 
     #[test]
     fn a_topic_of_ours_is_fit() {
-        let trail = config(&[(FLUSH, DURABLE), ("cleanup.policy", "delete")]);
+        let trail = properties(&[(FLUSH, DURABLE), ("cleanup.policy", "delete")]);
         assert_eq!(unfit(Use::Trail, 1, &trail), None);
-        let schema = config(&[(FLUSH, DURABLE), ("cleanup.policy", "compact")]);
+        let schema = properties(&[(FLUSH, DURABLE), ("cleanup.policy", "compact")]);
         assert_eq!(unfit(Use::State, 1, &schema), None);
     }
 
     #[test]
     fn apache_kafka_without_the_key_is_fit() {
-        assert_eq!(unfit(Use::Trail, 1, &config(&[("cleanup.policy", "delete")])), None);
+        assert_eq!(unfit(Use::Trail, 1, &properties(&[("cleanup.policy", "delete")])), None);
     }
 
     #[test]
@@ -305,7 +277,7 @@ mod tests {
         for (purpose, policy) in
             [(Use::Trail, "delete"), (Use::Table, "compact"), (Use::State, "compact")]
         {
-            let config = config(&[(FLUSH, "interval"), ("cleanup.policy", policy)]);
+            let config = properties(&[(FLUSH, "interval"), ("cleanup.policy", policy)]);
             assert!(unfit(purpose, 1, &config).unwrap().0.contains("highwater.flush=interval"));
         }
     }
@@ -313,15 +285,15 @@ mod tests {
     #[test]
     fn the_topic_of_a_table_may_have_partitions_and_be_compacted() {
         for policy in ["delete", "compact", "compact,delete"] {
-            assert_eq!(unfit(Use::Table, 7, &config(&[("cleanup.policy", policy)])), None);
+            assert_eq!(unfit(Use::Table, 7, &properties(&[("cleanup.policy", policy)])), None);
         }
     }
 
     #[test]
     fn a_trail_is_one_partition_and_never_compacted() {
-        let fit = config(&[("cleanup.policy", "delete")]);
+        let fit = properties(&[("cleanup.policy", "delete")]);
         assert!(unfit(Use::Trail, 2, &fit).unwrap().0.contains("2 partitions"));
-        let compacted = config(&[("cleanup.policy", "delete,compact")]);
+        let compacted = properties(&[("cleanup.policy", "delete,compact")]);
         assert!(unfit(Use::Trail, 1, &compacted).unwrap().0.contains("compact"));
     }
 }

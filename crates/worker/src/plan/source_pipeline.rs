@@ -1,29 +1,21 @@
 //! A source task's configuration, checked and resolved: what a run needs to know.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_connector::{
     Config, ConnectorError, Problem, RecordForm, Routing, SourceConnector, SourcePartition, Topics,
 };
 
-use super::client_overrides::{self, without_overrides};
-use super::converter_keys::{self, record_keys, without_parts};
-use super::keys;
-use super::task_settings::TaskSettings;
-use crate::WorkerConfig;
-use crate::plugins::panic_guard::isolated;
-use crate::secrets::providers::Resolved;
-use crate::secrets::redact::Scrub;
-use crate::task::conversion_chain::RecordPath;
-use crate::task::source::exactly_once::{self, Delivery};
-use crate::topics::creation;
+use super::conversion_chain::ConversionChain;
+use crate::config::{
+    Delivery, TaskSettings, WorkerConfig, client_overrides, converter_keys, exactly_once, keys,
+    record_keys, topic_creation, without_overrides, without_parts,
+};
+use crate::plugins::{Properties, isolated};
+use crate::secrets::{Redactor, Resolved};
 
-/// Flat text properties, as Kafka Connect keeps them.
-pub(crate) type Properties = BTreeMap<String, String>;
-
-/// See the module's text.
-pub(crate) struct Pipeline {
+/// Everything that one run of a source task needs.
+pub(crate) struct SourcePipeline {
     pub(crate) name: String,
     /// Id of the task.
     pub(crate) task: u32,
@@ -31,19 +23,19 @@ pub(crate) struct Pipeline {
     /// Its properties as they are stored, with references.
     pub(crate) given: Properties,
     /// Takes what they refer to out of texts.
-    pub(crate) scrub: Scrub,
+    pub(crate) redactor: Redactor,
     pub(crate) config: Config,
     pub(crate) settings: TaskSettings,
     pub(crate) topics: Topics,
     pub(crate) partition: SourcePartition,
     pub(crate) fingerprint: String,
     /// What lies between the source and the log, where the source yields values.
-    pub(crate) path: Option<Arc<RecordPath>>,
+    pub(crate) conversion: Option<Arc<ConversionChain>>,
     /// One for each partition, where it has several: they run in its place.
     pub(crate) several: Vec<Arc<Self>>,
 }
 
-impl Pipeline {
+impl SourcePipeline {
     /// Checks the properties of task `task` of connector `name`.
     ///
     /// # Errors
@@ -55,16 +47,16 @@ impl Pipeline {
         properties: &Properties,
         worker: &WorkerConfig,
     ) -> Result<Self, Vec<Problem>> {
-        let Parsed { settings, config, path, scrub } =
+        let Parsed { settings, config, conversion, redactor } =
             parse(connector.as_ref(), properties, worker)?;
         let problems = connector.problems(&config);
         if !problems.is_empty() {
-            return Err(scrub.problems(problems, properties));
+            return Err(redactor.problems(problems, properties));
         }
         // The task is made to see whether the values fit each other, and dropped again.
-        connector.task(&config).map_err(|error| {
-            vec![Problem { key: "configuration:".to_owned(), message: scrub.text(&error.what) }]
-        })?;
+        connector
+            .task(&config)
+            .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
         let reader = |properties: &Properties| {
             let mut reader = Self::plan(name, task, connector, properties, worker)?;
             // A task has one transactional id, and those who shared it would fence each other.
@@ -81,8 +73,8 @@ impl Pipeline {
             fingerprint: connector.fingerprint(&config),
             connector: Arc::clone(connector),
             given: properties.clone(),
-            path,
-            scrub,
+            conversion,
+            redactor,
             config,
             settings,
         })
@@ -94,32 +86,32 @@ impl Pipeline {
     }
 
     /// A call into the connector, isolated, whose error bears no secret of the configuration.
-    pub(crate) async fn scrubbed<T>(
+    pub(crate) async fn redacted<T>(
         &self,
         call: impl Future<Output = Result<T, ConnectorError>> + Send,
     ) -> Result<T, ConnectorError> {
-        isolated(call).await.map_err(|error| self.scrub.error(error))
+        isolated(call).await.map_err(|error| self.redactor.error(error))
     }
 }
 
 /// What lies between the source and the log.
-fn path(
+fn conversion(
     properties: &Properties,
     topics: &Topics,
     worker: &WorkerConfig,
-    scrub: &Scrub,
-) -> Result<Arc<RecordPath>, Vec<Problem>> {
-    let path = RecordPath::new(properties, &worker.converters, scrub)?;
-    match (&topics.routing, path.rerouting()) {
+    redactor: &Redactor,
+) -> Result<Arc<ConversionChain>, Vec<Problem>> {
+    let conversion = ConversionChain::new(properties, &worker.converters, redactor)?;
+    match (&topics.routing, conversion.rerouting()) {
         // Rule R2: a trail holds all that its source has committed.
-        (Routing::Trail(trail), Some(transform)) => Err(vec![Problem {
-            key: converter_keys::TRANSFORMS.to_owned(),
-            message: format!(
+        (Routing::Trail(trail), Some(transform)) => Err(vec![Problem::new(
+            converter_keys::TRANSFORMS,
+            format!(
                 "has {transform}, which may drop records or send them elsewhere; {trail} is a trail, \
                  which holds all of them"
             ),
-        }]),
-        _ => Ok(Arc::new(path)),
+        )]),
+        _ => Ok(Arc::new(conversion)),
     }
 }
 
@@ -156,9 +148,9 @@ pub(crate) struct Parsed {
     pub(crate) settings: TaskSettings,
     pub(crate) config: Config,
     /// What lies between the source and the log, where the source yields values.
-    pub(crate) path: Option<Arc<RecordPath>>,
+    pub(crate) conversion: Option<Arc<ConversionChain>>,
     /// Takes what the configuration refers to out of texts.
-    pub(crate) scrub: Scrub,
+    pub(crate) redactor: Redactor,
 }
 
 /// Reads `given`, with what its references lead to now.
@@ -170,19 +162,19 @@ pub(crate) fn parse(
     given: &Properties,
     worker: &WorkerConfig,
 ) -> Result<Parsed, Vec<Problem>> {
-    let Resolved { properties, scrub } = worker.secrets.resolve(given)?;
+    let Resolved { properties, redactor } = worker.secrets.resolve(given)?;
     let parsed = parse_resolved(connector, &properties, worker).and_then(|(settings, config)| {
-        let path = match connector.form() {
+        let conversion = match connector.form() {
             RecordForm::Encoded => None,
             RecordForm::Values => {
-                Some(path(&properties, &connector.topics(&config), worker, &scrub)?)
+                Some(conversion(&properties, &connector.topics(&config), worker, &redactor)?)
             }
         };
-        Ok((settings, config, path))
+        Ok((settings, config, conversion))
     });
     match parsed {
-        Ok((settings, config, path)) => Ok(Parsed { settings, config, path, scrub }),
-        Err(problems) => Err(scrub.problems(problems, given)),
+        Ok((settings, config, conversion)) => Ok(Parsed { settings, config, conversion, redactor }),
+        Err(problems) => Err(redactor.problems(problems, given)),
     }
 }
 
@@ -194,7 +186,7 @@ fn parse_resolved(
     let settings = TaskSettings::read(properties, worker);
     let mut known = without_overrides(properties, connector.config());
     known.retain(|key, _| {
-        !creation::is_of_a_group(key) && !client_overrides::is_of_dead_letters(key)
+        !topic_creation::is_of_a_group(key) && !client_overrides::is_of_dead_letters(key)
     });
     let config = own_config(connector, &known);
     let overrides = client_overrides::problems(properties, &keys::worker_keys());

@@ -7,48 +7,9 @@ use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::source::stall::Pulse;
-use crate::distributed::remote_status::Elsewhere;
-
-/// Kafka Connect's states.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum State {
-    Unassigned,
-    Running,
-    Paused,
-    Failed,
-    Restarting,
-    /// Of a connector only, never of a task.
-    Stopped,
-}
-
-impl State {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Unassigned => "UNASSIGNED",
-            Self::Running => "RUNNING",
-            Self::Paused => "PAUSED",
-            Self::Failed => "FAILED",
-            Self::Restarting => "RESTARTING",
-            Self::Stopped => "STOPPED",
-        }
-    }
-}
-
-impl State {
-    const ALL: [Self; 6] = [
-        Self::Unassigned,
-        Self::Running,
-        Self::Paused,
-        Self::Failed,
-        Self::Restarting,
-        Self::Stopped,
-    ];
-
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.name() == name)
-    }
-}
+use super::remote::RemoteStatus;
+use super::stall::StallDetector;
+use super::state::{State, status_json};
 
 /// What the source keeps for a connector.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,14 +60,14 @@ pub(crate) enum Seen {
     /// It is this worker's.
     Here(Box<Status>),
     /// It is another's, and this is what that one has said last.
-    Elsewhere(Elsewhere),
+    Remote(RemoteStatus),
 }
 
 impl Seen {
     pub(crate) fn state(&self) -> State {
         match self {
             Self::Here(status) => status.state,
-            Self::Elsewhere(part) => part.said.state,
+            Self::Remote(part) => part.said.state,
         }
     }
 
@@ -114,15 +75,15 @@ impl Seen {
     pub(crate) fn here(&self) -> Option<&Status> {
         match self {
             Self::Here(status) => Some(status),
-            Self::Elsewhere(_) => None,
+            Self::Remote(_) => None,
         }
     }
 
     /// What another has said of it where it is that one's.
-    pub(crate) const fn elsewhere(&self) -> Option<&Elsewhere> {
+    pub(crate) const fn remote(&self) -> Option<&RemoteStatus> {
         match self {
             Self::Here(_) => None,
-            Self::Elsewhere(part) => Some(part),
+            Self::Remote(part) => Some(part),
         }
     }
 
@@ -130,7 +91,7 @@ impl Seen {
     pub(crate) fn restarting(mut self) -> Self {
         match &mut self {
             Self::Here(status) => status.state = State::Restarting,
-            Self::Elsewhere(part) => part.said.state = State::Restarting,
+            Self::Remote(part) => part.said.state = State::Restarting,
         }
         self
     }
@@ -138,7 +99,7 @@ impl Seen {
     fn json(&self, worker_id: &str, version: Option<&str>) -> Map<String, Value> {
         match self {
             Self::Here(status) => status.json(worker_id, version),
-            Self::Elsewhere(part) => part.json(),
+            Self::Remote(part) => part.json(),
         }
     }
 }
@@ -198,7 +159,7 @@ pub(crate) struct Status {
     /// One sentence: whether it moves, and if not why.
     pub(crate) activity: String,
     /// Whether the log takes what its task sends.
-    pub(crate) pulse: Pulse,
+    pub(crate) stall: StallDetector,
     /// The numbers of that sentence.
     pub(crate) facts: Vec<Fact>,
     /// What the source keeps for it; `None` before it was asked.
@@ -227,7 +188,7 @@ impl Status {
             state: State::Unassigned,
             error: None,
             activity: "Not started yet".to_owned(),
-            pulse: Pulse::default(),
+            stall: StallDetector::default(),
             facts: Vec::new(),
             held: None,
             since: Timestamp::now(),
@@ -253,7 +214,7 @@ impl Status {
             }
         }
         if state != State::Running {
-            self.pulse = Pulse::default();
+            self.stall = StallDetector::default();
         }
         (self.state, self.error) = (state, error);
         self.activity = activity.into();
@@ -261,17 +222,7 @@ impl Status {
 
     /// What Kafka Connect shows of it, and ours.
     fn json(&self, worker_id: &str, version: Option<&str>) -> Map<String, Value> {
-        let mut object = Map::new();
-        object.insert("state".to_owned(), json!(self.state.name()));
-        object.insert("worker_id".to_owned(), json!(worker_id));
-        if let Some(trace) = self.trace() {
-            object.insert("trace".to_owned(), json!(trace));
-        }
-        if let Some(version) = version {
-            object.insert("version".to_owned(), json!(version));
-        }
-        object.insert("highwater".to_owned(), self.ours());
-        object
+        status_json(self.state, worker_id, self.trace().as_deref(), version, self.ours())
     }
 
     /// The error's five parts as text, while it has one.
@@ -281,7 +232,7 @@ impl Status {
 
     /// What it is doing; a task that waits for the log has said what it did before.
     fn says(&self) -> String {
-        match self.pulse.silence(Timestamp::now()) {
+        match self.stall.silence(Timestamp::now()) {
             Some(silence) => format!("{}; {silence}", self.activity),
             None => self.activity.clone(),
         }
@@ -319,8 +270,9 @@ pub(crate) fn error_json(error: &ConnectorError) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use highwater_connector::ErrorKind;
+
+    use super::*;
 
     fn entered(state: State, error: Option<ConnectorError>) -> Status {
         let mut status = Status::unassigned();

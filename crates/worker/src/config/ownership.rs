@@ -1,11 +1,32 @@
-//! What two connectors must not share: the topics of one (rule R2), and what it claims of its source.
+//! Which topic names a connector can use, and what two connectors must not share: a topic
+//! (rule R2) or a resource of their source.
 
-use highwater_connector::{Claim, Routing, Topics};
+use highwater_connector::{Claim, Problem, Routing, Topics};
+use highwater_kafka::{TOPIC_NAME_RULE, is_topic_name};
 
-use crate::topics::unnameable;
+use super::keys;
 
 /// How the names of the server's own topics begin.
-const RESERVED: &str = "highwater.";
+pub(crate) const RESERVED: &str = "highwater.";
+
+/// Rule A4: what lies there is for the server and admins.
+pub(crate) fn is_internal(topic: &str) -> bool {
+    topic.starts_with(RESERVED) || matches!(topic, "__consumer_offsets" | "__transaction_state")
+}
+
+/// Why a connector may not name this topic, behind the key that does.
+pub(crate) fn misnamed(topic: &str) -> Option<String> {
+    if is_internal(topic) {
+        return Some(format!("names {topic}, which is the server's own"));
+    }
+    unnameable(topic)
+}
+
+/// Why no topic can be called so, behind the key that names it.
+pub(crate) fn unnameable(topic: &str) -> Option<String> {
+    (!is_topic_name(topic))
+        .then(|| format!("leads to {topic:?}, which is no name of a topic: {TOPIC_NAME_RULE}"))
+}
 
 /// A topic of a connector that could be one of the server's own.
 pub(crate) fn internal(topics: &Topics) -> Option<&str> {
@@ -80,6 +101,34 @@ pub(crate) fn claimed<'a>(
         let taken = wanted.iter().find(|claim| theirs.iter().any(|other| other.what == claim.what));
         taken.map(|claim| (name, claim.clone()))
     })
+}
+
+/// A connector must not write records where its offsets are, nor offsets where the server keeps
+/// something else.
+pub(crate) fn offsets_topic_problem(
+    named: Option<&str>,
+    own: &str,
+    written_to: &Topics,
+) -> Option<Problem> {
+    let named = named.filter(|named| *named != own)?;
+    let is_written = match &written_to.routing {
+        Routing::Trail(topic) => topic == named,
+        Routing::Shared(topics) => topics.iter().any(|topic| topic == named),
+        Routing::Tables(prefix) => {
+            named.strip_prefix(prefix.as_str()).is_some_and(|rest| rest.starts_with('.'))
+        }
+    };
+    if let Some(message) = unnameable(named) {
+        return Some(Problem::new(keys::OFFSETS_TOPIC, message));
+    }
+    let message = if is_written || written_to.schema.as_deref() == Some(named) {
+        "is a topic that the connector writes its records to"
+    } else if named.starts_with(RESERVED) {
+        "begins with highwater., as the server's own topics do"
+    } else {
+        return None;
+    };
+    Some(Problem { key: keys::OFFSETS_TOPIC.to_owned(), message: message.to_owned() })
 }
 
 #[cfg(test)]
@@ -183,5 +232,26 @@ mod tests {
         let shop = topics("shop");
         let found = owner(&topics("shop.schema"), [("a", &shop)].into_iter());
         assert_eq!(found, Some(("a", "shop.schema".to_owned())));
+    }
+
+    #[test]
+    fn offsets_do_not_go_where_records_or_the_servers_own_state_are() {
+        let trail = Routing::Trail("shop".to_owned());
+        let tables = Routing::Tables("shop".to_owned());
+        let refused = |routing: &Routing, named| {
+            let given = Topics {
+                routing: routing.clone(),
+                schema: Some("shop.schema".to_owned()),
+                side: Vec::new(),
+            };
+            offsets_topic_problem(named, "highwater.offsets", &given).is_some()
+        };
+        assert!(refused(&trail, Some("shop")) && refused(&trail, Some("shop.schema")));
+        assert!(refused(&tables, Some("shop.public.t")));
+        assert!(refused(&trail, Some("highwater.configs")));
+        assert!(refused(&trail, Some("a/b")) && refused(&trail, Some("")));
+        for fine in [None, Some("highwater.offsets"), Some("shop.offsets")] {
+            assert!(!refused(&trail, fine), "{fine:?}");
+        }
     }
 }

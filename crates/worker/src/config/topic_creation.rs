@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_connector::{Config, KeyType, Problem};
 use regex::{RegexSet, RegexSetBuilder};
 
-use super::options;
-use crate::config::resolved_source::Properties;
-use crate::storage::clients::REQUEST_OVERHEAD;
+use super::topic_options;
+use super::worker_config::REQUEST_OVERHEAD;
+use crate::plugins::Properties;
 
 /// Key of the groups' names.
 pub(crate) const GROUPS: &str = "topic.creation.groups";
@@ -211,7 +211,7 @@ impl Reader<'_> {
                     let why = "must be LogAppendTime: retention would take old rows at once";
                     self.refuse(name, option, why.to_owned());
                 }
-                option => match options::misspelt(option, &OWN) {
+                option => match topic_options::misspelt(option, &OWN) {
                     Some(why) => self.refuse(name, option, why),
                     None => drop(settings.configs.insert(option.to_owned(), (*value).to_owned())),
                 },
@@ -271,15 +271,13 @@ pub(crate) const fn count(max: i64) -> KeyType {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::WorkerConfig;
     use crate::config::task_settings::TaskSettings;
+    use crate::config::worker_config::WorkerConfig;
+    use crate::test_support::properties;
 
     fn read(pairs: &[(&str, &str)]) -> Result<TopicCreation, Vec<Problem>> {
         let worker = WorkerConfig::new("127.0.0.1:9092", "w");
-        let class = [("connector.class", "fake")];
-        let properties = class.iter().chain(pairs);
-        let properties =
-            properties.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        let properties = properties(&[&[("connector.class", "fake")], pairs].concat());
         TaskSettings::read(&properties, &worker).map(|settings| settings.creation)
     }
 

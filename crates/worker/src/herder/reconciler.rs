@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::diff::{Change, Mark, changes};
-use super::files::{Declaration, Look};
-use crate::herder::Herder;
-use crate::rest::error::Refusal;
+use super::Herder;
+use super::error::Refusal;
+use crate::connectors_dir::{Change, Declaration, Look, changes};
+use crate::storage::Mark;
 
 /// How long a look at the folder may take before that is said.
 const LOOK_PATIENCE: Duration = Duration::from_secs(30);
@@ -104,23 +104,23 @@ impl Herder {
 }
 
 /// The task that follows the folder.
-pub(crate) struct Applier {
+pub(crate) struct Reconciler {
     stop: watch::Sender<bool>,
     ended: JoinHandle<()>,
 }
 
-impl Applier {
+impl Reconciler {
     /// Follows the folder that the worker is configured with, where there is one.
     pub(crate) fn start(herder: &Arc<Herder>) -> Option<Self> {
         let folder = herder.folder.path.clone()?;
         let (stop, stopped) = watch::channel(false);
-        let following = Following {
+        let reconcile_loop = ReconcileLoop {
             herder: Arc::clone(herder),
             folder,
             before: None,
             refused: BTreeMap::new(),
         };
-        Some(Self { stop, ended: tokio::spawn(following.run(stopped)) })
+        Some(Self { stop, ended: tokio::spawn(reconcile_loop.run(stopped)) })
     }
 
     /// Ends it; a change that it has begun is done.
@@ -131,7 +131,7 @@ impl Applier {
     }
 }
 
-struct Following {
+struct ReconcileLoop {
     herder: Arc<Herder>,
     folder: PathBuf,
     /// The look before; `None` before the first.
@@ -140,7 +140,7 @@ struct Following {
     refused: BTreeMap<String, (Declaration, String, Instant)>,
 }
 
-impl Following {
+impl ReconcileLoop {
     async fn run(mut self, mut stopped: watch::Receiver<bool>) {
         loop {
             let look = tokio::select! {

@@ -6,33 +6,27 @@ use highwater_connector::{
     Claim, Problem, Routing, SinkConnector, SourceConnector, SourcePartition, Topics,
 };
 
-use super::client_overrides::{WithoutEffect, without_effect};
-use super::keys;
-use super::resolved_source::{self, Parsed, Pipeline, Properties};
-use super::sink_keys::sink_keys;
-use super::task_settings::TaskSettings;
-use super::validation_pool::{Unanswered, none_free};
-use crate::WorkerConfig;
-use crate::herder::ownership;
-use crate::plugins::panic_guard;
-use crate::plugins::versions;
-use crate::plugins::{Plugin, Plugins};
-use crate::secrets::redact::Scrub;
-use crate::secrets::references::has_reference;
-use crate::storage::offset_topics;
-use crate::storage::task_configs;
-use crate::task::sink::startup::SinkPipeline;
+use super::sink_pipeline::SinkPipeline;
+use super::source_pipeline::{self, Parsed, SourcePipeline};
+use crate::config::{
+    TaskSettings, Unanswered, WithoutEffect, WorkerConfig, keys, none_free, ownership,
+    plugin_versions, sink_keys, without_effect,
+};
+use crate::plugins::{Plugin, Plugins, Properties, panic_guard};
+use crate::secrets::{Redactor, has_reference};
+
+const TASK_CLASS: &str = "task.class";
 
 /// What a run of one task needs to know.
 #[derive(Clone)]
 pub(crate) enum TaskPlan {
-    Source(Arc<Pipeline>),
+    Source(Arc<SourcePipeline>),
     Sink(Arc<SinkPipeline>),
 }
 
 impl TaskPlan {
     /// What a task of a source needs to know.
-    pub(crate) const fn source(&self) -> Option<&Arc<Pipeline>> {
+    pub(crate) const fn source(&self) -> Option<&Arc<SourcePipeline>> {
         match self {
             Self::Source(pipeline) => Some(pipeline),
             Self::Sink(_) => None,
@@ -41,7 +35,7 @@ impl TaskPlan {
 
     /// The partitions that a source's task stores its offsets under.
     pub(crate) fn partitions(&self) -> Vec<&SourcePartition> {
-        let readers = self.source().into_iter().flat_map(Pipeline::readers);
+        let readers = self.source().into_iter().flat_map(SourcePipeline::readers);
         readers.map(|reader| &reader.partition).collect()
     }
 
@@ -53,10 +47,10 @@ impl TaskPlan {
     }
 
     /// Takes what its configuration refers to out of texts.
-    pub(crate) fn scrub(&self) -> &Scrub {
+    pub(crate) fn redactor(&self) -> &Redactor {
         match self {
-            Self::Source(pipeline) => &pipeline.scrub,
-            Self::Sink(pipeline) => &pipeline.scrub,
+            Self::Source(pipeline) => &pipeline.redactor,
+            Self::Sink(pipeline) => &pipeline.redactor,
         }
     }
 
@@ -103,8 +97,8 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// One for each partition of a source; none of a sink.
-    pub(crate) fn readers(&self) -> Vec<&Arc<Pipeline>> {
-        self.tasks.iter().filter_map(TaskPlan::source).flat_map(Pipeline::readers).collect()
+    pub(crate) fn readers(&self) -> Vec<&Arc<SourcePipeline>> {
+        self.tasks.iter().filter_map(TaskPlan::source).flat_map(SourcePipeline::readers).collect()
     }
 
     /// What the tasks of a sink need to know, all of them the same; none of a source.
@@ -128,7 +122,7 @@ impl Plan {
         worker: &WorkerConfig,
     ) -> Result<Self, Vec<Problem>> {
         let plugin = class(properties, plugins)?;
-        let problems = versions::of_connector(properties, plugin.version());
+        let problems = plugin_versions::of_connector(properties, plugin.version());
         if !problems.is_empty() {
             return Err(problems);
         }
@@ -137,8 +131,8 @@ impl Plan {
             Plugin::Sink(sink) => multiply(name, properties, stored, sink, worker),
         };
         panic_guard::caught(plan).unwrap_or_else(|panic| {
-            let scrub = worker.secrets.resolve(properties).map(|resolved| resolved.scrub);
-            let panic = scrub.unwrap_or_default().text(&panic);
+            let redactor = worker.secrets.resolve(properties).map(|resolved| resolved.redactor);
+            let panic = redactor.unwrap_or_default().text(&panic);
             Err(vec![Problem::new(
                 keys::CLASS,
                 format!("checks this configuration in a way that {panic}"),
@@ -183,14 +177,14 @@ fn divide(
     connector: &Arc<dyn SourceConnector>,
     worker: &WorkerConfig,
 ) -> Result<Plan, Vec<Problem>> {
-    let Parsed { settings, config, scrub, .. } =
-        resolved_source::parse(connector.as_ref(), properties, worker)?;
+    let Parsed { settings, config, redactor, .. } =
+        source_pipeline::parse(connector.as_ref(), properties, worker)?;
     let topics = connector.topics(&config);
     let problems = connector.problems(&config);
     if !problems.is_empty() {
-        return Err(scrub.problems(problems, properties));
+        return Err(redactor.problems(problems, properties));
     }
-    let refused = |problem| Err(scrub.problems(vec![problem], properties));
+    let refused = |problem| Err(redactor.problems(vec![problem], properties));
     if matches!(&topics.routing, Routing::Shared(all) if all.iter().any(|it| it.trim().is_empty()))
     {
         return refused(Problem::new(ownership::key(&topics), "must not be empty".to_owned()));
@@ -199,21 +193,21 @@ fn divide(
         return refused(Problem::new(ownership::key(&topics), message));
     }
     let named = settings.offsets_topic.as_deref();
-    if let Some(problem) = offset_topics::problem(named, &worker.offsets_topic, &topics) {
+    if let Some(problem) = ownership::offsets_topic_problem(named, &worker.offsets_topic, &topics) {
         return refused(problem);
     }
     let divided = if stored.is_empty() {
         let divided = connector.tasks(properties, &config, settings.tasks_max);
         let divided = divided
-            .map_err(|error| vec![Problem::new("configuration:", scrub.text(&error.what))])?;
+            .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
         check_number(divided.len(), &settings)?;
         check_references(properties, &divided)?;
         divided
     } else {
-        stored.iter().map(task_configs::given).collect()
+        stored.iter().map(without_task_class).collect()
     };
     let task = |(id, task): (u32, &Properties)| {
-        Pipeline::plan(name, id, connector, task, worker).map(Arc::new)
+        SourcePipeline::plan(name, id, connector, task, worker).map(Arc::new)
     };
     let tasks: Vec<_> = (0..).zip(&divided).map(task).collect::<Result<_, _>>()?;
     check_partitions(&tasks)?;
@@ -225,7 +219,7 @@ fn divide(
         tasks: tasks.into_iter().map(TaskPlan::Source).collect(),
         stored: divided
             .into_iter()
-            .map(|task| task_configs::stored(task, connector.classes()))
+            .map(|task| with_task_class(task, connector.classes()))
             .collect(),
         without_effect: without_effect(properties, &keys::worker_keys()),
     })
@@ -244,8 +238,7 @@ fn multiply(
     let number = u32::try_from(stored.len()).ok().filter(|stored| *stored > 0);
     let number = number.unwrap_or(first.settings.tasks_max);
     let others = (1..number).map(plan).collect::<Result<Vec<_>, _>>()?;
-    let stored =
-        vec![task_configs::stored(properties.clone(), connector.classes()); number as usize];
+    let stored = vec![with_task_class(properties.clone(), connector.classes()); number as usize];
     Ok(Plan {
         name: name.to_owned(),
         topics: None,
@@ -255,6 +248,23 @@ fn multiply(
         stored,
         without_effect: without_effect(properties, &[keys::worker_keys(), sink_keys()].concat()),
     })
+}
+
+/// A task's configuration as it is stored: with the task's class, as Kafka Connect's connectors name
+/// it beside their own. A worker of Kafka Connect that comes after this one reads it.
+fn with_task_class(mut properties: Properties, classes: &[&str]) -> Properties {
+    if let Some(class) = classes.first() {
+        let stem = class.strip_suffix("Connector").unwrap_or(class);
+        properties.insert(TASK_CLASS.to_owned(), format!("{stem}Task"));
+    }
+    properties
+}
+
+/// The same as the connector gave it.
+fn without_task_class(stored: &Properties) -> Properties {
+    let mut properties = stored.clone();
+    properties.remove(TASK_CLASS);
+    properties
 }
 
 fn check_number(tasks: usize, settings: &TaskSettings) -> Result<(), Vec<Problem>> {
@@ -290,8 +300,9 @@ fn check_references(given: &Properties, divided: &[Properties]) -> Result<(), Ve
 }
 
 /// Two tasks would overwrite each other's offsets.
-fn check_partitions(tasks: &[Arc<Pipeline>]) -> Result<(), Vec<Problem>> {
-    let all: Vec<_> = tasks.iter().flat_map(Pipeline::readers).map(|it| &it.partition).collect();
+fn check_partitions(tasks: &[Arc<SourcePipeline>]) -> Result<(), Vec<Problem>> {
+    let all: Vec<_> =
+        tasks.iter().flat_map(SourcePipeline::readers).map(|it| &it.partition).collect();
     if all.iter().enumerate().any(|(at, partition)| all[..at].contains(partition)) {
         let message = "leads to two tasks with the same offset partition".to_owned();
         return Err(vec![Problem::new("configuration:", message)]);
@@ -310,4 +321,18 @@ fn class<'a>(properties: &Properties, plugins: &'a Plugins) -> Result<&'a Plugin
             format!("is {class}, which is not known here; known: {known}"),
         )]
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::properties;
+
+    #[test]
+    fn a_stored_task_has_the_class_beside_its_connectors() {
+        let stored =
+            with_task_class(properties(&[("file", "a")]), &["org.example.FileConnector", "File"]);
+        assert_eq!(stored["task.class"], "org.example.FileTask");
+        assert_eq!(stored["file"], "a");
+    }
 }

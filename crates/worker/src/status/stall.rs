@@ -13,15 +13,15 @@ const NOTHING: i64 = i64::MIN;
 
 /// Since when records wait of which the log has taken none, in milliseconds.
 #[derive(Clone, Debug)]
-pub(crate) struct Pulse(Arc<AtomicI64>);
+pub(crate) struct StallDetector(Arc<AtomicI64>);
 
-impl Default for Pulse {
+impl Default for StallDetector {
     fn default() -> Self {
         Self(Arc::new(AtomicI64::new(NOTHING)))
     }
 }
 
-impl Pulse {
+impl StallDetector {
     /// Something was sent.
     pub(crate) fn sent(&self) {
         // One that waits longer stays the one that counts.
@@ -50,17 +50,17 @@ mod tests {
 
     #[test]
     fn silence_is_told_once_it_lasts_and_ends_with_the_next_record() {
-        let pulse = Pulse::default();
+        let stall = StallDetector::default();
         let later = Timestamp::now() + SignedDuration::from_secs(60);
-        assert_eq!(pulse.silence(later), None, "nothing waits");
-        pulse.sent();
-        assert_eq!(pulse.silence(Timestamp::now()), None, "it is soon");
-        pulse.sent();
-        let said = pulse.silence(later).unwrap();
+        assert_eq!(stall.silence(later), None, "nothing waits");
+        stall.sent();
+        assert_eq!(stall.silence(Timestamp::now()), None, "it is soon");
+        stall.sent();
+        let said = stall.silence(later).unwrap();
         assert!(said.starts_with("the log has taken nothing since 2"), "{said}");
-        pulse.taken(true);
-        assert!(pulse.silence(later).is_some(), "more waits");
-        pulse.taken(false);
-        assert_eq!(pulse.silence(later), None);
+        stall.taken(true);
+        assert!(stall.silence(later).is_some(), "more waits");
+        stall.taken(false);
+        assert_eq!(stall.silence(later), None);
     }
 }

@@ -1,23 +1,23 @@
 //! Looks now and then at what a source keeps for a connector that does not run.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use highwater_connector::{ConnectorError, ErrorKind, Hold};
+use highwater_connector::{ConnectorError, Hold};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::WorkerConfig;
-use crate::config::resolved_source::Pipeline;
-use crate::task::status::{Held, Status};
+use crate::config::WorkerConfig;
+use crate::plan::SourcePipeline;
+use crate::plugins::silent;
+use crate::status::{Held, Status};
 
 /// How often, and how long an answer may take.
 #[derive(Clone, Debug)]
-pub(crate) struct Looking {
+pub(crate) struct RetentionProbe {
     worker: WorkerConfig,
 }
 
-impl Looking {
+impl RetentionProbe {
     pub(crate) fn new(worker: &WorkerConfig) -> Self {
         Self { worker: worker.clone() }
     }
@@ -26,7 +26,7 @@ impl Looking {
     /// run leads to no source.
     pub(crate) async fn on(
         self,
-        pipeline: Option<Arc<Pipeline>>,
+        pipeline: Option<Arc<SourcePipeline>>,
         status: watch::Sender<Status>,
     ) -> std::convert::Infallible {
         let Some(pipeline) = pipeline else { return std::future::pending().await };
@@ -37,22 +37,13 @@ impl Looking {
         }
     }
 
-    async fn ask(&self, pipeline: &Arc<Pipeline>) -> Result<Option<Hold>, ConnectorError> {
+    async fn ask(&self, pipeline: &Arc<SourcePipeline>) -> Result<Option<Hold>, ConnectorError> {
         let limit = self.worker.source_timeout;
         let pipeline = pipeline.fresh(&self.worker).await?;
-        let asked = pipeline.scrubbed(pipeline.connector.hold(&pipeline.config));
+        let asked = pipeline.redacted(pipeline.connector.hold(&pipeline.config));
         match timeout(limit, asked).await {
             Ok(hold) => Ok(hold?.map(|hold| hold.of(&pipeline.name))),
             Err(_) => Err(silent("what it keeps", limit)),
         }
-    }
-}
-
-/// The source did not answer in time.
-pub(crate) fn silent(about: &str, timeout: Duration) -> ConnectorError {
-    let what = format!("the source did not answer within {timeout:?} about {about}");
-    ConnectorError {
-        remedy: "see that the source runs and can be reached from here, then ask again".to_owned(),
-        ..ConnectorError::again("SOURCE_SILENT", ErrorKind::Source, what)
     }
 }

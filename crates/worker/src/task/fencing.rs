@@ -9,22 +9,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_kafka::{Admin, Journal, KafkaError, OutgoingRecord};
+use highwater_kafka::{Admin, Journal, KafkaError};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::distributed::assignment::Work;
-use crate::distributed::local_assignment::Standing;
-use crate::storage::clients::log_error;
-use crate::storage::config_store::ConfigState;
-use crate::storage::record::record;
-use crate::task::runner::Shared;
-use crate::task::source::exactly_once::transactional_id;
-
-/// How the keys of these records begin.
-pub(crate) const FENCING: &str = "tasks-fencing-";
+use crate::config::transactional_id;
+use crate::distributed::{LocalAssignment, Work};
+use crate::storage::{ConfigState, log_error, put_fencing};
 
 /// How long a task waits for the worker that has the connector to fence those before it.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,7 +29,7 @@ pub(crate) struct Fences {
     topic: String,
     group: String,
     configs: watch::Receiver<ConfigState>,
-    standing: watch::Receiver<Standing>,
+    assignment: watch::Receiver<LocalAssignment>,
     /// One at a time of each connector, as long as anybody has it or waits for it.
     turns: Mutex<BTreeMap<String, Weak<Turn>>>,
 }
@@ -47,10 +39,10 @@ impl Fences {
         topic: &str,
         group: &str,
         configs: watch::Receiver<ConfigState>,
-        standing: watch::Receiver<Standing>,
+        assignment: watch::Receiver<LocalAssignment>,
     ) -> Self {
         let (topic, group) = (topic.to_owned(), group.to_owned());
-        Self { topic, group, configs, standing, turns: Mutex::default() }
+        Self { topic, group, configs, assignment, turns: Mutex::default() }
     }
 
     /// Returns once the tasks before the present ones are fenced.
@@ -61,19 +53,20 @@ impl Fences {
     pub(crate) async fn pass(
         &self,
         connector: &str,
-        shared: &Shared,
+        admin: &Admin,
+        journal: &Journal,
     ) -> Result<(), ConnectorError> {
         let turn = self.turn(connector).lock_owned().await;
-        if !self.is_due(connector) {
+        if !self.configs.borrow().is_fence_due(connector) {
             return Ok(());
         }
         let own = Work::Connector(connector.to_owned());
         // Kept until what was said is read back: who came next would else fence once more, and with it
         // tasks of other workers, which have read it already.
-        let _turn = if self.standing.borrow().has(&own) {
-            let fenced =
-                self.fence_and_say(connector, &shared.cluster.admin, &shared.journal).await;
-            fenced.map_err(|error| log_error(&error))?;
+        let _turn = if self.assignment.borrow().has(&own) {
+            self.fence_and_say(connector, admin, journal)
+                .await
+                .map_err(|error| log_error(&error))?;
             Some(turn)
         } else {
             // Another worker's fence may need a turn that waits for one of ours.
@@ -99,10 +92,6 @@ impl Fences {
         turn
     }
 
-    fn is_due(&self, connector: &str) -> bool {
-        self.configs.borrow().is_fence_due(connector)
-    }
-
     async fn fence_and_say(
         &self,
         connector: &str,
@@ -110,9 +99,8 @@ impl Fences {
         journal: &Journal,
     ) -> Result<(), KafkaError> {
         self.fence(connector, admin).await?;
-        let tasks =
-            self.configs.borrow().tasks(connector).committed().map_or(0, |tasks| tasks.len());
-        journal.write(vec![put(&self.topic, connector, tasks)]).await
+        let tasks = self.configs.borrow().task_count(connector);
+        journal.write(vec![put_fencing(&self.topic, connector, tasks)]).await
     }
 
     /// Fences all tasks that a connector had.
@@ -136,27 +124,17 @@ pub(crate) fn not_fenced(connector: &str) -> ConnectorError {
     ConnectorError::again("TASKS_NOT_FENCED", ErrorKind::Log, what)
 }
 
-/// Most tasks that a record is believed: more would be asked for one by one.
-const MOST_TASKS: u64 = 10_000;
-
-/// The number of tasks that a record of the topic says.
-pub(crate) fn tasks_of(value: &Value) -> Option<u32> {
-    let tasks = value.get("task-count")?.as_u64()?;
-    u32::try_from(tasks.min(MOST_TASKS)).ok()
-}
-
-fn put(topic: &str, connector: &str, tasks: usize) -> OutgoingRecord {
-    record(topic, &format!("{FENCING}{connector}"), Some(&json!({ "task-count": tasks })))
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::storage::config_records::tasks_of;
 
     #[test]
     fn a_fence_waits_for_those_of_its_own_connector_alone() {
-        let (configs, standing) = (watch::Sender::default(), watch::Sender::default());
-        let fences = Fences::new("c", "g", configs.subscribe(), standing.subscribe());
+        let (configs, assignment) = (watch::Sender::default(), watch::Sender::default());
+        let fences = Fences::new("c", "g", configs.subscribe(), assignment.subscribe());
         let turn = |connector: &str| fences.turn(connector).try_lock_owned();
         let first = turn("a").unwrap();
         assert!(turn("a").is_err());
@@ -172,7 +150,7 @@ mod tests {
 
     #[test]
     fn the_record_is_kafka_connects() {
-        let record = put("configs", "shop", 3);
+        let record = put_fencing("configs", "shop", 3);
         assert_eq!(record.key.as_deref(), Some(&b"tasks-fencing-shop"[..]));
         assert_eq!(record.value.as_deref(), Some(&br#"{"task-count":3}"#[..]));
         assert_eq!(tasks_of(&json!({ "task-count": 3 })), Some(3));

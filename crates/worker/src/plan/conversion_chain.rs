@@ -9,13 +9,11 @@ use highwater_data::{Converter, DataError, Role, unknown_options};
 use highwater_kafka::OutgoingRecord;
 use highwater_transforms::{Chain, Record, TransformError};
 
-use super::error_tolerance::Stage;
-use crate::config::converter_keys::{converter_key, converter_options};
-use crate::config::resolved_source::Properties;
-use crate::plugins::kinds;
-use crate::plugins::versions;
-use crate::secrets::redact::Scrub;
-use crate::settings::{ConverterSetting, DefaultConverters};
+use crate::config::{
+    ConverterSetting, DefaultConverters, Stage, converter_key, converter_options, plugin_versions,
+};
+use crate::plugins::{Properties, kinds};
+use crate::secrets::Redactor;
 
 /// What failed with a record, and how.
 #[derive(Debug)]
@@ -33,17 +31,17 @@ struct Placed {
     converter: Converter,
 }
 
-/// See the module's text. Not printed for debugging: there may be secrets among the options.
-pub(crate) struct RecordPath {
+/// A connector's converters and transforms. It has no `Debug`, because options can be secrets.
+pub(crate) struct ConversionChain {
     key: Placed,
     value: Placed,
     header: Placed,
     chain: Chain,
     /// Takes what the configuration refers to out of what is said of a failure.
-    scrub: Scrub,
+    redactor: Redactor,
 }
 
-impl RecordPath {
+impl ConversionChain {
     /// The path that a connector's properties name; where they name no converter, the worker's is
     /// taken with its own options, as Kafka Connect does.
     ///
@@ -52,9 +50,9 @@ impl RecordPath {
     pub(crate) fn new(
         properties: &Properties,
         defaults: &DefaultConverters,
-        scrub: &Scrub,
+        redactor: &Redactor,
     ) -> Result<Self, Vec<Problem>> {
-        let mut problems = versions::of_parts(properties);
+        let mut problems = plugin_versions::of_parts(properties);
         problems.extend(misspelt(properties));
         let is_wrong = !problems.is_empty();
         let mut keep = |found: Vec<Problem>| problems.extend(found);
@@ -65,7 +63,7 @@ impl RecordPath {
         let chain = Chain::new(properties).map_err(&mut keep).ok();
         match (key, value, header, chain) {
             (Some(key), Some(value), Some(header), Some(chain)) if !is_wrong => {
-                Ok(Self { key, value, header, chain, scrub: scrub.clone() })
+                Ok(Self { key, value, header, chain, redactor: redactor.clone() })
             }
             _ => Err(problems),
         }
@@ -81,22 +79,22 @@ impl RecordPath {
         if self.chain.is_empty() {
             return Ok(Some(record));
         }
-        self.chain.apply(record).map_err(|failed| self.scrubbed(not_transformed(failed)))
+        self.chain.apply(record).map_err(|failed| self.redacted(not_transformed(failed)))
     }
 
-    fn scrubbed(&self, mut failure: Box<Failure>) -> Box<Failure> {
-        failure.error = self.scrub.error(failure.error);
+    fn redacted(&self, mut failure: Box<Failure>) -> Box<Failure> {
+        failure.error = self.redactor.error(failure.error);
         failure
     }
 
     /// The values of a record of the log.
     pub(crate) async fn read(&self, record: &LogRecord) -> Result<Record, Box<Failure>> {
-        self.values(record).await.map_err(|failure| self.scrubbed(failure))
+        self.values(record).await.map_err(|failure| self.redacted(failure))
     }
 
     /// The bytes of a record for the log.
     pub(crate) async fn write(&self, record: &Record) -> Result<OutgoingRecord, Box<Failure>> {
-        self.bytes(record).await.map_err(|failure| self.scrubbed(failure))
+        self.bytes(record).await.map_err(|failure| self.redacted(failure))
     }
 
     async fn values(&self, record: &LogRecord) -> Result<Record, Box<Failure>> {
@@ -262,11 +260,14 @@ mod tests {
     use highwater_connector::{TopicPartition, Value};
 
     use super::*;
+    use crate::test_support::properties;
 
-    fn path(pairs: &[(&str, &str)]) -> Result<RecordPath, Vec<Problem>> {
-        let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        let properties = pairs.iter().map(pair).collect();
-        RecordPath::new(&properties, &DefaultConverters::default(), &Scrub::default())
+    fn conversion(pairs: &[(&str, &str)]) -> Result<ConversionChain, Vec<Problem>> {
+        ConversionChain::new(
+            &properties(pairs),
+            &DefaultConverters::default(),
+            &Redactor::default(),
+        )
     }
 
     fn record(value: &'static [u8]) -> LogRecord {
@@ -283,19 +284,20 @@ mod tests {
     #[tokio::test]
     async fn without_a_word_the_workers_converters_count_with_their_own_options() {
         // As in Kafka Connect, options without a class of the connector's own count for nothing.
-        let path = path(&[("value.converter.schemas.enable", "false")]).unwrap();
+        let conversion = conversion(&[("value.converter.schemas.enable", "false")]).unwrap();
         let enveloped = record(br#"{"schema":{"type":"string"},"payload":"a"}"#);
-        let read = path.read(&enveloped).await.unwrap();
+        let read = conversion.read(&enveloped).await.unwrap();
         assert_eq!((&read.value.value, read.offset), (&Value::text("a"), Some(17)));
         assert_eq!(read.headers[0].value.value, Value::Int8(7));
-        let failure = path.read(&record(b"\"a\"")).await.unwrap_err();
+        let failure = conversion.read(&record(b"\"a\"")).await.unwrap_err();
         assert_eq!(failure.stage, Stage::ValueConverter);
         assert!(failure.error.what.contains("value of record orders-2@17"), "{}", failure.error);
     }
 
     #[tokio::test]
     async fn a_record_is_written_with_its_headers() {
-        let path = path(&[("value.converter", "String"), ("key.converter", "Long")]).unwrap();
+        let conversion =
+            conversion(&[("value.converter", "String"), ("key.converter", "Long")]).unwrap();
         let value = SchemaAndValue::schemaless(Value::text("v"));
         let header = |value| Header { name: "h".into(), value: SchemaAndValue::schemaless(value) };
         let whole = Record {
@@ -304,12 +306,12 @@ mod tests {
             headers: vec![header(Value::text("x"))],
             ..Record::new("t")
         };
-        let written = path.write(&whole).await.unwrap();
+        let written = conversion.write(&whole).await.unwrap();
         assert_eq!(written.value.as_deref(), Some(&b"v"[..]));
         assert_eq!(written.key.as_deref(), Some(&1_i64.to_be_bytes()[..]));
         assert_eq!(written.headers, [("h".into(), Bytes::from("x"))]);
         let unfit = Record { headers: vec![header(Value::Null)], ..whole };
-        let failure = path.write(&unfit).await.unwrap_err();
+        let failure = conversion.write(&unfit).await.unwrap_err();
         assert_eq!(failure.stage, Stage::HeaderConverter);
     }
 
@@ -333,7 +335,7 @@ mod tests {
             (&[("transforms.x.type", "Filter")], "transforms.x.type"),
             (&[("predicates.p.type", "RecordIsTombstone")], "predicates.p.type"),
         ] {
-            let problems = path(pairs).err().unwrap();
+            let problems = conversion(pairs).err().unwrap();
             assert_eq!(problems[0].key, key, "{problems:?}");
         }
     }

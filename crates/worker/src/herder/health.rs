@@ -9,12 +9,10 @@ use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::task_metrics::TaskMeter;
-use crate::distributed::assignment::Work;
-use crate::distributed::local_assignment::Standing;
-use crate::distributed::remote_status::{Elsewhere, Whereabouts};
-use crate::herder::Herder;
-use crate::task::status::{State, Status};
+use super::Herder;
+use crate::distributed::{LocalAssignment, Work};
+use crate::status::{RemoteStatus, State, Status, Whereabouts};
+use crate::telemetry::TaskMetrics;
 
 /// How long an answer of the log counts: whoever asks more often costs it nothing.
 const FRESH: Duration = Duration::from_secs(1);
@@ -68,13 +66,15 @@ pub(crate) async fn look(herder: &Herder) -> Health {
         turn.map(drop).map_err(|_| format!("a change of a connector has gone on for {seconds} s"))
     };
     let log = async {
-        let asked = timeout(limit, herder.shared.probe.ask(herder, limit)).await;
+        let asked = timeout(limit, herder.probe.ask(herder, limit)).await;
         asked.unwrap_or_else(|_| Err("the log does not answer".to_owned()))
     };
     let (turn, log) = tokio::join!(turn, log);
-    let share = match *herder.standing() {
-        Standing::Out => Err(format!("group {} has given it no share", herder.config.group_id)),
-        Standing::Alone | Standing::In(_) => Ok(()),
+    let share = match *herder.assignment() {
+        LocalAssignment::Out => {
+            Err(format!("group {} has given it no share", herder.config.group_id))
+        }
+        LocalAssignment::Alone | LocalAssignment::In(_) => Ok(()),
     };
     let failures: Vec<String> = [turn, log, share].into_iter().filter_map(Result::err).collect();
     if failures.is_empty() { Health::Healthy } else { Health::Stuck(failures.join("; ")) }
@@ -84,8 +84,8 @@ pub(crate) async fn look(herder: &Herder) -> Health {
 pub(crate) fn tasks(herder: &Herder) -> Value {
     let mut tasks = own_tasks(herder);
     tasks["worker_id"] = json!(herder.config.worker_id);
-    if !matches!(*herder.standing(), Standing::Alone) {
-        tasks["others"] = others(&elsewhere(herder));
+    if !matches!(*herder.assignment(), LocalAssignment::Alone) {
+        tasks["others"] = others(&remote(herder));
     }
     tasks
 }
@@ -116,14 +116,14 @@ fn own_tasks(herder: &Herder) -> Value {
 }
 
 /// The tasks of connectors that are there which this worker does not run.
-fn elsewhere(herder: &Herder) -> Vec<(String, u32, Elsewhere)> {
+fn remote(herder: &Herder) -> Vec<(String, u32, RemoteStatus)> {
     let configs = herder.configs();
-    let (standing, book) = (herder.standing(), herder.shared.statuses.borrow());
+    let (assignment, book) = (herder.assignment(), herder.shared.statuses.borrow());
     let tasks = book.iter().filter_map(|(part, said)| match part {
-        Work::Task(name, id) if !standing.has(part) => {
+        Work::Task(name, id) if !assignment.has(part) => {
             configs.properties(name)?;
-            let worker = standing.whereabouts(&said.worker_id);
-            Some((name.clone(), *id, Elsewhere { said: said.clone(), worker }))
+            let worker = assignment.whereabouts(&said.worker_id);
+            Some((name.clone(), *id, RemoteStatus { said: said.clone(), worker }))
         }
         Work::Task(..) | Work::Connector(_) => None,
     });
@@ -131,7 +131,7 @@ fn elsewhere(herder: &Herder) -> Vec<(String, u32, Elsewhere)> {
 }
 
 /// Tasks of others: how many in each state, which have failed, and whose worker is gone.
-fn others(tasks: &[(String, u32, Elsewhere)]) -> Value {
+fn others(tasks: &[(String, u32, RemoteStatus)]) -> Value {
     let (mut counts, mut failed, mut gone) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (name, id, part) in tasks {
         let state = part.said.state;
@@ -151,7 +151,7 @@ fn others(tasks: &[(String, u32, Elsewhere)]) -> Value {
 }
 
 /// Why a task that is said to run does not move.
-pub(crate) fn stands(status: &Status, meter: &TaskMeter, now: Timestamp) -> Option<String> {
+pub(crate) fn stands(status: &Status, meter: &TaskMetrics, now: Timestamp) -> Option<String> {
     if status.state != State::Running {
         return None;
     }
@@ -170,17 +170,17 @@ pub(crate) fn stands(status: &Status, meter: &TaskMeter, now: Timestamp) -> Opti
             status.activity
         ))
     };
-    status.pulse.silence(now).or_else(refused).or_else(turned)
+    status.stall.silence(now).or_else(refused).or_else(turned)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::status_store::StoredStatus;
+    use crate::status::StoredStatus;
 
     #[test]
     fn tasks_of_others_are_counted_by_what_their_workers_say_while_these_are_there() {
-        let part = |state, worker| Elsewhere {
+        let part = |state, worker| RemoteStatus {
             said: StoredStatus {
                 state,
                 trace: (state == State::Failed).then(|| "odd".to_owned()),
@@ -207,7 +207,7 @@ mod tests {
     fn a_task_stands_still_once_its_loop_or_its_sink_does_for_long() {
         let mut status = Status::unassigned();
         status.enter(State::Running, None, "Reads");
-        let (meter, now) = (TaskMeter::default(), Timestamp::now());
+        let (meter, now) = (TaskMetrics::default(), Timestamp::now());
         let ago = |seconds: i64| Some(now.as_millisecond() - seconds * 1_000);
         assert_eq!(stands(&status, &meter, now), None, "it has not turned yet");
         meter.turned.set(ago(29));

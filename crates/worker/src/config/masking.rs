@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 
 use highwater_connector::{KeyType, Problem};
 
-use super::references::is_reference;
-use crate::config::client_overrides;
-use crate::config::converter_keys::{is_password_of_converter, option_of_part};
+use super::client_overrides;
+use super::converter_keys::{is_password_of_converter, option_of_part};
 use crate::plugins::Plugin;
-
-/// What is shown in place of a password.
-pub(crate) const MASK: &str = "********";
+use crate::secrets::{MASK, is_reference};
 
 /// Parts of key names that are taken for passwords where the key is not known: that of a class which is
 /// not here, or a mistyped one.
@@ -101,31 +98,28 @@ pub(crate) fn unmask(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    }
+    use crate::test_support::properties;
 
     #[test]
     fn a_mask_sent_back_keeps_the_stored_secret() {
-        let stored = map(&[("database.password", "s3cret"), ("host", "a")]);
+        let stored = properties(&[("database.password", "s3cret"), ("host", "a")]);
         let mut given = masked(None, &stored);
         assert_eq!(given["database.password"], MASK);
         given.insert("host".to_owned(), "b".to_owned());
         unmask(None, &mut given, Some(&stored)).unwrap();
-        assert_eq!(given, map(&[("database.password", "s3cret"), ("host", "b")]));
+        assert_eq!(given, properties(&[("database.password", "s3cret"), ("host", "b")]));
     }
 
     #[test]
     fn a_mask_without_a_stored_secret_is_refused() {
-        let mut given = map(&[("database.password", MASK)]);
+        let mut given = properties(&[("database.password", MASK)]);
         let problems = unmask(None, &mut given, None).unwrap_err();
         assert_eq!(problems[0].key, "database.password");
     }
 
     #[test]
     fn a_reference_is_shown_and_no_literal() {
-        let stored = map(&[
+        let stored = properties(&[
             ("database.password", "${env:PGPASSWORD}"),
             ("api.token", "${vault:a:b}"),
             ("a.secret", "s3cret${env:A}"),
@@ -146,7 +140,7 @@ mod tests {
             "value.converter.schema.registry.ssl.keystore.password",
             "transforms.a.vault.token",
         ] {
-            assert_eq!(masked(None, &map(&[(key, "s3cret")]))[key], MASK, "{key}");
+            assert_eq!(masked(None, &properties(&[(key, "s3cret")]))[key], MASK, "{key}");
         }
         for key in [
             "producer.override.acks",
@@ -154,14 +148,14 @@ mod tests {
             "transforms.token.type",
             "value.converter.basic.auth.credentials.source",
         ] {
-            assert_eq!(masked(None, &map(&[(key, "shown")]))[key], "shown", "{key}");
+            assert_eq!(masked(None, &properties(&[(key, "shown")]))[key], "shown", "{key}");
         }
     }
 
     #[test]
     fn a_new_secret_replaces_the_stored_one() {
-        let stored = map(&[("api.token", "old")]);
-        let mut given = map(&[("api.token", "new")]);
+        let stored = properties(&[("api.token", "old")]);
+        let mut given = properties(&[("api.token", "new")]);
         unmask(None, &mut given, Some(&stored)).unwrap();
         assert_eq!(given["api.token"], "new");
     }

@@ -6,10 +6,8 @@ use std::sync::Arc;
 use highwater_connector::ConnectorError;
 use highwater_kafka::Admin;
 
-use crate::storage::active_topics::UsedTopics;
-use crate::storage::clients::log_error;
-use crate::topics;
-use crate::topics::creation::TopicCreation;
+use crate::config::{TopicCreation, ownership};
+use crate::storage::{UsedTopics, log_error, topics};
 
 /// What is to be known of a topic before it is written to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -67,7 +65,7 @@ impl TaskTopics {
             return Ok(*facts);
         }
         let Some((admin, creation)) = &self.tables else { return Ok(TopicFacts::default()) };
-        if topics::is_internal(topic) || self.forbidden.iter().any(|own| **own == **topic) {
+        if ownership::is_internal(topic) || self.forbidden.iter().any(|own| **own == **topic) {
             return Err(topics::own(topic));
         }
         topics::ensure_table(admin, topic, creation.of(topic)).await?;

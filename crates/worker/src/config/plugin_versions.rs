@@ -2,9 +2,8 @@
 
 use highwater_connector::Problem;
 
-use super::kinds::VERSION;
-use crate::config::keys;
-use crate::config::resolved_source::Properties;
+use super::keys;
+use crate::plugins::{Properties, VERSION};
 
 const SUFFIX: &str = ".plugin.version";
 

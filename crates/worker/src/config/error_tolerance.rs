@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::{Config, ConnectorError, Retry};
 
-use super::backoff::Backoff;
-use crate::config::converter_keys::ErrorSettings;
-use crate::config::task_settings::TaskSettings;
+use super::keys;
+use super::retry_policy::RetryPolicy;
 
 /// What was being done with a record, under Kafka Connect's names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,34 +46,29 @@ pub(crate) enum Verdict {
 }
 
 /// The `errors.` settings of a connector.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Tolerance {
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ErrorTolerance {
     /// `errors.tolerance` is `all`.
     pub(crate) skips: bool,
     /// `errors.retry.timeout` and `errors.retry.delay.max.ms`.
-    pub(crate) backoff: Backoff,
+    pub(crate) retry: RetryPolicy,
     /// `errors.log.enable`.
     pub(crate) logs: bool,
     /// `errors.log.include.messages`: where the record lay stands in the line, too.
     pub(crate) logs_records: bool,
 }
 
-/// The `errors.deadletterqueue.` settings of a sink.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct DeadLetterSettings {
-    /// `topic.name`.
-    pub(crate) topic: String,
-    /// `topic.replication.factor`.
-    pub(crate) replication: i16,
-    /// `context.headers.enable`.
-    pub(crate) headers: bool,
-}
-
-impl Tolerance {
-    /// What a task's settings say.
-    pub(crate) const fn of(settings: &TaskSettings) -> Self {
-        let ErrorSettings { skips, logs, logs_records } = settings.errors;
-        Self { skips, backoff: settings.backoff, logs, logs_records }
+impl ErrorTolerance {
+    /// Reads the settings from a connector's worker keys.
+    pub(crate) fn of(config: &Config) -> Self {
+        let give_up_after =
+            (config.int(keys::RETRY_TIMEOUT) >= 0).then(|| config.millis(keys::RETRY_TIMEOUT));
+        Self {
+            skips: config.text(keys::TOLERANCE) == "all",
+            retry: RetryPolicy { cap: config.millis(keys::RETRY_DELAY_MAX), give_up_after },
+            logs: config.flag(keys::LOG),
+            logs_records: config.flag(keys::LOG_RECORDS),
+        }
     }
 
     /// What to do when an operation fails at attempt number `attempt` (from 1), `failing_for` after it
@@ -88,13 +82,13 @@ impl Tolerance {
         chance: f64,
     ) -> Verdict {
         let passing = error.retry == Retry::Backoff;
-        if passing && let Some(delay) = self.backoff.delay(attempt, failing_for, chance) {
+        if passing && let Some(delay) = self.retry.delay(attempt, failing_for, chance) {
             return Verdict::Again(delay);
         }
         if self.skips && stage.is_of_the_record() { Verdict::Skip } else { Verdict::Stop }
     }
 
-    /// What to do about a record that a sink reports.
+    /// Decides about a record that a sink reports as bad.
     pub(crate) const fn judge_report(&self) -> Verdict {
         if self.skips { Verdict::Skip } else { Verdict::Stop }
     }
@@ -117,9 +111,9 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn tolerance(skips: bool, give_up_after: Option<Duration>) -> Tolerance {
-        let backoff = Backoff { cap: SECOND, give_up_after };
-        Tolerance { skips, backoff, logs: false, logs_records: false }
+    fn tolerance(skips: bool, give_up_after: Option<Duration>) -> ErrorTolerance {
+        let retry = RetryPolicy { cap: SECOND, give_up_after };
+        ErrorTolerance { skips, retry, logs: false, logs_records: false }
     }
 
     fn passing() -> ConnectorError {
@@ -145,7 +139,8 @@ mod tests {
             (Stage::ValueConverter, passing(), SECOND, Verdict::Stop, Verdict::Skip),
             (Stage::TaskPut, passing(), SECOND, Verdict::Stop, Verdict::Stop),
         ] {
-            let judge = |tolerance: &Tolerance| tolerance.judge(stage, &error, 1, failing_for, 1.0);
+            let judge =
+                |tolerance: &ErrorTolerance| tolerance.judge(stage, &error, 1, failing_for, 1.0);
             assert_eq!(judge(&none), with_none, "none: {stage:?} {error} {failing_for:?}");
             assert_eq!(judge(&all), with_all, "all: {stage:?} {error} {failing_for:?}");
         }

@@ -3,12 +3,25 @@
 use highwater_connector::{Finding, Severity};
 use serde_json::{Map, Value, json};
 
-use crate::doctor::connectors::NOT_RUNNING;
-use crate::doctor::impact::Undone;
-use crate::secrets::redact::Scrub;
-use crate::storage::status_store::StoredStatus;
-use crate::storage::trace::{self, Told};
-use crate::task::status::State;
+use super::impact::Impact;
+use super::state::{State, status_json};
+use super::trace::{self, Told};
+use crate::secrets::Redactor;
+
+/// Code of a connector that is paused or stopped.
+pub(crate) const NOT_RUNNING: &str = "CONNECTOR_NOT_RUNNING";
+
+/// What the topic says of a part.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct StoredStatus {
+    pub(crate) state: State,
+    pub(crate) trace: Option<String>,
+    /// Who said so.
+    pub(crate) worker_id: String,
+    /// Generation of its group.
+    pub(crate) generation: i64,
+    pub(crate) version: Option<String>,
+}
 
 /// Where another worker is.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,9 +34,9 @@ pub(crate) enum Whereabouts {
     Unknown,
 }
 
-/// A part of another worker.
+/// The status of a connector or task that another worker runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Elsewhere {
+pub(crate) struct RemoteStatus {
     /// What was said of it last.
     pub(crate) said: StoredStatus,
     /// Where who said it is.
@@ -33,21 +46,15 @@ pub(crate) struct Elsewhere {
 /// Of a part that has said no more than its state.
 const KNOWN_THERE: &str = "What it does is known to its worker";
 
-impl Elsewhere {
+impl RemoteStatus {
     /// What Kafka Connect shows of it, and ours.
     pub(crate) fn json(&self) -> Map<String, Value> {
         let StoredStatus { state, trace, worker_id, version, .. } = &self.said;
-        let mut object = Map::new();
-        object.insert("state".to_owned(), json!(state.name()));
-        object.insert("worker_id".to_owned(), json!(worker_id));
-        object.extend(trace.as_ref().map(|trace| ("trace".to_owned(), json!(trace))));
-        object.extend(version.as_ref().map(|version| ("version".to_owned(), json!(version))));
         let mut ours = json!({ "activity": self.activity() });
         if let Some(told) = self.told() {
             ours["error"] = told.json();
         }
-        object.insert("highwater".to_owned(), ours);
-        object
+        status_json(*state, worker_id, trace.as_deref(), version.as_deref(), ours)
     }
 
     /// The error that its worker has told.
@@ -78,35 +85,40 @@ impl Elsewhere {
         }
     }
 
-    /// What an operator should know of it. `scrub` takes the connector's secrets out of what a worker
+    /// What an operator should know of it. `redactor` takes the connector's secrets out of what a worker
     /// wrote that does not do so itself.
-    pub(crate) fn finding(&self, group: &str, scrub: &Scrub, undone: Undone) -> Option<Finding> {
+    pub(crate) fn finding(
+        &self,
+        group: &str,
+        redactor: &Redactor,
+        impact: Impact,
+    ) -> Option<Finding> {
         let StoredStatus { state, worker_id, .. } = &self.said;
         if self.worker == Whereabouts::Gone {
-            return Some(self.gone(group, scrub));
+            return Some(self.gone(group, redactor));
         }
-        let told = self.told().unwrap_or_else(|| self.untold(scrub));
+        let told = self.told().unwrap_or_else(|| self.untold(redactor));
         let Told { code, what, kept, remedy } = told;
         match state {
             State::Failed => Some(Finding::new(
                 Severity::Error,
                 code,
                 format!("on {worker_id}: {what}"),
-                format!("{}; kept: {kept}", undone.failed),
+                format!("{}; kept: {kept}", impact.failed),
                 remedy,
             )),
             State::Restarting => Some(Finding::new(
                 Severity::Warning,
                 code,
                 format!("on {worker_id} it is tried again: {what}"),
-                undone.retried,
+                impact.retried,
                 remedy,
             )),
             State::Paused | State::Stopped => Some(Finding::new(
                 Severity::Warning,
                 NOT_RUNNING,
                 format!("it is {}, as {worker_id} has said", state.name().to_lowercase()),
-                undone.at_rest,
+                impact.at_rest,
                 format!("highwater connector resume {}", highwater_connector::CONNECTOR_NAME),
             )),
             State::Unassigned | State::Running => None,
@@ -114,11 +126,11 @@ impl Elsewhere {
     }
 
     /// An error without the parts that ours have.
-    fn untold(&self, scrub: &Scrub) -> Told {
+    fn untold(&self, redactor: &Redactor) -> Told {
         let headline = self.headline().unwrap_or_else(|| "it has not said why".to_owned());
         Told {
             code: "TASK_FAILED_ELSEWHERE".to_owned(),
-            what: scrub.text(&headline),
+            what: redactor.text(&headline),
             kept: "the stored position and everything already in the log".to_owned(),
             remedy: format!(
                 "see to what it says, then highwater connector restart {}",
@@ -127,9 +139,9 @@ impl Elsewhere {
         }
     }
 
-    fn gone(&self, group: &str, scrub: &Scrub) -> Finding {
+    fn gone(&self, group: &str, redactor: &Redactor) -> Finding {
         let StoredStatus { state, worker_id, .. } = &self.said;
-        let why = self.headline().map(|headline| format!(": {}", scrub.text(&headline)));
+        let why = self.headline().map(|headline| format!(": {}", redactor.text(&headline)));
         Finding::new(
             Severity::Warning,
             "WORKER_GONE",
@@ -149,7 +161,7 @@ mod tests {
     use highwater_connector::{ConnectorError, ErrorKind};
 
     use super::*;
-    use crate::task::status::Seen;
+    use crate::status::local::Seen;
 
     const JAVA: &str = "org.apache.kafka.connect.errors.ConnectException: no login with s3cret word\n\tat a.B.c(D.java:1)";
 
@@ -157,7 +169,7 @@ mod tests {
         Whereabouts::At("https://w2.example:8083".to_owned())
     }
 
-    fn part(state: State, trace: Option<&str>, worker: Whereabouts) -> Elsewhere {
+    fn part(state: State, trace: Option<&str>, worker: Whereabouts) -> RemoteStatus {
         let said = StoredStatus {
             state,
             trace: trace.map(str::to_owned),
@@ -165,15 +177,15 @@ mod tests {
             generation: 3,
             version: None,
         };
-        Elsewhere { said, worker }
+        RemoteStatus { said, worker }
     }
 
     fn ours() -> String {
         ConnectorError::stop("X_1", ErrorKind::Data, "a row is odd", "mend it").to_string()
     }
 
-    fn found(part: &Elsewhere) -> Option<(String, Severity, String)> {
-        let finding = part.finding("g", &Scrub::of(["s3cret".to_owned()]), Undone::BY_SOURCE)?;
+    fn found(part: &RemoteStatus) -> Option<(String, Severity, String)> {
+        let finding = part.finding("g", &Redactor::of(["s3cret".to_owned()]), Impact::BY_SOURCE)?;
         Some((finding.code.into_owned(), finding.severity, finding.what))
     }
 
@@ -227,7 +239,7 @@ mod tests {
         assert_eq!((&shown["trace"], shown.get("version")), (&json!(ours()), None));
         assert_eq!(shown["highwater"]["error"]["code"], "X_1");
         let says =
-            |part: Elsewhere| part.json()["highwater"]["activity"].as_str().unwrap().to_owned();
+            |part: RemoteStatus| part.json()["highwater"]["activity"].as_str().unwrap().to_owned();
         let runs = says(part(State::Running, None, at()));
         assert!(
             runs.ends_with("(ask w2.example:8083 with --url https://w2.example:8083)"),
@@ -239,6 +251,6 @@ mod tests {
         assert!(
             says(part(State::Running, None, Whereabouts::Gone)).contains("in the group no more")
         );
-        assert_eq!(Seen::Elsewhere(failed).restarting().state(), State::Restarting);
+        assert_eq!(Seen::Remote(failed).restarting().state(), State::Restarting);
     }
 }

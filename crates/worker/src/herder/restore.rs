@@ -6,38 +6,19 @@ use futures_util::future::join_all;
 use highwater_kafka::{KafkaError, OutgoingRecord};
 use tokio::sync::watch;
 
-use super::active_topics::ActiveTopics;
-use super::clients::Cluster;
-use super::config_records;
-use super::config_store::ConfigState;
-use super::offset_topics::OffsetTopics;
-use super::record::journal;
-use super::replay::Replay;
-use super::status_store::{self, Book};
-use super::target_state::TargetState;
-use crate::WorkerConfig;
-use crate::config::plan_cache::{Division, Planned, Plans};
-use crate::config::resolved_source::Properties;
-use crate::config::task_plan;
-use crate::distributed::local_assignment::Standing;
-use crate::herder::fencing::Fences;
-use crate::herder::retention_probe::Looking;
-use crate::plugins::Plugins;
-use crate::task::runner::Shared;
-use crate::telemetry::health::LogProbe;
-use crate::telemetry::registry::Meters;
-use crate::topics;
-
-/// See the module's text.
-pub(crate) struct Restored {
-    pub(crate) cluster_id: String,
-    pub(crate) configs: watch::Sender<ConfigState>,
-    /// What follows from each connector's configuration.
-    pub(crate) plans: Plans,
-    pub(crate) shared: Shared,
-    pub(crate) config_tail: Replay,
-    pub(crate) status_tail: Replay,
-}
+use super::Herder;
+use super::reconciler::Folder;
+use super::runners::Runners;
+use crate::config::WorkerConfig;
+use crate::distributed::LocalAssignment;
+use crate::plan::{Division, PlanCache, Planned, task_plan};
+use crate::plugins::{Plugins, Properties};
+use crate::storage::{
+    ActiveTopics, Book, Cluster, ConfigState, OffsetTopics, Replay, TargetState, config_records,
+    journal, status_store, topics,
+};
+use crate::task::{Fences, RetentionProbe, Shared};
+use crate::telemetry::MeterRegistry;
 
 /// Reads everything; writes nothing but the topics that are missing.
 ///
@@ -46,7 +27,7 @@ pub(crate) struct Restored {
 pub(crate) async fn restore(
     config: &WorkerConfig,
     plugins: &Plugins,
-) -> Result<Restored, KafkaError> {
+) -> Result<Herder, KafkaError> {
     let cluster = Cluster::new(config);
     for topic in [&config.configs_topic, &config.status_topic] {
         topics::ensure_internal(&cluster.admin, topic).await?;
@@ -66,32 +47,49 @@ pub(crate) async fn restore(
     let (book, status_tail) = read_statuses(&cluster, &config.status_topic, &active_topics).await?;
     let plans = plans(&configs, plugins, config).await;
     let (configs, seen) = watch::channel(configs);
-    let standing = watch::Sender::new(match config.sharing {
-        Some(_) => Standing::Out,
-        None => Standing::Alone,
+    let assignment = watch::Sender::new(match config.sharing {
+        Some(_) => LocalAssignment::Out,
+        None => LocalAssignment::Alone,
     });
     let (topic, group) = (&config.configs_topic, &config.group_id);
     let shared = Shared {
         offsets: OffsetTopics::open(&cluster, &config.offsets_topic).await?,
         journal: journal(&cluster),
         active_topics,
-        status_topic: config.status_topic.clone(),
-        worker_id: config.worker_id.clone(),
         worker: config.clone(),
         cluster: cluster.clone(),
-        fences: Fences::new(topic, group, seen, standing.subscribe()),
+        fences: Fences::new(topic, group, seen, assignment.subscribe()),
         lost_offsets,
-        probe: LogProbe::default(),
-        looking: Looking::new(config),
-        meters: Meters::default(),
+        retention_probe: RetentionProbe::new(config),
+        meters: MeterRegistry::default(),
         statuses: watch::Sender::new(book),
-        standing,
+        assignment,
     };
-    Ok(Restored { cluster_id, configs, plans, shared, config_tail, status_tail })
+    let shared = Arc::new(shared);
+    Ok(Herder {
+        config: config.clone(),
+        plugins: plugins.clone(),
+        cluster_id,
+        runners: Runners::new(&shared),
+        shared,
+        configs,
+        plans,
+        folder: Folder::new(config.connectors_dir.clone()),
+        config_tail: config_tail.into(),
+        status_tail: status_tail.into(),
+        wanted: Default::default(),
+        round: Default::default(),
+        joined: Default::default(),
+        turn: Default::default(),
+        pending_effects: Default::default(),
+        acting: Default::default(),
+        followers: Default::default(),
+        probe: Default::default(),
+    })
 }
 
-async fn plans(configs: &ConfigState, plugins: &Plugins, worker: &WorkerConfig) -> Plans {
-    let plans = Plans::default();
+async fn plans(configs: &ConfigState, plugins: &Plugins, worker: &WorkerConfig) -> PlanCache {
+    let plans = PlanCache::default();
     let each = configs.names().map(async |name| {
         let properties = configs.properties(name).cloned().unwrap_or_default();
         let planned = task_plan::within_time(name, &properties, &[], plugins, worker).await;

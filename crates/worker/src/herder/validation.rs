@@ -5,14 +5,11 @@ use std::sync::Arc;
 use highwater_connector::Problem;
 use tokio::sync::MutexGuard;
 
-use super::keys;
-use super::plan_cache::Planned;
-use super::resolved_source::Properties;
-use super::task_plan::Plan;
-use crate::herder::Herder;
-use crate::herder::ownership;
-use crate::rest::error::Refusal;
-use crate::secrets::masking;
+use super::Herder;
+use super::error::Refusal;
+use crate::config::{keys, masking, ownership};
+use crate::plan::{Plan, Planned};
+use crate::plugins::Properties;
 
 /// How often a configuration is checked whose connector is changed each time meanwhile.
 const ATTEMPTS: usize = 10;
@@ -80,13 +77,13 @@ impl Herder {
         let others = others.iter().map(|other| (other.name.as_str(), other.claims.as_slice()));
         match ownership::claimed(&plan.claims, others) {
             None => Ok(()),
-            Some((owner, claim)) => Err(vec![Problem {
-                key: claim.key.to_owned(),
-                message: format!(
+            Some((owner, claim)) => Err(vec![Problem::new(
+                claim.key,
+                format!(
                     "leads to {}, which connector {owner} uses; two connectors cannot share it",
                     claim.what
                 ),
-            }]),
+            )]),
         }
     }
 
@@ -105,12 +102,12 @@ impl Herder {
             others.iter().filter_map(|other| Some((other.name.as_str(), other.topics.as_ref()?)));
         match ownership::owner(topics, others) {
             None => Ok(()),
-            Some((owner, topic)) => Err(vec![Problem {
-                key: ownership::key(topics).to_owned(),
-                message: format!(
+            Some((owner, topic)) => Err(vec![Problem::new(
+                ownership::key(topics),
+                format!(
                     "leads to topic {topic}, which connector {owner} owns; a topic has one owner"
                 ),
-            }]),
+            )]),
         }
     }
 }
@@ -139,5 +136,5 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     } else {
         return Ok(());
     };
-    Err(Refusal::Invalid(vec![Problem { key: keys::NAME.to_owned(), message }]))
+    Err(Refusal::Invalid(vec![Problem::new(keys::NAME, message)]))
 }

@@ -17,11 +17,12 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::assignment::{self, Shares, Work};
-use super::local_assignment::{Membership, Standing};
-use super::protocol::{self, Claim, KIND, PROTOCOL, Peer, Share};
-use crate::herder::Herder;
-use crate::settings::Sharing;
+use super::Herder;
+use crate::config::Sharing;
+use crate::distributed::{
+    Claim, KIND, LocalAssignment, Membership, PROTOCOL, Peer, Share, Shares, Work, assignment,
+    protocol,
+};
 
 /// How often the member hears that its worker lives, while that works on something.
 const HEAR: Duration = Duration::from_secs(1);
@@ -80,8 +81,8 @@ impl Herder {
         let (leave_off, asked) = oneshot::channel();
         let life = tokio::spawn(live(Arc::clone(self), sharing, failed, asked));
         *self.joined.lock().await = Some(Joined { leave_off, life });
-        let mut standing = self.shared.standing.subscribe();
-        let joined = standing.wait_for(|standing| matches!(standing, Standing::In(_)));
+        let mut assignment = self.shared.assignment.subscribe();
+        let joined = assignment.wait_for(|assignment| matches!(assignment, LocalAssignment::In(_)));
         let first = async {
             tokio::select! {
                 Ok(error) = failure => Err(error),
@@ -120,10 +121,10 @@ impl Herder {
                 (None, Vec::new(), BTreeSet::new())
             }
         };
-        let had = self.standing().works();
+        let had = self.assignment().works();
         let kept: BTreeSet<Work> = had.intersection(&has).cloned().collect();
         let membership = |works| {
-            Standing::In(Membership {
+            LocalAssignment::In(Membership {
                 generation: identity.generation,
                 leader: leader.clone(),
                 leads,
@@ -147,7 +148,7 @@ impl Herder {
                 return ends;
             }
         }
-        self.runners.stand(membership(has));
+        self.runners.assign(membership(has));
         // At once: one whose check hangs takes its time-out, and no more for all of them.
         join_all(self.names().iter().map(|name| self.replan(name))).await;
         self.update_wanted();
@@ -156,8 +157,8 @@ impl Herder {
     }
 
     /// Ends what is not this worker's any more, and waits until it has ended.
-    async fn narrow(&self, standing: Standing) {
-        self.runners.stand(standing);
+    async fn narrow(&self, assignment: LocalAssignment) {
+        self.runners.assign(assignment);
         let ending = self.runners.portions();
         ending.iter().for_each(|(name, ..)| self.tell(name));
         for (_, mut here, portion) in ending {
@@ -171,7 +172,7 @@ impl Herder {
     /// What it had may be somebody else's.
     async fn lose(&self, reason: &str) {
         tracing::warn!(group = self.config.group_id, reason, "its share of the group is lost");
-        self.runners.stand(Standing::Out);
+        self.runners.assign(LocalAssignment::Out);
         self.round.send_replace(Round::default());
         self.runners.end_all().await;
         self.close_journals().await;
@@ -290,7 +291,7 @@ impl GroupProtocol for SharingOut {
     }
 
     async fn protocols(&mut self) -> Result<Vec<(String, Bytes)>, KafkaError> {
-        let has = self.herder.upgrade().map(|herder| herder.standing().works());
+        let has = self.herder.upgrade().map(|herder| herder.assignment().works());
         let claim = Claim { worker: self.peer.clone(), has: has.unwrap_or_default() };
         Ok(vec![(PROTOCOL.to_owned(), protocol::encode(&claim))])
     }

@@ -1,0 +1,15 @@
+//! Turns a connector's configuration into validated, runnable plans for its tasks.
+//! Uses `config`, `secrets` and `plugins`.
+
+mod conversion_chain;
+mod plan_cache;
+mod refresh;
+mod sink_pipeline;
+mod source_pipeline;
+pub(crate) mod task_plan;
+
+pub(crate) use conversion_chain::{ConversionChain, Failure};
+pub(crate) use plan_cache::{Division, PlanCache, Planned};
+pub(crate) use sink_pipeline::SinkPipeline;
+pub(crate) use source_pipeline::SourcePipeline;
+pub(crate) use task_plan::{Plan, TaskPlan};

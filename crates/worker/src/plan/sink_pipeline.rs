@@ -1,0 +1,89 @@
+//! A sink task's configuration, validated and with its references resolved.
+
+use std::sync::Arc;
+
+use highwater_connector::{Config, Problem, SinkConnector};
+
+use super::conversion_chain::ConversionChain;
+use crate::config::{
+    SinkSettings, TaskSettings, WorkerConfig, client_overrides, keys, record_keys, sink_keys,
+    without_overrides, without_parts,
+};
+use crate::plugins::Properties;
+use crate::secrets::{Redactor, Resolved};
+
+/// Everything that one run of a sink task needs.
+pub(crate) struct SinkPipeline {
+    pub(crate) name: String,
+    /// Id of the task.
+    pub(crate) task: u32,
+    pub(crate) connector: Arc<dyn SinkConnector>,
+    pub(crate) config: Config,
+    pub(crate) settings: TaskSettings,
+    pub(crate) sink: SinkSettings,
+    /// What lies between the log and the sink.
+    pub(crate) conversion: Arc<ConversionChain>,
+    /// Its properties as they are stored, with references.
+    pub(crate) given: Properties,
+    /// Takes what they refer to out of texts.
+    pub(crate) redactor: Redactor,
+}
+
+impl SinkPipeline {
+    /// Checks the properties of task `task` of connector `name`.
+    ///
+    /// # Errors
+    /// All problems at once.
+    pub(crate) fn plan(
+        name: &str,
+        task: u32,
+        connector: &Arc<dyn SinkConnector>,
+        given: &Properties,
+        worker: &WorkerConfig,
+    ) -> Result<Self, Vec<Problem>> {
+        let Resolved { properties, redactor } = worker.secrets.resolve(given)?;
+        let conversion = ConversionChain::new(&properties, &worker.converters, &redactor);
+        let read = Self::read(name, task, connector.as_ref(), &properties, worker);
+        let ((config, settings, sink), conversion) = match (read, conversion) {
+            (Ok(read), Ok(conversion)) => (read, Arc::new(conversion)),
+            (read, conversion) => {
+                let mut problems = read.err().unwrap_or_default();
+                problems.extend(conversion.err().unwrap_or_default());
+                return Err(redactor.problems(problems, given));
+            }
+        };
+        let problems = connector.problems(&config);
+        if !problems.is_empty() {
+            return Err(redactor.problems(problems, given));
+        }
+        // The task is made to see whether the values fit each other, and dropped again.
+        connector
+            .task(&config)
+            .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
+        let (name, connector, given) = (name.to_owned(), Arc::clone(connector), given.clone());
+        Ok(Self { name, task, connector, config, settings, sink, conversion, given, redactor })
+    }
+
+    fn read(
+        name: &str,
+        task: u32,
+        connector: &dyn SinkConnector,
+        properties: &Properties,
+        worker: &WorkerConfig,
+    ) -> Result<(Config, TaskSettings, SinkSettings), Vec<Problem>> {
+        let mut problems = Vec::new();
+        let mut keep = |found: Vec<Problem>| problems.extend(found);
+        let also = [keys::worker_keys(), record_keys(), sink_keys()].concat();
+        let others = without_overrides(&without_parts(properties), connector.config());
+        let config = connector.config().parse(&others, &also).map_err(&mut keep).ok();
+        let settings = TaskSettings::read(properties, worker).map_err(&mut keep).ok();
+        let sink = SinkSettings::read(name, task, properties).map_err(&mut keep).ok();
+        keep(client_overrides::problems(properties, &also));
+        match (config, settings, sink) {
+            (Some(config), Some(settings), Some(sink)) if problems.is_empty() => {
+                Ok((config, settings, sink))
+            }
+            _ => Err(problems),
+        }
+    }
+}
