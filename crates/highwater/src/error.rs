@@ -3,9 +3,13 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use highwater_connector::Problem;
 use serde::Serialize;
 
-use crate::cli::args::Output;
+use crate::output::Output;
 
 /// Exit codes of rule U2; 2 (usage) is clap's own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +30,7 @@ pub(crate) enum Exit {
 
 /// A failed command.
 #[derive(Debug, Serialize)]
-pub(crate) struct Failure {
+pub(crate) struct CliError {
     #[serde(skip)]
     pub(crate) exit: Exit,
     pub(crate) code: String,
@@ -36,7 +40,7 @@ pub(crate) struct Failure {
     pub(crate) remedy: String,
 }
 
-impl Failure {
+impl CliError {
     pub(crate) fn new(exit: Exit, code: &str, what: impl Into<String>) -> Self {
         Self {
             exit,
@@ -57,8 +61,18 @@ impl Failure {
         self
     }
 
+    /// Creates the error of a command that changed nothing.
+    pub(crate) fn unchanged(exit: Exit, code: &str, what: impl Into<String>) -> Self {
+        Self::new(exit, code, what).kept("nothing was changed")
+    }
+
+    /// Creates the error of a server that could not start.
+    pub(crate) fn not_started(code: &str, what: impl Into<String>) -> Self {
+        Self::new(Exit::Failed, code, what).kept("nothing was started")
+    }
+
     pub(crate) fn usage(what: impl Into<String>) -> Self {
-        Self::new(Exit::Usage, "USAGE", what).kept("nothing was changed")
+        Self::unchanged(Exit::Usage, "USAGE", what)
     }
 
     /// Prints itself on standard error and gives the exit code.
@@ -86,7 +100,7 @@ impl Failure {
 /// Code of a failure to print because nobody reads any more.
 pub(crate) const OUTPUT_CLOSED: &str = "OUTPUT_CLOSED";
 
-impl From<std::io::Error> for Failure {
+impl From<std::io::Error> for CliError {
     fn from(error: std::io::Error) -> Self {
         let code = match error.kind() {
             std::io::ErrorKind::BrokenPipe => OUTPUT_CLOSED,
@@ -96,13 +110,40 @@ impl From<std::io::Error> for Failure {
     }
 }
 
+/// Formats a configuration's problems as one line.
+pub(crate) fn listed(problems: &[Problem]) -> String {
+    problems.iter().map(|it| format!("{} {}", it.key, it.message)).collect::<Vec<_>>().join("; ")
+}
+
+/// Builds the response to a rejected HTTP request: Kafka Connect's two fields and those of rule U3.
+pub(crate) fn http_error(status: StatusCode, code: &str, what: &str, remedy: &str) -> Response {
+    let body = serde_json::json!({
+        "error_code": status.as_u16(),
+        "message": what,
+        "code": code,
+        "what": what,
+        "kept": "everything: nothing was changed",
+        "do": remedy,
+    });
+    (status, Json(body)).into_response()
+}
+
+/// Runs blocking work on its own thread, and turns a panic into an error.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, CliError> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| CliError::new(Exit::Failed, "PANIC", error.to_string()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_text_has_the_parts_that_are_there() {
-        let failure = Failure::new(Exit::Refused, "X", "it is so").remedy("run this");
+        let failure = CliError::new(Exit::Refused, "X", "it is so").remedy("run this");
         assert_eq!(failure.text(), "error X: it is so\n  do    run this");
     }
 }

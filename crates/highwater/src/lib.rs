@@ -1,10 +1,16 @@
-//! `highwater`: the server, wired of the other crates' parts, and its command line. The binary is this with
-//! the connectors of the release.
+//! The `highwater` server and its command line. The binary calls [`main`] with [`plugins`].
+//!
+//! Each module uses only those after it: `cli`, `server`, `settings`, `security`, `host`, `kafka`,
+//! `error`, `output`.
 
 mod cli;
 #[cfg(test)]
 mod docs_tests;
 mod error;
+mod host;
+mod kafka;
+mod output;
+mod security;
 mod server;
 mod settings;
 
@@ -12,10 +18,10 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use crate::cli::args::{Cli, Command};
-use crate::error::Failure;
+use crate::cli::args::Cli;
+use crate::error::CliError;
 
-pub use server::{Plugins, plugins};
+pub use server::plugins::{Plugins, plugins};
 
 /// Runs the command line of this process, with the connectors that `plugins` gives a server.
 pub fn main(plugins: Plugins) -> ExitCode {
@@ -25,9 +31,9 @@ pub fn main(plugins: Plugins) -> ExitCode {
     };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return Failure::from(error).report(cli.output),
+        Err(error) => return CliError::from(error).report(cli.output),
     };
-    let done = runtime.block_on(run(&cli, plugins));
+    let done = runtime.block_on(cli::run(&cli, plugins));
     // What did not stop within its bound must not keep the process from ending.
     runtime.shutdown_background();
     match done {
@@ -35,23 +41,5 @@ pub fn main(plugins: Plugins) -> ExitCode {
         // Such as `highwater stream tail shop | head`: whoever read has enough.
         Err(failure) if failure.code == error::OUTPUT_CLOSED => ExitCode::SUCCESS,
         Err(failure) => failure.report(cli.output),
-    }
-}
-
-async fn run(cli: &Cli, plugins: Plugins) -> Result<(), Failure> {
-    match &cli.command {
-        Command::Server(flags) => server::run(flags, plugins).await,
-        Command::Connector { command } => cli::connector::run(cli, command).await,
-        Command::Offsets { command } => cli::offsets::run(cli, command).await,
-        Command::Stream { command } => cli::stream::run(cli, command).await,
-        Command::Doctor(flags) => cli::doctor::run(cli, flags).await,
-        Command::Oracle { command } => cli::oracle::run(cli, command).await,
-        Command::Servicenow { command } => cli::servicenow::run(cli.output, command).await,
-        Command::Explain { code } => cli::explain::run(cli.output, code),
-        Command::Completions { shell } => cli::completions::run(*shell),
-        Command::User(user) => cli::users::run(cli, user),
-        Command::Backup(asked) => cli::backup::backup(cli, asked).await,
-        Command::Restore(asked) => cli::backup::restore(cli, asked).await,
-        Command::Topic(topic) => cli::topic::run(cli, topic).await,
     }
 }

@@ -4,10 +4,10 @@ use clap::CommandFactory as _;
 use clap_complete::Shell;
 
 use super::args::Cli;
-use super::output;
-use crate::error::Failure;
+use crate::error::CliError;
+use crate::output;
 
-pub(crate) fn run(shell: Shell) -> Result<(), Failure> {
+pub(crate) fn run(shell: Shell) -> Result<(), CliError> {
     // Into memory first: the generator panics when its output is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "highwater", &mut script);

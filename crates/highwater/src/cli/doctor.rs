@@ -5,17 +5,15 @@ use highwater_connector::{Finding, Severity};
 use highwater_log::{Occupancy, RealFileSystem};
 use serde_json::Value;
 
-use super::args::{Cli, DoctorFlags, Output, ServerFlags};
-use super::client::api::{Api, UNREACHABLE};
-use super::output;
-use crate::error::{Exit, Failure};
-use crate::server::HTTP_ADDRESS;
-use crate::server::doctor::host;
-use crate::server::doctor::report;
-use crate::server::open_files::OpenFiles;
-use crate::settings::{self, Settings};
+use super::api::{Api, UNREACHABLE};
+use super::args::{Cli, DoctorFlags};
+use crate::error::{CliError, Exit};
+use crate::host::{OpenFiles, checks};
+use crate::output::{self, Output};
+use crate::server::{HTTP_ADDRESS, report};
+use crate::settings::{self, ServerFlags, Settings};
 
-pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), Failure> {
+pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CliError> {
     let asked = Api::of(cli)?.get("/highwater/v1/doctor").await;
     let report = match asked {
         Ok(report) => report,
@@ -26,7 +24,7 @@ pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), Failure> {
 }
 
 /// Prints a report, and fails where it has errors.
-pub(crate) fn print(output: Output, report: &Value) -> Result<(), Failure> {
+pub(crate) fn print(output: Output, report: &Value) -> Result<(), CliError> {
     output::result(output, report, &text(report))?;
     let errors = report["errors"].as_u64().unwrap_or(0);
     if errors == 0 {
@@ -36,7 +34,7 @@ pub(crate) fn print(output: Output, report: &Value) -> Result<(), Failure> {
         1 => "one finding is an error: something does not work".to_owned(),
         _ => format!("{errors} findings are errors: something does not work"),
     };
-    Err(Failure::new(Exit::Failed, "DOCTOR_FOUND_ERRORS", what)
+    Err(CliError::new(Exit::Failed, "DOCTOR_FOUND_ERRORS", what)
         .kept("everything: the doctor changes nothing")
         .remedy("do what stands behind each error, then run highwater doctor again"))
 }
@@ -65,7 +63,7 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
     if settings.apache.is_some() {
         let mut findings = vec![unreachable(url, &settings, false)];
         let taken = |_| HTTP_ADDRESS;
-        findings.extend(host::of_address("--http-listen", settings.http_listen, taken));
+        findings.extend(checks::of_address("--http-listen", settings.http_listen, taken));
         findings.extend(OpenFiles::claim().few());
         return findings;
     }
@@ -73,9 +71,9 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
     let mut findings = vec![unreachable(url, &settings, matches!(looked, Ok(Occupancy::InUse)))];
     match looked {
         Ok(Occupancy::Missing) => {}
-        Ok(Occupancy::InUse) => findings.extend(host::of_folder(&settings.data_dir)),
+        Ok(Occupancy::InUse) => findings.extend(checks::of_folder(&settings.data_dir)),
         Ok(Occupancy::Free) => {
-            findings.extend(host::of_folder(&settings.data_dir));
+            findings.extend(checks::of_folder(&settings.data_dir));
             findings.extend(addresses(&settings));
         }
         Err(error) => findings.push(
@@ -100,8 +98,8 @@ fn addresses(settings: &Settings) -> Vec<Finding> {
     let of_kafka = |error| BrokerError::listening(kafka, error).code();
     let of_http = |_| HTTP_ADDRESS;
     [
-        host::of_address("--kafka-listen", kafka, of_kafka),
-        host::of_address("--http-listen", http, of_http),
+        checks::of_address("--kafka-listen", kafka, of_kafka),
+        checks::of_address("--http-listen", http, of_http),
     ]
     .into_iter()
     .flatten()
@@ -129,7 +127,7 @@ fn unreachable(url: &str, settings: &Settings, in_use: bool) -> Finding {
 
 /// The report for people.
 fn text(report: &Value) -> String {
-    let findings = report["findings"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let findings = output::items(&report["findings"]);
     let mut parts: Vec<String> = findings.iter().map(paragraph).collect();
     let count = |name: &str| output::plain(&report[name]);
     parts.push(match findings {

@@ -4,14 +4,13 @@ use highwater_connector::nearest;
 use include_dir::{Dir, include_dir};
 use serde_json::json;
 
-use super::args::Output;
-use super::output;
-use crate::error::{Exit, Failure};
+use crate::error::{CliError, Exit};
+use crate::output::{self, Output};
 
 /// One page a code.
 static PAGES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../docs/reference/errors");
 
-pub(crate) fn run(output: Output, code: &str) -> Result<(), Failure> {
+pub(crate) fn run(output: Output, code: &str) -> Result<(), CliError> {
     let (code, page) = page(code).ok_or_else(|| unknown(code))?;
     Ok(output::result(output, &json!({ "code": code, "page": page }), page.trim_end())?)
 }
@@ -28,13 +27,12 @@ fn page(code: &str) -> Option<(&'static str, &'static str)> {
     Some((name, file.contents_utf8()?))
 }
 
-fn unknown(code: &str) -> Failure {
-    let failure = Failure::new(
+fn unknown(code: &str) -> CliError {
+    let failure = CliError::unchanged(
         Exit::NotFound,
         "CODE_UNKNOWN",
         format!("{code:?} is no code of this release"),
-    )
-    .kept("nothing was changed");
+    );
     match nearest(code, codes()) {
         Some(meant) => failure.remedy(format!("highwater explain {meant}")),
         None => failure

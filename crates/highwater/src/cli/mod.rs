@@ -1,16 +1,43 @@
+//! The commands. `args` defines them, `api` calls a server, and the other modules run them.
+//! Can use every other folder.
+
+mod api;
 pub(crate) mod args;
-pub(crate) mod backup;
-pub(crate) mod client;
-pub(crate) mod completions;
-pub(crate) mod connector;
-pub(crate) mod doctor;
-pub(crate) mod explain;
-pub(crate) mod offsets;
-pub(crate) mod oracle;
-pub(crate) mod output;
-pub(crate) mod servicenow;
-pub(crate) mod stream;
-pub(crate) mod topic;
+mod backup;
+mod completions;
+mod connector;
+mod doctor;
+mod explain;
+mod offsets;
+mod oracle;
+mod servicenow;
+mod stream;
+mod topic;
 mod translation;
 pub(crate) mod usage;
-pub(crate) mod users;
+mod users;
+
+use crate::error::CliError;
+use crate::server::{self, Plugins};
+use args::{Cli, Command};
+
+/// Runs one command.
+pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
+    match &cli.command {
+        Command::Server(flags) => server::run(flags, plugins).await,
+        Command::Connector { command } => {
+            Ok(connector::run(cli, command).await?.print(cli.output)?)
+        }
+        Command::Offsets { command } => offsets::run(cli, command).await,
+        Command::Stream { command } => stream::run(cli, command).await,
+        Command::Doctor(flags) => doctor::run(cli, flags).await,
+        Command::Oracle { command } => oracle::run(cli, command).await,
+        Command::Servicenow { command } => servicenow::run(cli.output, command).await,
+        Command::Explain { code } => explain::run(cli.output, code),
+        Command::Completions { shell } => completions::run(*shell),
+        Command::User(user) => users::run(cli, user),
+        Command::Backup(asked) => Ok(backup::backup(cli, asked).await?.print(cli.output)?),
+        Command::Restore(asked) => Ok(backup::restore(asked).await?.print(cli.output)?),
+        Command::Topic(topic) => topic::run(cli, topic).await,
+    }
+}

@@ -3,40 +3,41 @@
 use axum::http::Method;
 use serde_json::{Map, Value, json};
 
-use super::args::{Cli, OffsetsCommand, Output};
-use super::client::api::{Api, segment};
+use super::api::{Api, segment};
+use super::args::{Cli, OffsetsCommand};
 use super::connector;
 use super::oracle::actions;
-use super::output;
-use crate::error::{Exit, Failure};
+use crate::error::{CliError, Exit};
+use crate::output::{self, Output, Report};
 
-pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), Failure> {
+pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), CliError> {
     let api = Api::of(cli)?;
-    match command {
-        OffsetsCommand::Show { name } => show(&api, cli.output, name).await,
+    let report = match command {
+        OffsetsCommand::Show { name } => return show(&api, cli.output, name).await,
         OffsetsCommand::Set { name, to_scn, allow_skip, reason, .. } if to_scn.scn.is_some() => {
-            actions::set_scn(&api, cli.output, name, to_scn, *allow_skip, reason).await
+            actions::set_scn(&api, name, to_scn, *allow_skip, reason).await
         }
         OffsetsCommand::Set { name, fields, remove, partition, allow_skip, reason, .. } => {
             let stored = stored(&api, name).await?;
             let stored = chosen(name, stored, &pairs(partition, |text| Value::from(text))?)?;
             let body = json!({ "offsets": [edited(stored, fields, remove)?] });
             let query = query(*allow_skip, reason);
-            change(&api, cli.output, Method::PATCH, name, &query, Some(&body)).await
+            change(&api, Method::PATCH, name, &query, Some(&body)).await
         }
         OffsetsCommand::Delete { name, reason } => {
-            change(&api, cli.output, Method::DELETE, name, &query(false, reason), None).await
+            change(&api, Method::DELETE, name, &query(false, reason), None).await
         }
-    }
+    };
+    Ok(report?.print(cli.output)?)
 }
 
-async fn show(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+async fn show(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
     let answer = api.get(&format!("/connectors/{}/offsets", segment(name))).await?;
     if output == Output::Json {
         output::json(&answer)?;
         return Ok(());
     }
-    let offsets = answer["offsets"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let offsets = output::items(&answer["offsets"]);
     if offsets.is_empty() {
         output::line(&format!("connector {name} has no stored offset: it starts from nothing"))?;
     }
@@ -62,12 +63,11 @@ async fn show(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
 
 async fn change(
     api: &Api,
-    output: Output,
     method: Method,
     name: &str,
     query: &str,
     body: Option<&Value>,
-) -> Result<(), Failure> {
+) -> Result<Report, CliError> {
     let path = format!("/connectors/{}/offsets{query}", segment(name));
     // Without an offset nothing reads what the source still keeps.
     let removed = method == Method::DELETE;
@@ -76,7 +76,7 @@ async fn change(
     if removed {
         text.push_str(&connector::kept(&connector::hold(api, name).await?));
     }
-    Ok(output::result(output, &answer, &text)?)
+    Ok(Report::new(answer, text))
 }
 
 fn query(allow_skip: bool, reason: &str) -> String {
@@ -84,7 +84,7 @@ fn query(allow_skip: bool, reason: &str) -> String {
 }
 
 /// The stored entries of a connector, each `{partition, offset}`.
-async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, Failure> {
+async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CliError> {
     let mut answer = api.get(&format!("/connectors/{}/offsets", segment(name))).await?;
     match answer["offsets"].take() {
         Value::Array(entries) => Ok(entries),
@@ -98,7 +98,7 @@ fn chosen(
     name: &str,
     entries: Vec<Value>,
     partition: &Map<String, Value>,
-) -> Result<Value, Failure> {
+) -> Result<Value, CliError> {
     let has = |entry: &Value| {
         let stored = |key: &str| output::plain(&entry["partition"][key]);
         partition.iter().all(|(key, value)| stored(key) == output::plain(value))
@@ -107,22 +107,20 @@ fn chosen(
     match (fitting.len(), partition.is_empty()) {
         (1, _) => Ok(fitting.remove(0)),
         (0, false) => Ok(json!({ "partition": partition, "offset": {} })),
-        (0, true) => Err(Failure::new(
+        (0, true) => Err(CliError::unchanged(
             Exit::Refused,
             "NO_OFFSET",
             format!("connector {name} has no stored offset to change"),
         )
-        .kept("nothing was changed")
         .remedy(
             "start the connector once: it stores its first position by itself; or name the partition \
              of a sink with --partition",
         )),
-        (several, _) => Err(Failure::new(
+        (several, _) => Err(CliError::unchanged(
             Exit::Refused,
             "SEVERAL_OFFSETS",
             format!("connector {name} has {several} such stored offsets; this command changes one"),
         )
-        .kept("nothing was changed")
         .remedy(format!(
             "name the partition as highwater offsets show {name} does, such as --partition \
              kafka_topic=lines --partition kafka_partition=0"
@@ -131,24 +129,24 @@ fn chosen(
 }
 
 /// Fields that are given as FIELD=VALUE.
-fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>, Failure> {
+fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>, CliError> {
     let pair = |text: &String| {
         let (key, value) = text
             .split_once('=')
-            .ok_or_else(|| Failure::usage(format!("{text} is not FIELD=VALUE")))?;
+            .ok_or_else(|| CliError::usage(format!("{text} is not FIELD=VALUE")))?;
         Ok((key.to_owned(), read(value)))
     };
     given.iter().map(pair).collect()
 }
 
 /// The entry with its fields set and removed.
-fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Value, Failure> {
+fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Value, CliError> {
     let offset = entry["offset"]
         .as_object_mut()
-        .ok_or_else(|| Failure::usage("the stored offset is not a map of fields"))?;
+        .ok_or_else(|| CliError::usage("the stored offset is not a map of fields"))?;
     for key in remove {
         if offset.remove(key).is_none() {
-            return Err(Failure::usage(format!("the stored offset has no field {key} to remove")));
+            return Err(CliError::usage(format!("the stored offset has no field {key} to remove")));
         }
     }
     offset.extend(pairs(fields, primitive)?);

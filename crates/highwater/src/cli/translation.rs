@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use highwater_connector::{Fate, Problem, Translated, Translation};
 use serde_json::json;
 
-use super::args::Output;
-use super::output;
-use crate::error::{Exit, Failure};
+use crate::error::{CliError, Exit, listed};
+use crate::output::{self, Output};
 
 /// Parts of names whose values may be secrets, beside those that the worker suspects.
 const SUSPECT: [&str; 6] = ["license", "api.key", "ssl", "sasl", "wallet", "properties"];
@@ -51,7 +50,7 @@ pub(crate) fn complete(
     code: &str,
     new: &Translation,
     mut refused: Vec<Problem>,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     refused
         .retain(|problem| !new.config.get(&problem.key).is_some_and(|value| is_reference(value)));
     let manual =
@@ -60,7 +59,7 @@ pub(crate) fn complete(
     if left.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(Exit::Usage, code, listed(&left))
+    Err(CliError::new(Exit::Usage, code, listed(&left))
         .kept("all else was translated and printed")
         .remedy("complete it by hand, then highwater connector validate --file FILE"))
 }
@@ -68,11 +67,6 @@ pub(crate) fn complete(
 /// `${provider:key}`; a variable of a template has no colon.
 fn is_reference(value: &str) -> bool {
     value.split("${").skip(1).any(|rest| rest.split('}').next().is_some_and(|it| it.contains(':')))
-}
-
-/// Problems in one line.
-pub(crate) fn listed(problems: &[Problem]) -> String {
-    problems.iter().map(|it| format!("{} {}", it.key, it.message)).collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]

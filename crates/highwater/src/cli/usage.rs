@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 
-use super::args::Output;
-use crate::error::Failure;
+use crate::error::CliError;
+use crate::output::Output;
 
 /// Prints what clap has to say: help and version as they are, an error as ours.
 pub(crate) fn report(error: &clap::Error) -> ExitCode {
@@ -30,7 +30,7 @@ fn output(arguments: &[String]) -> Output {
 
 /// Takes clap's text apart: what is wrong with its hints, then how the command is used; where it
 /// does not say that, the command is the words that were given.
-fn failure(text: &str, arguments: &[String]) -> Failure {
+fn failure(text: &str, arguments: &[String]) -> CliError {
     let words = arguments.iter().skip(1).map(String::as_str);
     let given = [&["highwater"][..], &words.collect::<Vec<_>>()].concat().join(" ");
     let (what, usage) = text.split_once("Usage: ").unwrap_or((text, &given));
@@ -40,7 +40,7 @@ fn failure(text: &str, arguments: &[String]) -> Failure {
         .collect();
     let command: Vec<&str> =
         usage.split_whitespace().take_while(|word| !word.starts_with(['[', '<', '-'])).collect();
-    Failure::usage(joined(&what)).remedy(format!("{} --help", command.join(" ")))
+    CliError::usage(joined(&what)).remedy(format!("{} --help", command.join(" ")))
 }
 
 /// Lines as one sentence; what a line announces follows its colon.
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::cli::args::Cli;
 
-    fn refused(arguments: &[&str]) -> Failure {
+    fn refused(arguments: &[&str]) -> CliError {
         let error = Cli::try_parse_from(arguments).unwrap_err();
         let arguments: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
         failure(&error.render().to_string(), &arguments)

@@ -9,17 +9,16 @@ use highwater_access::{
 use serde_json::{Value, json};
 
 use super::args::{
-    Cli, Output, PasswordSource, RoleName, UserAdd, UserArguments, UserChange, UserCommand,
-    UserToken,
+    Cli, PasswordSource, RoleName, UserAdd, UserArguments, UserChange, UserCommand, UserToken,
 };
-use super::output;
-use crate::error::{Exit, Failure};
+use crate::error::{CliError, Exit};
+use crate::output::{self, Output};
 use crate::settings;
 
 /// The longest input that is taken for a password.
 const LONGEST_INPUT: u64 = 64 << 10;
 
-pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), Failure> {
+pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), CliError> {
     let file = UsersFile::new(path(arguments)?);
     let done = match &arguments.command {
         UserCommand::List => return list(&file, cli.output),
@@ -35,20 +34,20 @@ pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), Failure> {
 }
 
 /// The file that is named, else that of the server's configuration.
-fn path(arguments: &UserArguments) -> Result<PathBuf, Failure> {
+fn path(arguments: &UserArguments) -> Result<PathBuf, CliError> {
     if let Some(path) = &arguments.users_file {
         return Ok(path.clone());
     }
     let missing = || {
-        Failure::usage("no users file is named")
+        CliError::usage("no users file is named")
             .remedy("add --users-file FILE, or --config FILE whose access.users_file names one")
     };
     let config = arguments.config.as_deref().ok_or_else(missing)?;
     settings::users_file(config)?.ok_or_else(missing)
 }
 
-fn list(file: &UsersFile, output: Output) -> Result<(), Failure> {
-    let contents = file.read().map_err(|error| failure(&error))?;
+fn list(file: &UsersFile, output: Output) -> Result<(), CliError> {
+    let contents = file.read()?;
     let users: Vec<&User> = contents.users.iter().collect();
     let document = users.iter().map(|user| shown(user)).collect();
     let rows: Vec<Vec<String>> = users.iter().map(|user| row(user)).collect();
@@ -75,9 +74,9 @@ fn row(user: &User) -> Vec<String> {
     vec![user.name.clone(), role.to_owned(), password.to_owned(), tokens, grants.join("; ")]
 }
 
-fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, Failure> {
+fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, CliError> {
     let name = &asked.name;
-    check_name(name).map_err(|error| failure(&error))?;
+    check_name(name)?;
     let grants = grants(&asked.grants)?;
     let verifiers = if asked.no_password { Vec::new() } else { verifiers(&asked.source)? };
     let (role, tokens) = (asked.role.map(role), Vec::new());
@@ -89,11 +88,11 @@ fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, Failure> {
             Ok(())
         }
     };
-    file.change(put).map_err(|error| failure(&error))?;
+    file.change(put)?;
     Ok(format!("user {name} is there"))
 }
 
-fn set_password(file: &UsersFile, name: &str, source: &PasswordSource) -> Result<String, Failure> {
+fn set_password(file: &UsersFile, name: &str, source: &PasswordSource) -> Result<String, CliError> {
     let verifiers = verifiers(source)?;
     edit(file, name, |user| user.verifiers = verifiers)?;
     Ok(format!(
@@ -101,7 +100,7 @@ fn set_password(file: &UsersFile, name: &str, source: &PasswordSource) -> Result
     ))
 }
 
-fn change(file: &UsersFile, asked: &UserChange) -> Result<String, Failure> {
+fn change(file: &UsersFile, asked: &UserChange) -> Result<String, CliError> {
     let (given, taken) = (grants(&asked.grants)?, grants(&asked.revoke)?);
     edit(file, &asked.name, |user| {
         user.grants.retain(|grant| !taken.contains(grant));
@@ -119,7 +118,7 @@ fn change(file: &UsersFile, asked: &UserChange) -> Result<String, Failure> {
     Ok(format!("user {} is changed", asked.name))
 }
 
-fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<(), Failure> {
+fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<(), CliError> {
     let edited = |users: &mut Users| {
         let unknown = || AccessError::Unknown { name: name.to_owned() };
         let mut user = users.get(name).cloned().ok_or_else(unknown)?;
@@ -127,23 +126,20 @@ fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<
         users.put(user);
         Ok(())
     };
-    file.change(edited).map_err(|error| failure(&error))
+    file.change(edited).map_err(CliError::from)
 }
 
 /// Makes a token. It is told before it counts: one that counts and is not told would be lost.
-fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), Failure> {
+fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CliError> {
     let UserToken { name, label, to_file, .. } = asked;
-    let (token, new) = Token::mint(label).map_err(|error| failure(&error))?;
-    let there = file.read().map_err(|error| failure(&error))?;
-    let user = there.users.get(name).ok_or_else(|| AccessError::Unknown { name: name.clone() });
-    let user = user.map_err(|error| failure(&error))?;
+    let (token, new) = Token::mint(label)?;
+    let there = file.read()?;
+    let user = there.users.get(name).ok_or_else(|| AccessError::Unknown { name: name.clone() })?;
     if user.tokens.iter().any(|token| token.label() == label) {
         let (name, label) = (name.clone(), label.clone());
-        return Err(failure(&AccessError::Token {
-            name,
-            label,
-            why: "has a token already that is called",
-        }));
+        return Err(
+            AccessError::Token { name, label, why: "has a token already that is called" }.into()
+        );
     }
     let done = format!("user {name} has a token {label}");
     let mut document = json!({ "done": done, "users_file": file.path() });
@@ -162,7 +158,7 @@ fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), Fail
 }
 
 /// Writes a secret into a file of its own, which nobody else may read.
-fn keep(path: &Path, secret: &str) -> Result<(), Failure> {
+fn keep(path: &Path, secret: &str) -> Result<(), CliError> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
     let mut options = std::fs::OpenOptions::new();
@@ -170,13 +166,13 @@ fn keep(path: &Path, secret: &str) -> Result<(), Failure> {
     let written =
         file.and_then(|mut file| writeln!(file, "{secret}").and_then(|()| file.sync_all()));
     written.map_err(|error| {
-        Failure::usage(format!("{} cannot be written: {error}", path.display()))
+        CliError::usage(format!("{} cannot be written: {error}", path.display()))
             .kept("nothing was changed")
             .remedy("name a file that is not there yet, in a folder that you may write")
     })
 }
 
-fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, Failure> {
+fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, CliError> {
     let UserToken { name, label, .. } = asked;
     let mut gone = false;
     edit(file, name, |user| {
@@ -188,21 +184,21 @@ fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, Failure> {
         return Ok(format!("user {name} has no token {label} any more"));
     }
     let (name, label) = (name.clone(), label.clone());
-    Err(failure(&AccessError::Token { name, label, why: "has no token that is called" }))
+    Err(AccessError::Token { name, label, why: "has no token that is called" }.into())
 }
 
-fn remove(file: &UsersFile, name: &str) -> Result<String, Failure> {
+fn remove(file: &UsersFile, name: &str) -> Result<String, CliError> {
     let removed = |users: &mut Users| match users.remove(name) {
         true => Ok(()),
         false => Err(AccessError::Unknown { name: name.to_owned() }),
     };
-    file.change(removed).map_err(|error| failure(&error))?;
+    file.change(removed)?;
     Ok(format!("user {name} is gone; connections that it logged in over end at their next request"))
 }
 
-fn grants(texts: &[String]) -> Result<Vec<Grant>, Failure> {
+fn grants(texts: &[String]) -> Result<Vec<Grant>, CliError> {
     let grants = texts.iter().map(|text| text.parse());
-    grants.collect::<Result<_, AccessError>>().map_err(|error| failure(&error))
+    grants.collect::<Result<_, AccessError>>().map_err(CliError::from)
 }
 
 const fn role(name: RoleName) -> Role {
@@ -214,20 +210,20 @@ const fn role(name: RoleName) -> Role {
 }
 
 /// What is kept of the password, for every mechanism.
-fn verifiers(source: &PasswordSource) -> Result<Vec<Verifier>, Failure> {
+fn verifiers(source: &PasswordSource) -> Result<Vec<Verifier>, CliError> {
     let password = password(source)?;
     if let Some(why) = password.weakness() {
-        return Err(failure(&AccessError::Password { why }));
+        return Err(AccessError::Password { why }.into());
     }
     Ok(Hash::ALL.map(|hash| Verifier::new(hash, &password)).to_vec())
 }
 
 /// Never from the command line's words: every user of the machine sees those.
-fn password(source: &PasswordSource) -> Result<Password, Failure> {
+fn password(source: &PasswordSource) -> Result<Password, CliError> {
     let bytes = match (&source.password_file, &source.password_env) {
         (Some(path), _) => of_file(path)?,
         (None, Some(variable)) => std::env::var(variable)
-            .map_err(|_| Failure::usage(format!("the environment has no variable {variable}")))?
+            .map_err(|_| CliError::usage(format!("the environment has no variable {variable}")))?
             .into_bytes(),
         (None, None) if std::io::stdin().is_terminal() => asked_for()?,
         (None, None) => all(std::io::stdin())?,
@@ -236,9 +232,9 @@ fn password(source: &PasswordSource) -> Result<Password, Failure> {
     Ok(Password::new(&bytes[..end]))
 }
 
-fn of_file(path: &Path) -> Result<Vec<u8>, Failure> {
+fn of_file(path: &Path) -> Result<Vec<u8>, CliError> {
     let failed = |error| {
-        Failure::usage(format!("{} cannot be read: {error}", path.display()))
+        CliError::usage(format!("{} cannot be read: {error}", path.display()))
             .remedy("name a file that holds the password and nothing else")
     };
     std::fs::File::open(path).and_then(all).map_err(failed)
@@ -251,10 +247,10 @@ fn all(input: impl std::io::Read) -> std::io::Result<Vec<u8>> {
 }
 
 /// Asks a person, twice, without showing what is typed.
-fn asked_for() -> Result<Vec<u8>, Failure> {
+fn asked_for() -> Result<Vec<u8>, CliError> {
     let first = typed("Password: ")?;
     if typed("Again: ")? != first {
-        return Err(Failure::usage("the two passwords differ"));
+        return Err(CliError::usage("the two passwords differ"));
     }
     Ok(first.into_bytes())
 }
@@ -274,24 +270,32 @@ fn typed(prompt: &str) -> std::io::Result<String> {
     Ok(line.trim_end_matches(['\n', '\r']).to_owned())
 }
 
-fn failure(error: &AccessError) -> Failure {
-    let (exit, remedy) = match error {
-        AccessError::File { .. } => (Exit::Failed, "name a file in a folder that you may write"),
-        AccessError::Exposed { .. } => (Exit::Refused, "chmod 600 FILE"),
-        AccessError::Invalid { .. } => (Exit::Failed, "correct the line, or restore the file"),
-        AccessError::Exists { .. } => (Exit::Refused, "highwater user change, or user password"),
-        AccessError::Unknown { .. } => (Exit::NotFound, "highwater user list shows who is there"),
-        AccessError::Name { .. }
-        | AccessError::Password { .. }
-        | AccessError::TokenLabel { .. } => (Exit::Usage, "choose another one"),
-        AccessError::Token { .. } => {
-            (Exit::Refused, "highwater user list shows the tokens; --label names another")
-        }
-        AccessError::Grant { .. } | AccessError::SubjectRule { .. } => {
-            (Exit::Usage, "highwater user add --help has examples")
-        }
-    };
-    Failure::new(exit, error.code(), error.to_string()).kept("nothing was changed").remedy(remedy)
+impl From<AccessError> for CliError {
+    fn from(error: AccessError) -> Self {
+        let (exit, remedy) = match error {
+            AccessError::File { .. } => {
+                (Exit::Failed, "name a file in a folder that you may write")
+            }
+            AccessError::Exposed { .. } => (Exit::Refused, "chmod 600 FILE"),
+            AccessError::Invalid { .. } => (Exit::Failed, "correct the line, or restore the file"),
+            AccessError::Exists { .. } => {
+                (Exit::Refused, "highwater user change, or user password")
+            }
+            AccessError::Unknown { .. } => {
+                (Exit::NotFound, "highwater user list shows who is there")
+            }
+            AccessError::Name { .. }
+            | AccessError::Password { .. }
+            | AccessError::TokenLabel { .. } => (Exit::Usage, "choose another one"),
+            AccessError::Token { .. } => {
+                (Exit::Refused, "highwater user list shows the tokens; --label names another")
+            }
+            AccessError::Grant { .. } | AccessError::SubjectRule { .. } => {
+                (Exit::Usage, "highwater user add --help has examples")
+            }
+        };
+        CliError::unchanged(exit, error.code(), error.to_string()).remedy(remedy)
+    }
 }
 
 #[cfg(test)]

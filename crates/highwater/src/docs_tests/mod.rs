@@ -1,3 +1,5 @@
+//! Tests that compare the generated reference pages with the code.
+
 mod dashboard;
 mod metrics_reference;
 mod reference;

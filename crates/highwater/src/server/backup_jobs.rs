@@ -14,19 +14,19 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use highwater_log::{BackupSummary, CopyError, CopyProgress, Log, Restored};
+use highwater_log::{BackupSummary, CopyError, CopyProgress, Log, LogError, Restored};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use crate::cli::backup::failed;
-use crate::cli::client::kafka::time_text;
+use crate::error::{CliError, Exit, http_error};
+use crate::kafka::time_text;
 
 /// Code of what the server may not do for who asks.
 const NOT_ALLOWED: &str = "BACKUP_NOT_ALLOWED";
 
 /// What makes copies, and the last one of each kind.
-pub(crate) struct CopyJobs {
+pub(crate) struct BackupJobs {
     log: Log,
     /// Below which backups lie.
     backups: Option<PathBuf>,
@@ -68,7 +68,7 @@ struct Restore {
     name: Option<String>,
 }
 
-impl CopyJobs {
+impl BackupJobs {
     pub(crate) fn new(log: Log, backups: Option<PathBuf>, archive: Option<PathBuf>) -> Arc<Self> {
         Arc::new(Self { log, backups, archive, jobs: Mutex::default() })
     }
@@ -118,7 +118,7 @@ impl CopyJobs {
         if let Some(job) = jobs.backup.iter().chain(&jobs.restore).find(running) {
             let what = format!("a copy in {} is under way", job.dir.display());
             let remedy = "wait until it is done: GET /highwater/v1/backup says how far it is";
-            return refused(StatusCode::CONFLICT, "BACKUP_RUNNING", &what, remedy);
+            return http_error(StatusCode::CONFLICT, "BACKUP_RUNNING", &what, remedy);
         }
         let job = Job { dir, progress: Arc::default(), ended: Arc::default() };
         *slot(&mut jobs) = Some(job.clone());
@@ -165,7 +165,7 @@ async fn only_from_here(
     }
     let what = format!("{peer} does not ask over loopback, where alone copies are asked for");
     let remedy = "run the command where the server runs, with --url http://127.0.0.1:PORT";
-    refused(StatusCode::FORBIDDEN, NOT_ALLOWED, &what, remedy)
+    http_error(StatusCode::FORBIDDEN, NOT_ALLOWED, &what, remedy)
 }
 
 /// Also where a listener of IPv6 takes IPv4.
@@ -173,9 +173,9 @@ fn is_here(peer: IpAddr) -> bool {
     peer.to_canonical().is_loopback()
 }
 
-async fn backup(State(jobs): State<Arc<CopyJobs>>, Json(asked): Json<Backup>) -> Response {
+async fn backup(State(jobs): State<Arc<BackupJobs>>, Json(asked): Json<Backup>) -> Response {
     match jobs.resolve(&asked.dir, &[jobs.backups.as_ref()]) {
-        Err(refused) => *refused,
+        Err(response) => *response,
         Ok(dir) => {
             let work = |log: &Log, dir: &Path, progress: &CopyProgress| {
                 log.backup(dir, progress).map(|done| backed_up(dir, &done))
@@ -185,9 +185,9 @@ async fn backup(State(jobs): State<Arc<CopyJobs>>, Json(asked): Json<Backup>) ->
     }
 }
 
-async fn restore(State(jobs): State<Arc<CopyJobs>>, Json(asked): Json<Restore>) -> Response {
+async fn restore(State(jobs): State<Arc<BackupJobs>>, Json(asked): Json<Restore>) -> Response {
     match jobs.resolve(&asked.dir, &[jobs.backups.as_ref(), jobs.archive.as_ref()]) {
-        Err(refused) => *refused,
+        Err(response) => *response,
         Ok(dir) => {
             let work = move |log: &Log, dir: &Path, progress: &CopyProgress| {
                 let name = asked.name.as_deref();
@@ -198,11 +198,11 @@ async fn restore(State(jobs): State<Arc<CopyJobs>>, Json(asked): Json<Restore>) 
     }
 }
 
-async fn last_backup(State(jobs): State<Arc<CopyJobs>>) -> Response {
+async fn last_backup(State(jobs): State<Arc<BackupJobs>>) -> Response {
     last(jobs.jobs.lock().await.backup.as_ref())
 }
 
-async fn last_restore(State(jobs): State<Arc<CopyJobs>>) -> Response {
+async fn last_restore(State(jobs): State<Arc<BackupJobs>>) -> Response {
     last(jobs.jobs.lock().await.restore.as_ref())
 }
 
@@ -234,6 +234,66 @@ pub(crate) fn restored(done: &Restored) -> Value {
     })
 }
 
+/// A copy that failed, in the parts of rule U3.
+pub(crate) fn failed(error: &CopyError) -> CliError {
+    let code = error.code();
+    CliError::new(exit_of(code), code, error.to_string()).kept(kept(error)).remedy(remedy(error))
+}
+
+pub(crate) fn exit_of(code: &str) -> Exit {
+    match code {
+        "BACKUP_NOT_FOUND" | "BACKUP_TOPIC_NOT_FOUND" => Exit::NotFound,
+        "LOG_IO" | "LOG_NO_SPACE" | "BACKUP_STOPPED" => Exit::Failed,
+        _ => Exit::Refused,
+    }
+}
+
+fn kept(error: &CopyError) -> &'static str {
+    match error {
+        CopyError::Log(LogError::Io { .. } | LogError::NoSpace { .. }) | CopyError::Stopped => {
+            "what was there before; what is half done is refused by name"
+        }
+        _ => "everything: nothing was changed",
+    }
+}
+
+fn remedy(error: &CopyError) -> String {
+    match error {
+        CopyError::Log(LogError::Locked { .. }) => {
+            "leave --data-dir out, so that the server that holds the folder does it".to_owned()
+        }
+        CopyError::Log(LogError::TopicExists { name }) => {
+            format!("restore it beside: add --as {name}-restored; or delete the topic first")
+        }
+        CopyError::Log(_) => "do what the text says, then try again".to_owned(),
+        CopyError::Damaged { .. } => {
+            "take another backup to restore from; highwater backup into this folder copies a file anew that is missing or of another length"
+                .to_owned()
+        }
+        CopyError::Unfinished { path } => {
+            format!("finish it with highwater backup {}, or take another one", path.display())
+        }
+        CopyError::Missing { path } => format!("ls {} shows what is there", path.display()),
+        CopyError::Foreign { .. } | CopyError::TargetNotEmpty { .. } => {
+            "name a folder that is empty or not there".to_owned()
+        }
+        CopyError::OtherCluster { .. } => "give each cluster a folder of its own".to_owned(),
+        CopyError::ArchiveGone { .. } => {
+            "mount the volume, or name another archive.dir and restart".to_owned()
+        }
+        CopyError::Busy { .. } => "wait until that one is done".to_owned(),
+        CopyError::TopicMissing { path, .. } => {
+            format!("grep '\"topic\":' -r {} --include=*.json shows which there are", path.display())
+        }
+        CopyError::TopicAmbiguous { .. } => "name the topic by its id".to_owned(),
+        CopyError::TopicInternal { .. } => {
+            "leave --as out, on a stopped folder that has no such topic; or restore the whole backup into a new folder"
+                .to_owned()
+        }
+        CopyError::Stopped => "begin it again".to_owned(),
+    }
+}
+
 /// Whether a folder that may not be there yet lies below another, wherever links lead.
 fn is_below(dir: &Path, root: &Path) -> bool {
     let Ok(root) = root.canonicalize() else { return dir.starts_with(root) && dir != root };
@@ -247,19 +307,7 @@ fn is_below(dir: &Path, root: &Path) -> bool {
 
 fn not_allowed(what: &str) -> Response {
     let remedy = "name a folder below backup.dir, which the server's settings say; or stop the server and run highwater backup DIR --data-dir …";
-    refused(StatusCode::FORBIDDEN, NOT_ALLOWED, what, remedy)
-}
-
-fn refused(status: StatusCode, code: &str, what: &str, remedy: &str) -> Response {
-    let body = json!({
-        "error_code": status.as_u16(),
-        "message": what,
-        "code": code,
-        "what": what,
-        "kept": "everything: nothing was changed",
-        "do": remedy,
-    });
-    (status, Json(body)).into_response()
+    http_error(StatusCode::FORBIDDEN, NOT_ALLOWED, what, remedy)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_log::Opening;
 
-use crate::cli::output;
+use crate::output;
 
 /// Where the commands look for a server when nobody says otherwise.
 const DEFAULT_HTTP: &str = "127.0.0.1:8083";

@@ -12,15 +12,13 @@ use highwater_broker::{
 use highwater_kafka::{Bootstrap, Mechanism, Password, Sasl, Security};
 use highwater_log::{Log, LogConfig, LogError, RealFileSystem};
 
-use super::backup_jobs::CopyJobs;
-use super::http::Gate;
-use super::open_files::OpenFiles;
+use super::backup_jobs::BackupJobs;
+use super::http::{Gate, watched};
 use super::readiness::Phase;
-use super::security::kafka::OpenGuard;
-use super::security::user_store::UserStore;
 use super::shutdown::Stopping;
-use crate::error::{Exit, Failure};
-use crate::server::{blocking, watched};
+use crate::error::{CliError, Exit, blocking};
+use crate::host::OpenFiles;
+use crate::security::{OpenKafkaSecurity, UserStore};
 use crate::settings::Settings;
 
 /// What the log has to close, where the other parts took all the time there was.
@@ -29,9 +27,9 @@ const LOG_PATIENCE: Duration = Duration::from_secs(10);
 /// Kafka connections take at most one half of the open files.
 const KAFKA_FILES: u64 = 2;
 
-pub(crate) struct Embedded {
+pub(crate) struct EmbeddedLog {
     pub(crate) log: Log,
-    pub(crate) guard: OpenGuard,
+    pub(crate) guard: OpenKafkaSecurity,
     coordinator: Coordinator,
     broker: Broker,
     /// Where the server's own parts reach the log, whatever clients are told (rule L9).
@@ -40,16 +38,16 @@ pub(crate) struct Embedded {
     own: Security,
 }
 
-impl Embedded {
+impl EmbeddedLog {
     pub(crate) async fn start(
         settings: &Settings,
         files: OpenFiles,
         gate: &Gate,
         users: &UserStore,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CliError> {
         let log = watched(gate, open_log(settings, gate)).await?;
         gate.measure(log.clone(), settings.data_dir.clone());
-        tokio::spawn(settings.log_limit.follow(log.clone(), settings.data_dir.clone()));
+        tokio::spawn(settings.disk_quota.follow(log.clone(), settings.data_dir.clone()));
         gate.readiness.enter(Phase::Kafka);
         let coordinator = Coordinator::start(&log, settings.coordinators.clone());
         let listening = Self::listen(settings, files, users, &log, &coordinator).await;
@@ -68,9 +66,9 @@ impl Embedded {
         users: &UserStore,
         log: &Log,
         coordinator: &Coordinator,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CliError> {
         let (log, coordinator) = (log.clone(), coordinator.clone());
-        let guard = settings.kafka_guard.open(users)?;
+        let guard = settings.kafka_security.open(users)?;
         let config = broker_config(settings, &guard, files);
         let broker = Broker::start(config, log.clone(), coordinator.clone())
             .await
@@ -101,12 +99,12 @@ impl Embedded {
     }
 
     /// Its backups and restores.
-    pub(crate) fn copies(&self, settings: &Settings) -> Arc<CopyJobs> {
+    pub(crate) fn backups(&self, settings: &Settings) -> Arc<BackupJobs> {
         let archive = settings.archive.as_ref().map(|archive| archive.dir.clone());
-        CopyJobs::new(self.log.clone(), settings.backup_dir.clone(), archive)
+        BackupJobs::new(self.log.clone(), settings.backup_dir.clone(), archive)
     }
 
-    pub(crate) async fn stop(self, stopping: &mut Stopping) -> Result<(), Failure> {
+    pub(crate) async fn stop(self, stopping: &mut Stopping) -> Result<(), CliError> {
         stopping.part("the private Kafka listener", self.private.shutdown()).await;
         stopping.part("the Kafka connections", self.broker.shutdown()).await;
         stopping.part("the coordinators", self.coordinator.shutdown()).await;
@@ -124,16 +122,15 @@ impl Embedded {
     }
 }
 
-async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, Failure> {
+async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CliError> {
     let dir = settings.data_dir.clone();
     // Connector configurations, with their passwords, are in the log: a new folder is ours alone.
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir);
     made.map_err(|error| {
-        Failure::new(Exit::Failed, "DATA_DIR", format!("{}: {error}", dir.display()))
-            .kept("nothing was started")
+        CliError::not_started("DATA_DIR", format!("{}: {error}", dir.display()))
             .remedy("make the folder, or choose another one with --data-dir")
     })?;
-    let total_max_bytes = settings.log_limit.bytes(&dir)?;
+    let total_max_bytes = settings.disk_quota.bytes(&dir)?;
     let (archive, compaction) = (settings.archive.clone(), settings.compaction.clone());
     let fs = Arc::new(RealFileSystem);
     let config = LogConfig {
@@ -150,11 +147,11 @@ async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, Failure> {
         .map_err(|error| log_failure(&error))
 }
 
-fn log_failure(error: &LogError) -> Failure {
-    Failure::new(Exit::Failed, error.code(), error.to_string())
+fn log_failure(error: &LogError) -> CliError {
+    CliError::new(Exit::Failed, error.code(), error.to_string())
 }
 
-fn broker_config(settings: &Settings, guard: &OpenGuard, files: OpenFiles) -> BrokerConfig {
+fn broker_config(settings: &Settings, guard: &OpenKafkaSecurity, files: OpenFiles) -> BrokerConfig {
     let mut config = BrokerConfig::new(settings.kafka_listen);
     guard.put_before(&mut config);
     let wanted = settings.kafka_max_connections;
@@ -168,7 +165,6 @@ fn broker_config(settings: &Settings, guard: &OpenGuard, files: OpenFiles) -> Br
     config
 }
 
-fn broker_failure(listener: &str, error: &BrokerError) -> Failure {
-    Failure::new(Exit::Failed, error.code(), format!("{listener}: {error}"))
-        .kept("nothing was started")
+fn broker_failure(listener: &str, error: &BrokerError) -> CliError {
+    CliError::not_started(error.code(), format!("{listener}: {error}"))
 }

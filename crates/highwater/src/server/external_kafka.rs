@@ -2,35 +2,19 @@
 
 use std::time::Duration;
 
-use highwater_connector::{ConfigKey, Finding, Importance, KeyType, Severity};
-use highwater_kafka::{Admin, Bootstrap, KafkaError, Reader, ReaderSettings};
+use highwater_connector::{Finding, Severity};
+use highwater_kafka::{Bootstrap, KafkaError};
 
 use super::readiness::Readiness;
-use crate::cli::client::kafka;
-use crate::error::Failure;
-
-/// How long one attempt to reach it may take.
-const ATTEMPT: Duration = Duration::from_secs(5);
+use crate::error::CliError;
+use crate::kafka;
 
 /// Between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
-const BOOTSTRAP: &str = "Brokers of an Apache Kafka that keeps the log, as HOST:PORT, several separated by commas. Empty: the embedded log. With it, data_dir, log.*, access.* but access.users_file (for HTTP), archive.*, backup.* and the other kafka.* keys but kafka.config are rejected unless they have their default value. Flag --kafka.";
-const CONFIG: &str = "File of client settings for kafka.bootstrap, in the names of Kafka's Java clients or of librdkafka: security.protocol, sasl.*, ssl.*. Flag --kafka-config.";
-
-/// The keys of the configuration file that name it.
-pub(crate) fn keys() -> Vec<ConfigKey> {
-    let key =
-        |name, importance, what| ConfigKey::new(name, KeyType::String, Some(""), importance, what);
-    vec![
-        key("kafka.bootstrap", Importance::High, BOOTSTRAP),
-        key("kafka.config", Importance::Medium, CONFIG),
-    ]
-}
-
 /// Waits until the cluster answers, for as long as it takes. What waiting does not mend ends the
 /// start: a broker that is too old, or does not let us in.
-pub(crate) async fn reach(bootstrap: &Bootstrap, readiness: &Readiness) -> Result<(), Failure> {
+pub(crate) async fn reach(bootstrap: &Bootstrap, readiness: &Readiness) -> Result<(), CliError> {
     loop {
         match ask(bootstrap).await {
             Ok(()) => return Ok(()),
@@ -56,22 +40,7 @@ fn passes(error: &KafkaError) -> bool {
 }
 
 async fn ask(bootstrap: &Bootstrap) -> Result<(), KafkaError> {
-    let settings = ReaderSettings {
-        connect_timeout: ATTEMPT,
-        retry_for: ATTEMPT,
-        ..ReaderSettings::default()
-    };
-    Admin::new(Reader::with_settings(bootstrap, settings)).check_release().await
-}
-
-/// Where it is, how it is spoken to, and as whom.
-pub(crate) fn described(bootstrap: &Bootstrap) -> String {
-    let security = &bootstrap.security;
-    let over = if security.tls.is_some() { ", over TLS" } else { "" };
-    let user = security.sasl.as_ref().map_or_else(String::new, |sasl| {
-        format!(", as user {} by {}", sasl.username, sasl.mechanism.name())
-    });
-    format!("Kafka at {bootstrap}{over}{user}")
+    kafka::Cluster::new(bootstrap).admin.check_release().await
 }
 
 /// What an operator should know of it.
@@ -99,7 +68,7 @@ mod tests {
             password: Password::from("s3cret"),
         };
         let security = Security { tls: Some(Tls::default()), sasl: Some(sasl) };
-        let described = described(&Bootstrap::new("a:1,b:1").with(security));
+        let described = kafka::described(&Bootstrap::new("a:1,b:1").with(security));
         assert_eq!(described, "Kafka at a:1,b:1, over TLS, as user app by SCRAM-SHA-512");
     }
 

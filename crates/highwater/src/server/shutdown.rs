@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout_at};
 
-use crate::error::{Exit, Failure};
+use crate::error::{CliError, Exit};
 
 /// What asks a server to stop: SIGTERM, SIGINT.
 pub(crate) struct StopSignals {
@@ -66,20 +66,20 @@ impl Stopping {
     ///
     /// # Errors
     /// Names the parts that did not end.
-    pub(crate) fn done(self) -> Result<(), Failure> {
+    pub(crate) fn done(self) -> Result<(), CliError> {
         if self.late.is_empty() {
             return Ok(());
         }
         let what = format!("did not stop within {:?}: {}", self.bound, self.late.join(", "));
-        Err(Failure::new(Exit::Failed, "SHUTDOWN_INCOMPLETE", what)
+        Err(CliError::new(Exit::Failed, "SHUTDOWN_INCOMPLETE", what)
             .kept("all that was acknowledged is on disk; a source delivers again what no stored offset covers")
             .remedy("start it again: highwater server; if it hangs again, raise shutdown_timeout_ms"))
     }
 }
 
 /// Somebody asked twice.
-pub(crate) fn at_once() -> Failure {
-    Failure::new(Exit::Failed, "SHUTDOWN_AT_ONCE", "a second signal ended the stop half way")
+pub(crate) fn at_once() -> CliError {
+    CliError::new(Exit::Failed, "SHUTDOWN_AT_ONCE", "a second signal ended the stop half way")
         .kept("all that was acknowledged is on disk")
         .remedy("start it again: highwater server; it recovers the log first")
 }

@@ -21,23 +21,20 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// An archive inside the data folder would go with it, and a data folder inside the archive is no topic.
+/// Reads the archive's settings.
 pub(crate) fn archive(config: &Config) -> Result<Option<ArchiveConfig>, Problem> {
-    let text = config.text("archive.dir").trim();
-    if text.is_empty() {
-        return Ok(None);
-    }
-    apart("archive.dir", text, config)?;
-    Ok(Some(ArchiveConfig { dir: absolute(text), by_default: config.flag("archive.by_default") }))
+    let by_default = config.flag("archive.by_default");
+    Ok(folder(config, "archive.dir")?.map(|dir| ArchiveConfig { dir, by_default }))
 }
 
-/// A folder of the data folder would be taken for a backup's, and a backup's for a partition.
-pub(crate) fn backups(config: &Config) -> Result<Option<PathBuf>, Problem> {
-    let text = config.text("backup.dir").trim();
+/// Reads the folder of archives or backups. It must not overlap the data folder, because each would
+/// read the other's files as its own.
+pub(crate) fn folder(config: &Config, key: &str) -> Result<Option<PathBuf>, Problem> {
+    let text = config.text(key).trim();
     if text.is_empty() {
         return Ok(None);
     }
-    apart("backup.dir", text, config)?;
+    apart(key, text, config)?;
     Ok(Some(absolute(text)))
 }
 
@@ -53,7 +50,7 @@ pub(crate) fn apart_from(key: &str, text: &str, other: &str, name: &str) -> Resu
         return Ok(());
     }
     let message = format!("is {text:?}; it must lie apart from {name}");
-    Err(Problem { key: key.to_owned(), message })
+    Err(Problem::new(key, message))
 }
 
 fn absolute(text: &str) -> PathBuf {

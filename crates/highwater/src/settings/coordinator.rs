@@ -88,7 +88,7 @@ pub(crate) fn config(config: &Config) -> Result<CoordinatorConfig, Problem> {
     groups.max_session_timeout_ms = number(LONGEST_SESSION);
     if groups.min_session_timeout_ms > groups.max_session_timeout_ms {
         let message = format!("is above {LONGEST_SESSION}");
-        return Err(Problem { key: LEAST_SESSION.to_owned(), message });
+        return Err(Problem::new(LEAST_SESSION, message));
     }
     groups.initial_rebalance_delay_ms = number(DELAY);
     groups.max_size = count(SIZE);

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
-use highwater_kafka::{Pem, PemPlace, Tls};
+use highwater_net::tls::{ClientTls, Pem, PemPlace};
 use highwater_worker::{Sharing, WorkerConfig};
 
-use crate::error::{Exit, Failure};
-use crate::server::http::origin_check;
+use crate::error::CliError;
+use crate::security::{FORWARD_USERS, origin_check};
 
 const URL: &str = "worker.advertised_url";
 const SESSION: &str = "worker.session_timeout_ms";
@@ -22,7 +22,6 @@ const STATUS: &str = "worker.status_topic";
 const CA: &str = "worker.forward_ca";
 const CERT: &str = "worker.forward_cert";
 const KEY: &str = "worker.forward_key";
-pub(crate) const FORWARD_USERS: &str = "worker.forward_users";
 
 const KEYS: [&str; 11] =
     [URL, CA, CERT, KEY, FORWARD_USERS, SESSION, HEARTBEAT, REBALANCE, CONFIGS, OFFSETS, STATUS];
@@ -38,6 +37,9 @@ const REBALANCE_TEXT: &str = "How long the others wait for this server when work
 const CONFIGS_TEXT: &str = "Topic of connectors' configurations: the same of all servers of a group. Kafka Connect's config.storage.topic.";
 const OFFSETS_TEXT: &str = "Topic of sources' offsets. Kafka Connect's offset.storage.topic.";
 const STATUS_TEXT: &str = "Topic of statuses. Kafka Connect's status.storage.topic.";
+
+const BOOTSTRAP: &str = "Brokers of an Apache Kafka that keeps the log, as HOST:PORT, several separated by commas. Empty: the embedded log. With it, data_dir, log.*, access.* but access.users_file (for HTTP), archive.*, backup.* and the other kafka.* keys but kafka.config are rejected unless they have their default value. Flag --kafka.";
+const CONFIG: &str = "File of client settings for kafka.bootstrap, in the names of Kafka's Java clients or of librdkafka: security.protocol, sasl.*, ssl.*. Flag --kafka-config.";
 
 /// The keys of the configuration file.
 pub(crate) fn keys() -> Vec<ConfigKey> {
@@ -61,6 +63,16 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
+/// Returns the keys that name the cluster.
+pub(crate) fn cluster_keys() -> Vec<ConfigKey> {
+    let key =
+        |name, importance, what| ConfigKey::new(name, KeyType::String, Some(""), importance, what);
+    vec![
+        key("kafka.bootstrap", Importance::High, BOOTSTRAP),
+        key("kafka.config", Importance::Medium, CONFIG),
+    ]
+}
+
 /// Whether a key is for servers on a cluster alone.
 pub(crate) fn is_of_cluster(key: &str) -> bool {
     KEYS.contains(&key)
@@ -68,10 +80,10 @@ pub(crate) fn is_of_cluster(key: &str) -> bool {
 
 /// What is set of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct SharingSettings {
+pub(crate) struct DistributedSettings {
     url: Option<String>,
     /// How the others are called.
-    tls: Tls,
+    tls: ClientTls,
     session_timeout: Duration,
     heartbeat_interval: Duration,
     rebalance_timeout: Duration,
@@ -80,7 +92,7 @@ pub(crate) struct SharingSettings {
     status_topic: String,
 }
 
-impl SharingSettings {
+impl DistributedSettings {
     /// Reads a checked configuration.
     ///
     /// # Errors
@@ -124,14 +136,13 @@ impl SharingSettings {
     }
 
     /// Tries the files with which the others are called.
-    pub(crate) fn check_files(&self) -> Result<(), Failure> {
+    pub(crate) fn check_files(&self) -> Result<(), CliError> {
         let refused = |why| {
-            Failure::new(Exit::Failed, "WORKER_TLS_FILE", why)
-                .kept("nothing was started")
+            CliError::not_started("WORKER_TLS_FILE", why)
                 .remedy(format!("correct {CA}, {CERT} or {KEY}"))
         };
         // What the system trusts is no file of these.
-        if self.tls == Tls::default() { Ok(()) } else { self.tls.check().map_err(refused) }
+        if self.tls == ClientTls::default() { Ok(()) } else { self.tls.check().map_err(refused) }
     }
 
     /// Tells the worker of a cluster, which listens at `http`.
@@ -151,7 +162,7 @@ impl SharingSettings {
     }
 }
 
-fn tls(config: &Config) -> Result<Tls, Problem> {
+fn tls(config: &Config) -> Result<ClientTls, Problem> {
     let pem = |setting| {
         let path = Some(config.text(setting).trim()).filter(|path| !path.is_empty())?;
         Some(Pem { setting, place: PemPlace::File(path.into()) })
@@ -162,7 +173,7 @@ fn tls(config: &Config) -> Result<Tls, Problem> {
         (Some(_), None) => return Err(Problem::new(CERT, format!("needs {KEY}"))),
         (None, Some(_)) => return Err(Problem::new(KEY, format!("needs {CERT}"))),
     };
-    Ok(Tls { authorities: pem(CA), identity, verify_host: true })
+    Ok(ClientTls { authorities: pem(CA), identity, verify_host: true })
 }
 
 fn url(config: &Config) -> Result<Option<String>, Problem> {
@@ -194,10 +205,10 @@ mod tests {
     use super::*;
     use crate::settings::definition;
 
-    fn read(given: &[(&str, &str)]) -> Result<SharingSettings, Problem> {
+    fn read(given: &[(&str, &str)]) -> Result<DistributedSettings, Problem> {
         let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
         let values: BTreeMap<_, _> = given.iter().map(pair).collect();
-        SharingSettings::of(&definition().parse(&values, &[]).unwrap())
+        DistributedSettings::of(&definition().parse(&values, &[]).unwrap())
     }
 
     #[test]

@@ -1,10 +1,14 @@
-//! Settings of `highwater server`: the file, the flags over it, and the defaults under both.
+//! Settings of `highwater server`: flags override the file, and the file overrides the defaults.
+//! Uses `security` and `host`.
 
 mod backup;
 mod compaction;
 mod coordinator;
-pub(crate) mod distributed;
+mod distributed;
+mod flags;
 mod worker;
+
+pub(crate) use flags::{LogFormat, ServerFlags};
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,20 +21,13 @@ use highwater_connector::{
 };
 use highwater_kafka::Bootstrap;
 use highwater_log::{ArchiveConfig, CompactionConfig};
-use highwater_worker::ExactlyOnceSupport;
+use highwater_worker::{ExactlyOnceSupport, WorkerConfig};
 
-use crate::cli::args::{LogFormat, ServerFlags};
-use crate::cli::client::kafka;
-use crate::cli::output;
-use crate::error::Failure;
-use crate::server::disk_quota::LogLimit;
-use crate::server::external_kafka;
-use crate::server::http::origin_check;
-use crate::server::security::http::{self, HttpGuard};
-use crate::server::security::kafka as kafka_guard;
-use crate::server::security::kafka::KafkaGuard;
-use crate::server::security::user_store::UserStore;
-use distributed::SharingSettings;
+use crate::error::CliError;
+use crate::host::DiskQuota;
+use crate::security::{HttpSecurity, KafkaSecurity, UserStore, http, origin_check};
+use crate::{kafka, output};
+use distributed::DistributedSettings;
 use worker::WorkerSettings;
 
 /// What the server runs with.
@@ -43,15 +40,15 @@ pub(crate) struct Settings {
     pub(crate) kafka_advertise: Option<(String, u16)>,
     pub(crate) kafka_max_connections: usize,
     pub(crate) kafka_auto_create_topics: bool,
-    pub(crate) kafka_guard: KafkaGuard,
-    pub(crate) http_guard: HttpGuard,
+    pub(crate) kafka_security: KafkaSecurity,
+    pub(crate) http_security: HttpSecurity,
     pub(crate) http_listen: SocketAddr,
     pub(crate) http_max_connections: usize,
     /// HOST[:PORT] under which HTTP is reached, where it is not the listener.
     pub(crate) http_advertise: Option<String>,
     /// Host names beside loopback that the HTTP listener answers to, in lower case.
     pub(crate) allowed_hosts: Vec<String>,
-    pub(crate) log_limit: LogLimit,
+    pub(crate) disk_quota: DiskQuota,
     pub(crate) producer_id_expiration: Duration,
     pub(crate) retention_interval: Duration,
     /// Where closed segments are kept before they are removed.
@@ -67,7 +64,7 @@ pub(crate) struct Settings {
     /// Name of the group of workers.
     pub(crate) worker_group: String,
     pub(crate) worker: WorkerSettings,
-    pub(crate) sharing: SharingSettings,
+    pub(crate) sharing: DistributedSettings,
     pub(crate) stream_max_connections: usize,
     pub(crate) stream_linger: Duration,
     pub(crate) stream_lookup_slack: Duration,
@@ -79,8 +76,8 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// The users, for all listeners.
-    pub(crate) fn users(&self) -> Result<UserStore, Failure> {
-        UserStore::open(self.kafka_guard.users_file.as_deref())
+    pub(crate) fn users(&self) -> Result<UserStore, CliError> {
+        UserStore::open(self.kafka_security.users_file.as_deref())
     }
 
     /// Where connectors may open files.
@@ -91,7 +88,7 @@ impl Settings {
     /// HOST:PORT under which clients reach HTTP that listens at `address`. What a listener on loopback
     /// without TLS advertises is the address of who stands before it.
     pub(crate) fn reached_at(&self, address: SocketAddr) -> String {
-        let is_before = !address.ip().is_loopback() || self.http_guard.is_secure();
+        let is_before = !address.ip().is_loopback() || self.http_security.is_secure();
         match self.http_advertise.as_ref().filter(|_| is_before) {
             None => address.to_string(),
             Some(host) if has_port(host) => host.clone(),
@@ -106,15 +103,15 @@ impl Settings {
             None => String::new(),
         };
         let log = match &self.apache {
-            Some(cluster) => vec![("log", external_kafka::described(cluster))],
+            Some(cluster) => vec![("log", kafka::described(cluster))],
             None => vec![
                 ("data folder", self.data_dir.display().to_string()),
                 (
                     "Kafka clients",
                     format!("{}{}", self.kafka_listen, advertised(&self.kafka_advertise)),
                 ),
-                ("Kafka listener", self.kafka_guard.text()),
-                ("the log holds at most", self.log_limit.to_string()),
+                ("Kafka listener", self.kafka_security.text()),
+                ("the log holds at most", self.disk_quota.to_string()),
                 ("archive", folder(self.archive.as_ref().map(|archive| &archive.dir))),
                 ("backups below", folder(self.backup_dir.as_ref())),
             ],
@@ -125,7 +122,7 @@ impl Settings {
         };
         let others = [
             ("HTTP", http),
-            ("HTTP listener", self.http_guard.text()),
+            ("HTTP listener", self.http_security.text()),
             ("further Host names", listed(&self.allowed_hosts)),
             ("offset flush", format!("{:?}", self.offset_flush_interval)),
             ("group of workers", self.worker_group.clone()),
@@ -186,9 +183,9 @@ pub(crate) fn definition() -> ConfigDef {
     keys.extend(compaction::keys());
     keys.extend(backup::keys());
     keys.extend(coordinator::keys());
-    keys.extend(kafka_guard::keys());
+    keys.extend(crate::security::kafka::keys());
     keys.extend(http::keys());
-    keys.extend(external_kafka::keys());
+    keys.extend(distributed::cluster_keys());
     ConfigDef::new(keys)
 }
 
@@ -334,17 +331,17 @@ fn allowed_paths(config: &Config) -> Result<Vec<PathBuf>, Problem> {
 }
 
 /// Reads the file, if one is named, and lays the flags over it.
-pub(crate) fn load(flags: &ServerFlags) -> Result<Settings, Failure> {
+pub(crate) fn load(flags: &ServerFlags) -> Result<Settings, CliError> {
     let Some(path) = &flags.config else { return settings(flags, Values::new(), "the flags") };
     let text = std::fs::read_to_string(path).map_err(|error| {
-        Failure::usage(format!("{} cannot be read: {error}", path.display()))
+        CliError::usage(format!("{} cannot be read: {error}", path.display()))
             .remedy("name a file with --config, or leave it out: every setting has a default")
     })?;
     let place = path.display().to_string();
     settings(flags, read(&text, path)?, &place)
 }
 
-fn read(text: &str, path: &Path) -> Result<Values, Failure> {
+fn read(text: &str, path: &Path) -> Result<Values, CliError> {
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
         // Not the error's own text: it quotes the line, which may hold a secret.
         let before = error.span().map_or(0, |span| span.start).min(text.len());
@@ -391,7 +388,7 @@ fn text(value: &toml::Value) -> Option<String> {
     }
 }
 
-fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Settings, Failure> {
+fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Settings, CliError> {
     let definition = definition();
     // Some keys are rejected with a cluster and others without one. A default that the file spells
     // out requests nothing, so it counts as an absent key.
@@ -399,24 +396,24 @@ fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Sett
     values.extend(flags.values());
     let apache = apache(&values, place)?;
     let config = definition.parse(&values, &[]).map_err(|problems| refused(place, &problems))?;
-    let kafka_listen = address(&config, "kafka.listen", place)?;
-    let http_listen = address(&config, "http.listen", place)?;
+    let one = |problem| refused(place, &[problem]);
+    let kafka_listen = address(&config, "kafka.listen").map_err(one)?;
+    let http_listen = address(&config, "http.listen").map_err(one)?;
     let given =
         |key: &str| Some(config.text(key).trim().to_owned()).filter(|text| !text.is_empty());
     let (kafka_advertise, http_advertise) = (given("kafka.advertise"), given("http.advertise"));
     let insecure = config.flag("insecure_listen");
-    let kafka_guard = KafkaGuard::of(&config)
-        .map_err(|(key, message)| refused(place, &[Problem { key: key.to_owned(), message }]))?;
-    let http_guard = HttpGuard::of(&config, kafka_guard.users_file.is_some())
-        .map_err(|(key, message)| refused(place, &[Problem { key: key.to_owned(), message }]))?;
-    let guarded = insecure || http_guard.is_whole();
+    let kafka_security = KafkaSecurity::of(&config).map_err(one)?;
+    let http_security =
+        HttpSecurity::of(&config, kafka_security.users_file.is_some()).map_err(one)?;
+    let guarded = insecure || http_security.is_whole();
     check_listener("--http-listen", http_listen, http_advertise.as_deref(), guarded)?;
     if apache.is_none() {
-        let guarded = insecure || kafka_guard.is_whole();
+        let guarded = insecure || kafka_security.is_whole();
         check_listener("--kafka-listen", kafka_listen, kafka_advertise.as_deref(), guarded)?;
         check_ports(kafka_listen, http_listen)?;
     }
-    let sharing = SharingSettings::of(&config).map_err(|problem| refused(place, &[problem]))?;
+    let sharing = DistributedSettings::of(&config).map_err(one)?;
     let mut allowed_hosts: Vec<String> =
         config.list("http.allowed_hosts").into_iter().map(str::to_owned).collect();
     allowed_hosts.extend(http_advertise.as_deref().map(advertised_host).transpose()?);
@@ -433,26 +430,26 @@ fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Sett
         kafka_advertise: kafka_advertise.as_deref().map(host_and_port).transpose()?,
         kafka_max_connections: connections(&config, "kafka.max_connections"),
         kafka_auto_create_topics: config.flag("kafka.auto_create_topics"),
-        kafka_guard,
-        http_guard,
+        kafka_security,
+        http_security,
         http_listen,
         http_max_connections: connections(&config, "http.max_connections"),
         http_advertise,
         allowed_hosts: allowed_hosts.iter().map(|name| name.to_ascii_lowercase()).collect(),
-        log_limit: log_limit(&config, place)?,
+        disk_quota: disk_quota(&config).map_err(one)?,
         producer_id_expiration: config.millis("log.producer_id_expiration_ms"),
         retention_interval: config.millis("log.retention_interval_ms"),
-        archive: backup::archive(&config).map_err(|problem| refused(place, &[problem]))?,
-        backup_dir: backup::backups(&config).map_err(|problem| refused(place, &[problem]))?,
+        archive: backup::archive(&config).map_err(one)?,
+        backup_dir: backup::folder(&config, "backup.dir").map_err(one)?,
         compaction: compaction::config(&config),
-        coordinators: coordinator::config(&config).map_err(|problem| refused(place, &[problem]))?,
+        coordinators: coordinator::config(&config).map_err(one)?,
         offset_flush_interval: config.millis("worker.offset_flush_interval_ms"),
-        allowed_paths: allowed_paths(&config).map_err(|problem| refused(place, &[problem]))?,
+        allowed_paths: allowed_paths(&config).map_err(one)?,
         exactly_once: ExactlyOnceSupport::from_name(
             config.text("worker.exactly_once_source_support"),
         )
         .unwrap_or_default(),
-        worker_group: worker_group(&config, place)?,
+        worker_group: worker_group(&config).map_err(one)?,
         worker: WorkerSettings::of(&config).map_err(|problems| refused(place, &problems))?,
         sharing,
         stream_max_connections: connections(&config, "streams.max_connections"),
@@ -464,7 +461,7 @@ fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Sett
         } else {
             LogFormat::Text
         },
-        log_level: log_level(&config, place)?,
+        log_level: log_level(&config).map_err(one)?,
     })
 }
 
@@ -474,18 +471,18 @@ fn is_default(definition: &ConfigDef, name: &str, value: &str) -> bool {
 }
 
 /// A name that transactional ids can begin with.
-fn worker_group(config: &Config, place: &str) -> Result<String, Failure> {
+fn worker_group(config: &Config) -> Result<String, Problem> {
     const KEY: &str = "worker.group_id";
     let name = config.text(KEY);
     if name.is_empty() || name.len() > 255 || name.chars().any(char::is_control) {
         let message = "must be 1 to 255 bytes without control characters".to_owned();
-        return Err(refused(place, &[Problem { key: KEY.to_owned(), message }]));
+        return Err(Problem::new(KEY, message));
     }
     Ok(name.to_owned())
 }
 
 /// The cluster that keeps the log. What only the embedded log has is refused by name beside it.
-fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, Failure> {
+fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CliError> {
     let given = |key: &str| values.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
     let Some(addresses) = given("kafka.bootstrap") else {
         let of_cluster = values.keys().find(|key| distributed::is_of_cluster(key));
@@ -529,18 +526,18 @@ fn connections(config: &Config, key: &str) -> usize {
     usize::try_from(config.int(key)).unwrap_or(usize::MAX)
 }
 
-fn address(config: &Config, key: &str, place: &str) -> Result<SocketAddr, Failure> {
+fn address(config: &Config, key: &str) -> Result<SocketAddr, Problem> {
     let text = config.text(key);
     text.parse().map_err(|_| {
         let message =
             format!("is {text:?}; it must be an address and a port, such as 127.0.0.1:9092");
-        refused(place, &[Problem { key: key.to_owned(), message }])
+        Problem::new(key, message)
     })
 }
 
 /// A level, or levels by part of the program. A bare word that is no level would be taken for the
 /// name of a part, and everything else be silent.
-fn log_level(config: &Config, place: &str) -> Result<String, Failure> {
+fn log_level(config: &Config) -> Result<String, Problem> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     let level = config.text("logging.level");
     let is_level = |word: &str| LEVELS.iter().any(|known| known.eq_ignore_ascii_case(word));
@@ -551,20 +548,20 @@ fn log_level(config: &Config, place: &str) -> Result<String, Failure> {
     };
     let Some(wrong) = wrong else { return Ok(level.to_owned()) };
     let message = format!("is {level:?}: {wrong}; it must be one of {}", LEVELS.join(", "));
-    Err(refused(place, &[Problem { key: "logging.level".to_owned(), message }]))
+    Err(Problem::new("logging.level", message))
 }
 
-fn log_limit(config: &Config, place: &str) -> Result<LogLimit, Failure> {
+fn disk_quota(config: &Config) -> Result<DiskQuota, Problem> {
     let text = config.text("log.total_max_bytes").trim();
-    LogLimit::parse(text).ok_or_else(|| {
+    DiskQuota::parse(text).ok_or_else(|| {
         let message =
             format!("is {text:?}; it must be bytes from 1048576, 1% to 100% of the volume, or -1");
-        refused(place, &[Problem { key: "log.total_max_bytes".to_owned(), message }])
+        Problem::new("log.total_max_bytes", message)
     })
 }
 
 /// Two listeners cannot share an address.
-fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), Failure> {
+fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), CliError> {
     if kafka.port() != 0 && kafka == http {
         return Err(invalid(&format!("--kafka-listen and --http-listen are both {kafka}"))
             .remedy("give one of them another port"));
@@ -572,14 +569,12 @@ fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), Failure> {
     Ok(())
 }
 
-fn refused(place: &str, problems: &[Problem]) -> Failure {
-    let texts: Vec<String> =
-        problems.iter().map(|problem| format!("{} {}", problem.key, problem.message)).collect();
-    invalid(&format!("{place}: {}", texts.join("; ")))
+fn refused(place: &str, problems: &[Problem]) -> CliError {
+    invalid(&format!("{place}: {}", crate::error::listed(problems)))
 }
 
-fn invalid(what: &str) -> Failure {
-    Failure::new(crate::error::Exit::Usage, "SETTINGS_INVALID", what)
+fn invalid(what: &str) -> CliError {
+    CliError::new(crate::error::Exit::Usage, "SETTINGS_INVALID", what)
         .kept("nothing was started")
         .remedy("correct it; docs/reference/configuration.md names every key, and `highwater server --check` tries the file")
 }
@@ -590,7 +585,7 @@ fn check_listener(
     address: SocketAddr,
     advertise: Option<&str>,
     allowed: bool,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     if address.ip().is_loopback() {
         return Ok(());
     }
@@ -621,18 +616,35 @@ fn guard_it(flag: &str) -> &'static str {
     }
 }
 
-/// The users file that a configuration file names.
-pub(crate) fn users_file(config: &Path) -> Result<Option<PathBuf>, Failure> {
-    let flags = ServerFlags { config: Some(config.to_owned()), ..ServerFlags::default() };
-    Ok(load(&flags)?.kafka_guard.users_file)
+/// What connectors are checked against and run with.
+pub(crate) fn worker_config(
+    settings: &Settings,
+    bootstrap: &Bootstrap,
+    http: SocketAddr,
+) -> WorkerConfig {
+    let mut config = WorkerConfig::new(bootstrap, &http.to_string());
+    config.offset_flush_interval = settings.offset_flush_interval;
+    config.exactly_once = settings.exactly_once;
+    config.group_id.clone_from(&settings.worker_group);
+    settings.worker.apply(settings.allowed_paths(), &mut config);
+    if settings.apache.is_some() {
+        settings.sharing.apply(&mut config, http);
+    }
+    config
 }
 
-fn advertised_host(text: &str) -> Result<String, Failure> {
+/// The users file that a configuration file names.
+pub(crate) fn users_file(config: &Path) -> Result<Option<PathBuf>, CliError> {
+    let flags = ServerFlags { config: Some(config.to_owned()), ..ServerFlags::default() };
+    Ok(load(&flags)?.kafka_security.users_file)
+}
+
+fn advertised_host(text: &str) -> Result<String, CliError> {
     origin_check::host_name(text)
         .ok_or_else(|| invalid(&format!("--http-advertise {text} is not HOST[:PORT]")))
 }
 
-fn host_and_port(text: &str) -> Result<(String, u16), Failure> {
+fn host_and_port(text: &str) -> Result<(String, u16), CliError> {
     let port = text.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
     origin_check::host_name(text)
         .filter(|host| !host.is_empty())
@@ -644,7 +656,7 @@ fn host_and_port(text: &str) -> Result<(String, u16), Failure> {
 mod tests {
     use super::*;
 
-    fn with(flags: ServerFlags, file: &str) -> Result<Settings, Failure> {
+    fn with(flags: ServerFlags, file: &str) -> Result<Settings, CliError> {
         settings(&flags, read(file, Path::new("test.toml"))?, "test.toml")
     }
 

@@ -8,8 +8,7 @@ use highwater_worker::{
     ConverterSetting, DefaultConverters, Role, SecretProviders, TopicTracking, WorkerConfig,
 };
 
-use super::backup;
-use crate::settings::ALLOWED_PATHS;
+use super::{ALLOWED_PATHS, backup};
 
 const REQUEST_TIMEOUT: &str = "How long a request for connectors may take, in milliseconds. One that takes longer is answered with REQUEST_NOT_DONE, and goes on.";
 const HEALTH_TIMEOUT: &str = "How long the worker may take to show that it is well, in milliseconds: that a change of a connector could begin, and that the log answers. Longer makes GET /health answer 500.";
@@ -76,7 +75,7 @@ impl Place {
         for option in config.list(self.options) {
             let Some((key, value)) = option.split_once('=') else {
                 let message = "has an option that is not NAME=VALUE".to_owned();
-                return Err(vec![Problem { key: self.options.to_owned(), message }]);
+                return Err(vec![Problem::new(self.options, message)]);
             };
             options.insert(key.trim().to_owned(), value.trim().to_owned());
         }
@@ -191,8 +190,9 @@ fn connectors_dir(config: &Config) -> Result<Option<PathBuf>, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use highwater_connector::ConfigDef;
+
+    use super::*;
 
     fn read(pairs: &[(&str, &str)]) -> Result<DefaultConverters, Vec<Problem>> {
         let pair = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());

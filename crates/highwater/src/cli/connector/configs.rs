@@ -9,10 +9,9 @@ use highwater_worker::Declaration;
 use serde_json::{Map, Value, json};
 
 use super::status::{RESTARTING, doing, telling};
-use crate::cli::args::Output;
-use crate::cli::client::api::{Api, segment};
-use crate::cli::output;
-use crate::error::{Exit, Failure};
+use crate::cli::api::{Api, segment};
+use crate::error::{CliError, Exit};
+use crate::output::{self, Report};
 
 /// How long `create` waits for the source to be opened.
 const START_PATIENCE: Duration = Duration::from_secs(30);
@@ -20,7 +19,7 @@ const START_PATIENCE: Duration = Duration::from_secs(30);
 /// How long it watches a task that fails and is started again: a wrong address is told soon.
 const RETRY_PATIENCE: Duration = Duration::from_secs(3);
 
-pub(crate) async fn create(api: &Api, output: Output, file: &Path) -> Result<(), Failure> {
+pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CliError> {
     let body = declared(file, own_name(file))?.request();
     let created = api.call(Method::POST, "/connectors", Some(&body)).await?;
     let name = output::plain(&created["name"]);
@@ -30,62 +29,50 @@ pub(crate) async fn create(api: &Api, output: Output, file: &Path) -> Result<(),
     }
     let state = output::plain(&status["connector"]["state"]);
     let text = format!("connector {name}: created, {state}: {}", doing(&status));
-    Ok(output::result(output, &created, &text)?)
+    Ok(Report::new(created, text))
 }
 
 /// Replaces the configuration of a connector that is there: a name that is misspelt makes none.
-pub(crate) async fn update(
-    api: &Api,
-    output: Output,
-    name: &str,
-    file: &Path,
-) -> Result<(), Failure> {
+pub(crate) async fn update(api: &Api, name: &str, file: &Path) -> Result<Report, CliError> {
     let Declaration { name: given, properties, .. } = declared(file, name)?;
     if given != name {
         let what = format!("{} is the configuration of {given}, not of {name}", file.display());
-        return Err(Failure::usage(what).remedy(format!("highwater connector update {given}")));
+        return Err(CliError::usage(what).remedy(format!("highwater connector update {given}")));
     }
     let path = format!("/connectors/{}", segment(name));
     api.get(&path).await?;
-    changed(api, output, Method::PUT, name, &json!(properties)).await
+    changed(api, Method::PUT, name, &json!(properties)).await
 }
 
 /// Changes keys, given as KEY=VALUE, and takes others out.
 pub(crate) async fn patch(
     api: &Api,
-    output: Output,
     name: &str,
     keys: &[String],
     unset: &[String],
-) -> Result<(), Failure> {
-    changed(api, output, Method::PATCH, name, &patched(keys, unset)?.into()).await
+) -> Result<Report, CliError> {
+    changed(api, Method::PATCH, name, &patched(keys, unset)?.into()).await
 }
 
-fn patched(keys: &[String], unset: &[String]) -> Result<Map<String, Value>, Failure> {
+fn patched(keys: &[String], unset: &[String]) -> Result<Map<String, Value>, CliError> {
     let set = keys.iter().map(|pair| match pair.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), json!(value))),
-        _ => Err(Failure::usage(format!("{pair:?} is not KEY=VALUE"))
+        _ => Err(CliError::usage(format!("{pair:?} is not KEY=VALUE"))
             .remedy("write KEY=VALUE, or --unset KEY for one that is to go")),
     });
     set.chain(unset.iter().map(|key| Ok((key.clone(), Value::Null)))).collect()
 }
 
-async fn changed(
-    api: &Api,
-    output: Output,
-    method: Method,
-    name: &str,
-    body: &Value,
-) -> Result<(), Failure> {
+async fn changed(api: &Api, method: Method, name: &str, body: &Value) -> Result<Report, CliError> {
     let path = format!("/connectors/{}/config", segment(name));
     let info = api.call(method, &path, Some(body)).await?;
     let text = format!(
         "connector {name}: configuration changed; highwater connector show {name} tells whether it runs"
     );
-    Ok(output::result(output, &info, &text)?)
+    Ok(Report::new(info, text))
 }
 
-pub(crate) async fn validate(api: &Api, output: Output, file: &Path) -> Result<(), Failure> {
+pub(crate) async fn validate(api: &Api, file: &Path) -> Result<Report, CliError> {
     let Declaration { name, properties, .. } = declared(file, own_name(file))?;
     let class = properties.get("connector.class").map_or("", String::as_str);
     let path = format!("/connector-plugins/{}/config/validate", segment(class));
@@ -94,11 +81,11 @@ pub(crate) async fn validate(api: &Api, output: Output, file: &Path) -> Result<(
         return Err(failure);
     }
     let document = json!({ "connector": name, "done": "valid" });
-    Ok(output::result(output, &document, &format!("connector {name}: the configuration is valid"))?)
+    Ok(Report::new(document, format!("connector {name}: the configuration is valid")))
 }
 
 /// What is wrong with a configuration, key by key.
-fn refused(name: &str, verdict: &Value) -> Option<Failure> {
+fn refused(name: &str, verdict: &Value) -> Option<CliError> {
     let keys = verdict["configs"].as_array().into_iter().flatten();
     let errors: Vec<String> = keys
         .flat_map(|key| {
@@ -112,21 +99,17 @@ fn refused(name: &str, verdict: &Value) -> Option<Failure> {
         return None;
     }
     let what = format!("the configuration of connector {name} is refused: {}", errors.join("; "));
-    let failure = Failure::new(Exit::Refused, "CONFIG_INVALID", what).kept("nothing was changed");
+    let failure = CliError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
     Some(failure.remedy("correct these keys; docs/reference/configuration.md says what each takes"))
 }
 
-pub(crate) async fn plugins(api: &Api, output: Output, all: bool) -> Result<(), Failure> {
+pub(crate) async fn plugins(api: &Api, all: bool) -> Result<Report, CliError> {
     let answer = api.get(&format!("/connector-plugins?connectorsOnly={}", !all)).await?;
-    if output == Output::Json {
-        output::json(&answer)?;
-        return Ok(());
-    }
     let cells =
         |plugin: &Value| ["class", "type", "version"].map(|key| output::plain(&plugin[key]));
     let rows: Vec<Vec<String>> =
         answer.as_array().into_iter().flatten().map(|plugin| cells(plugin).into()).collect();
-    Ok(output::line(&output::columns(&["CLASS", "TYPE", "VERSION"], &rows))?)
+    Ok(Report::new(answer, output::columns(&["CLASS", "TYPE", "VERSION"], &rows)))
 }
 
 /// The name of a connector whose file gives none.
@@ -136,16 +119,16 @@ pub(crate) fn own_name(file: &Path) -> &str {
 }
 
 /// What a file says; `unnamed` is the connector's name where it says none.
-pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, Failure> {
+pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, CliError> {
     Declaration::read(file, &read(file)?, unnamed).map_err(|why| {
-        Failure::usage(format!("{} is no connector: {why}", file.display()))
+        CliError::usage(format!("{} is no connector: {why}", file.display()))
             .remedy("write {\"name\": …, \"config\": {…}}; highwater connector create --help shows every form")
     })
 }
 
 /// Waits until a new connector runs, failed, or is meant not to run, within [`START_PATIENCE`], or
 /// [`RETRY_PATIENCE`] of its first failure.
-async fn settled(api: &Api, name: &str) -> Result<Value, Failure> {
+async fn settled(api: &Api, name: &str) -> Result<Value, CliError> {
     let mut until = Instant::now() + START_PATIENCE;
     let mut progress = output::Progress::new();
     loop {
@@ -167,7 +150,7 @@ async fn settled(api: &Api, name: &str) -> Result<Value, Failure> {
 }
 
 /// What keeps a connector that exists from running, in the parts that its source gave.
-fn failure(name: &str, status: &Value) -> Option<Failure> {
+fn failure(name: &str, status: &Value) -> Option<CliError> {
     let (which, failed) = [("its task", telling(status)), ("it", &status["connector"])]
         .into_iter()
         .find(|(_, part)| part["state"] == "FAILED" || part["state"] == RESTARTING)?;
@@ -177,10 +160,10 @@ fn failure(name: &str, status: &Value) -> Option<Failure> {
     let failure = if failed["state"] == RESTARTING {
         let what = format!("connector {name} is created and does not run yet: {what}");
         let remedy = format!("{remedy}; highwater connector show {name} tells whether it runs");
-        Failure::new(Exit::Failed, &code, what).remedy(remedy)
+        CliError::new(Exit::Failed, &code, what).remedy(remedy)
     } else {
         let what = format!("connector {name} is created, but {which} failed: {what}");
-        Failure::new(Exit::Failed, &code, what).remedy(and_restart(remedy, name))
+        CliError::new(Exit::Failed, &code, what).remedy(and_restart(remedy, name))
     };
     Some(failure.kept(part("kept")))
 }
@@ -195,14 +178,14 @@ fn and_restart(remedy: String, name: &str) -> String {
 }
 
 /// The text of a file, or of standard input for `-`.
-pub(crate) fn read(file: &Path) -> Result<String, Failure> {
+pub(crate) fn read(file: &Path) -> Result<String, CliError> {
     if file.as_os_str() == "-" {
         let mut text = String::new();
         std::io::stdin().read_to_string(&mut text)?;
         return Ok(text);
     }
     std::fs::read_to_string(file).map_err(|error| {
-        Failure::usage(format!("{} cannot be read: {error}", file.display()))
+        CliError::usage(format!("{} cannot be read: {error}", file.display()))
             .remedy("name a file that is there and may be read, or - for standard input")
     })
 }

@@ -8,39 +8,36 @@ use std::time::{Duration, Instant};
 use axum::http::Method;
 use serde_json::{Value, json};
 
-use super::args::{Cli, ConnectorCommand, Output};
-use super::client::api::{Api, segment};
-use super::connector::status as statuses;
-use super::output;
-use crate::error::Failure;
+use super::api::{Api, segment};
+use super::args::{Cli, ConnectorCommand};
+use crate::error::CliError;
+use crate::output::{self, Report};
 use status::{held, is_sink};
 
-pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<(), Failure> {
+pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report, CliError> {
     let api = Api::of(cli)?;
     match command {
-        ConnectorCommand::List => statuses::list(&api, cli.output).await,
-        ConnectorCommand::Show { name } => statuses::show(&api, cli.output, name).await,
-        ConnectorCommand::Create { file } => configs::create(&api, cli.output, file).await,
-        ConnectorCommand::Update { name, file } => {
-            configs::update(&api, cli.output, name, file).await
-        }
+        ConnectorCommand::List => status::list(&api).await,
+        ConnectorCommand::Show { name } => status::show(&api, name).await,
+        ConnectorCommand::Create { file } => configs::create(&api, file).await,
+        ConnectorCommand::Update { name, file } => configs::update(&api, name, file).await,
         ConnectorCommand::Patch { name, keys, unset } => {
-            configs::patch(&api, cli.output, name, keys, unset).await
+            configs::patch(&api, name, keys, unset).await
         }
-        ConnectorCommand::Validate { file } => configs::validate(&api, cli.output, file).await,
-        ConnectorCommand::Plugins { all } => configs::plugins(&api, cli.output, *all).await,
-        ConnectorCommand::Delete { name, drop_slot: true } => release(&api, cli.output, name).await,
-        ConnectorCommand::Delete { name, drop_slot: false } => delete(&api, cli.output, name).await,
+        ConnectorCommand::Validate { file } => configs::validate(&api, file).await,
+        ConnectorCommand::Plugins { all } => configs::plugins(&api, *all).await,
+        ConnectorCommand::Delete { name, drop_slot: true } => release(&api, name).await,
+        ConnectorCommand::Delete { name, drop_slot: false } => delete(&api, name).await,
         ConnectorCommand::Pause { name } => {
-            steer(&api, cli.output, Method::PUT, name, "pause", "pausing").await
+            steer(&api, Method::PUT, name, "pause", "pausing").await
         }
-        ConnectorCommand::Stop { name } => stop(&api, cli.output, name).await,
+        ConnectorCommand::Stop { name } => stop(&api, name).await,
         ConnectorCommand::Resume { name } => {
-            steer(&api, cli.output, Method::PUT, name, "resume", "resuming").await
+            steer(&api, Method::PUT, name, "resume", "resuming").await
         }
         ConnectorCommand::Restart { name, only_failed, task } => {
             let (verb, done) = restart(*only_failed, *task);
-            steer(&api, cli.output, Method::POST, name, &verb, &done).await
+            steer(&api, Method::POST, name, &verb, &done).await
         }
     }
 }
@@ -58,38 +55,25 @@ fn restart(only_failed: bool, task: Option<u32>) -> (String, String) {
 
 async fn steer(
     api: &Api,
-    output: Output,
     method: Method,
     name: &str,
     verb: &str,
     done: &str,
-) -> Result<(), Failure> {
-    let path = format!("/connectors/{}/{verb}", segment(name));
-    act(api, output, method, &path, name, done).await
-}
-
-async fn act(
-    api: &Api,
-    output: Output,
-    method: Method,
-    path: &str,
-    name: &str,
-    done: &str,
-) -> Result<(), Failure> {
-    api.call(method, path, None).await?;
+) -> Result<Report, CliError> {
+    api.call(method, &format!("/connectors/{}/{verb}", segment(name)), None).await?;
     let document = json!({ "connector": name, "done": done });
-    Ok(output::result(output, &document, &format!("connector {name}: {done}"))?)
+    Ok(Report::new(document, format!("connector {name}: {done}")))
 }
 
 /// Stops it and says what its source keeps meanwhile.
-async fn stop(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+async fn stop(api: &Api, name: &str) -> Result<Report, CliError> {
     api.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
     let hold = hold(api, name).await?;
     let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
     let done = stopped(name, &status);
     let document = json!({ "connector": name, "done": done, "hold": hold });
     let text = format!("connector {name}: {done}{}", kept(&hold));
-    Ok(output::result(output, &document, &text)?)
+    Ok(Report::new(document, text))
 }
 
 /// How far a connector came that was told to stop: one that drains for long is awaited for a while
@@ -105,7 +89,7 @@ fn stopped(name: &str, status: &Value) -> String {
 }
 
 /// Deletes it and says what its source goes on keeping, which nobody will say again.
-async fn delete(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
     let path = format!("/connectors/{}", segment(name));
     let status = api.get(&format!("{path}/status")).await.unwrap_or_default();
     api.call(Method::DELETE, &path, None).await?;
@@ -119,7 +103,7 @@ async fn delete(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
         ),
         _ => format!("connector {name}: {done}"),
     };
-    Ok(output::result(output, &document, &text)?)
+    Ok(Report::new(document, text))
 }
 
 /// What is left of a connector that is deleted.
@@ -132,13 +116,13 @@ fn deleted(status: &Value) -> &'static str {
     }
 }
 
-async fn release(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+async fn release(api: &Api, name: &str) -> Result<Report, CliError> {
     let path = format!("/connectors/{}?release=true", segment(name));
     let answer = api.call(Method::DELETE, &path, None).await?;
     let released = answer["released"].as_str().unwrap_or("nothing else was kept for it");
     let document = json!({ "connector": name, "done": "deleted", "released": answer["released"] });
     let text = format!("connector {name}: deleted with its offset, {released}; its topics stay");
-    Ok(output::result(output, &document, &text)?)
+    Ok(Report::new(document, text))
 }
 
 /// How long a command waits until the source has said what it keeps.
@@ -146,7 +130,7 @@ const HOLD_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What the source keeps for a connector that was just stopped: null when it keeps nothing or has
 /// not answered, and of a sink, which has none.
-pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, Failure> {
+pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
     let until = Instant::now() + HOLD_PATIENCE;
     loop {
         let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;

@@ -2,10 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::cli::args::Output;
-use crate::cli::client::api::{Api, segment};
-use crate::cli::output;
-use crate::error::Failure;
+use crate::cli::api::{Api, segment};
+use crate::error::CliError;
+use crate::output::{self, Report};
 
 /// State of a task that failed and is tried again by itself.
 pub(crate) const RESTARTING: &str = "RESTARTING";
@@ -20,20 +19,13 @@ fn fact(label: &str, text: String) -> Fact {
     (label.to_owned(), text)
 }
 
-pub(crate) async fn list(api: &Api, output: Output) -> Result<(), Failure> {
+pub(crate) async fn list(api: &Api) -> Result<Report, CliError> {
     let all = api.get("/connectors?expand=status").await?;
-    if output == Output::Json {
-        output::json(&all)?;
-        return Ok(());
-    }
     let rows: Vec<Vec<String>> =
         all.as_object().into_iter().flatten().map(|(name, entry)| row(name, entry)).collect();
-    if rows.is_empty() {
-        output::line("no connectors; make one with `highwater connector create --file FILE`")?;
-    } else {
-        output::line(&output::columns(&["NAME", "TYPE", "STATE", "TASK", "DOING"], &rows))?;
-    }
-    Ok(())
+    let empty = "no connectors; make one with `highwater connector create --file FILE`";
+    let headings = ["NAME", "TYPE", "STATE", "TASK", "DOING"];
+    Ok(Report::new(all, output::table(&headings, &rows, empty)))
 }
 
 fn row(name: &str, entry: &Value) -> Vec<String> {
@@ -51,15 +43,12 @@ fn row(name: &str, entry: &Value) -> Vec<String> {
     ]
 }
 
-pub(crate) async fn show(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+pub(crate) async fn show(api: &Api, name: &str) -> Result<Report, CliError> {
     let path = format!("/connectors/{}", segment(name));
     let info = api.get(&path).await?;
     let status = api.get(&format!("{path}/status")).await?;
     let offsets = api.get(&format!("{path}/offsets")).await?;
-    if output == Output::Json {
-        output::json(&json!({ "info": info, "status": status, "offsets": offsets["offsets"] }))?;
-        return Ok(());
-    }
+    let document = json!({ "info": info, "status": status, "offsets": offsets["offsets"] });
     let mut facts = vec![fact("name", name.to_owned())];
     facts.extend(standing(&status));
     facts.extend(positions(name, &offsets["offsets"]));
@@ -68,8 +57,7 @@ pub(crate) async fn show(api: &Api, output: Output, name: &str) -> Result<(), Fa
     for (key, value) in info["config"].as_object().into_iter().flatten() {
         facts.push(fact("config", format!("{key} = {}", output::plain(value))));
     }
-    output::line(&output::facts(&facts))?;
-    Ok(())
+    Ok(Report::new(document, output::facts(&facts)))
 }
 
 /// How the connector and its tasks stand: each of several, or the one as the connector's own.
@@ -113,7 +101,7 @@ fn error(part: &Value) -> Vec<Fact> {
 
 /// The stored offsets; of several each with its partition.
 fn positions(name: &str, offsets: &Value) -> Vec<Fact> {
-    let all = offsets.as_array().map(Vec::as_slice).unwrap_or_default();
+    let all = output::items(offsets);
     let position = |entry: &Value| {
         let offset = output::plain(&entry["offset"]);
         let whole = format!("{}: {offset}", output::plain(&entry["partition"]));
@@ -141,7 +129,7 @@ pub(crate) fn held(status: &Value) -> Option<Value> {
 }
 
 fn tasks(status: &Value) -> &[Value] {
-    status["tasks"].as_array().map(Vec::as_slice).unwrap_or_default()
+    output::items(&status["tasks"])
 }
 
 /// The state of its task, or how many of several run.

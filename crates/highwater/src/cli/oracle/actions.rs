@@ -4,11 +4,10 @@
 use axum::http::Method;
 use serde_json::{Value, json};
 
-use super::args::{Resnapshot, ToScn};
-use crate::cli::args::Output;
-use crate::cli::client::api::{Api, segment};
-use crate::cli::output::{self, items, plain};
-use crate::error::Failure;
+use crate::cli::api::{Api, segment};
+use crate::cli::args::oracle::{Resnapshot, ToScn};
+use crate::error::CliError;
+use crate::output::{self, Report, items, plain};
 
 /// An order to a connector.
 struct Order<'a> {
@@ -21,54 +20,41 @@ struct Order<'a> {
 
 pub(crate) async fn set_scn(
     api: &Api,
-    output: Output,
     connector: &str,
     to: &ToScn,
     allow_skip: bool,
     reason: &str,
-) -> Result<(), Failure> {
+) -> Result<Report, CliError> {
     let arguments = json!({
         "scn": to.scn, "reason": reason, "allow_skip": allow_skip,
         "deliver_again": to.deliver_again, "forget_released": to.forget_released,
     });
-    Order { connector, name: "set-scn", arguments, resume: to.resume }
-        .give(api, output, moved)
-        .await
+    Order { connector, name: "set-scn", arguments, resume: to.resume }.give(api, moved).await
 }
 
-pub(crate) async fn resnapshot(
-    api: &Api,
-    output: Output,
-    asked: &Resnapshot,
-) -> Result<(), Failure> {
+pub(crate) async fn resnapshot(api: &Api, asked: &Resnapshot) -> Result<Report, CliError> {
     let Resnapshot { name, tables, all, reason, allow_skip, resume } = asked;
     let arguments =
         json!({ "tables": tables, "all": all, "reason": reason, "allow_skip": allow_skip });
     let order = Order { connector: name, name: "resnapshot", arguments, resume: *resume };
-    order.give(api, output, signalled).await
+    order.give(api, signalled).await
 }
 
 pub(crate) async fn signal(
     api: &Api,
-    output: Output,
     connector: &str,
     kind: &str,
     tables: &[String],
     predicate: Option<&str>,
-) -> Result<(), Failure> {
+) -> Result<Report, CliError> {
     let arguments = json!({ "type": kind, "tables": tables, "predicate": predicate });
-    Order { connector, name: "signal", arguments, resume: false }.give(api, output, signalled).await
+    Order { connector, name: "signal", arguments, resume: false }.give(api, signalled).await
 }
 
 type Facts = Vec<(&'static str, String)>;
 
 impl Order<'_> {
-    async fn give(
-        &self,
-        api: &Api,
-        output: Output,
-        told: fn(&Value) -> Facts,
-    ) -> Result<(), Failure> {
+    async fn give(&self, api: &Api, told: fn(&Value) -> Facts) -> Result<Report, CliError> {
         let Self { connector, name, arguments, resume } = self;
         let path = format!("/connectors/{}", segment(connector));
         let mut answer =
@@ -84,7 +70,7 @@ impl Order<'_> {
         } else if answer["stopped"] == true {
             facts.push(("connector", format!("stopped; {by_hand} lets it go on")));
         }
-        Ok(output::result(output, &answer, &output::facts(&facts))?)
+        Ok(Report::new(answer, output::facts(&facts)))
     }
 }
 

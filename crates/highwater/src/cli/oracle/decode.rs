@@ -4,27 +4,27 @@ use std::io::{self, BufRead, Read as _};
 
 use highwater_oracle::statement::{Quoting, decode_line};
 
-use super::args::QuotingArgument;
-use crate::cli::output;
-use crate::error::{Exit, Failure};
+use crate::cli::args::oracle::QuotingArgument;
+use crate::error::{CliError, Exit};
+use crate::output;
 
 /// Longest line, bytes: a statement in pieces with all its large objects is shorter.
 const LONGEST: u64 = 64 << 20;
 
-pub(crate) fn run(quoting: QuotingArgument) -> Result<(), Failure> {
+pub(crate) fn run(quoting: QuotingArgument) -> Result<(), CliError> {
     let quoting = match quoting {
         QuotingArgument::Strict => Quoting::Strict,
         QuotingArgument::Relaxed => Quoting::Relaxed,
     };
-    decode(io::stdin().lock(), quoting, |answer| output::line(&answer).map_err(Failure::from))
+    decode(io::stdin().lock(), quoting, |answer| output::line(&answer).map_err(CliError::from))
 }
 
 /// Gives an answer for each line that is not empty.
 fn decode(
     mut input: impl BufRead,
     quoting: Quoting,
-    mut answer: impl FnMut(String) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+    mut answer: impl FnMut(String) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     let (mut line, mut number) = (Vec::new(), 0u64);
     loop {
         line.clear();
@@ -43,9 +43,9 @@ fn decode(
     }
 }
 
-fn too_long(number: u64) -> Failure {
+fn too_long(number: u64) -> CliError {
     let what = format!("line {number} is longer than {LONGEST} bytes");
-    Failure::new(Exit::Usage, "LINE_TOO_LONG", what)
+    CliError::new(Exit::Usage, "LINE_TOO_LONG", what)
         .kept("the answers to the lines before it were printed")
         .remedy("give one statement a line")
 }

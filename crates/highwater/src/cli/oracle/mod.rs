@@ -1,18 +1,17 @@
 //! `highwater oracle …`
 
 pub(crate) mod actions;
-pub(crate) mod args;
 mod decode;
 mod reports;
 mod setup;
 mod translate;
 
+use super::api::Api;
 use super::args::Cli;
-use super::client::api::Api;
-use crate::error::Failure;
-use args::{JournalCommand, OracleCommand};
+use super::args::oracle::{JournalCommand, OracleCommand};
+use crate::error::CliError;
 
-pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), Failure> {
+pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), CliError> {
     let (api, output) = (|| Api::of(cli), cli.output);
     match command {
         OracleCommand::SetupSql(asked) => setup::script(output, asked),
@@ -22,9 +21,13 @@ pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), Failur
         OracleCommand::Journal { command: JournalCommand::Inspect { name } } => {
             reports::journal(&api()?, output, name).await
         }
-        OracleCommand::Resnapshot(asked) => actions::resnapshot(&api()?, output, asked).await,
+        OracleCommand::Resnapshot(asked) => {
+            Ok(actions::resnapshot(&api()?, asked).await?.print(output)?)
+        }
         OracleCommand::Signal { name, kind, tables, predicate } => {
-            actions::signal(&api()?, output, name, kind, tables, predicate.as_deref()).await
+            Ok(actions::signal(&api()?, name, kind, tables, predicate.as_deref())
+                .await?
+                .print(output)?)
         }
         OracleCommand::Translate(asked) => translate::run(output, asked),
         OracleCommand::Decode { quoting } => decode::run(*quoting),

@@ -2,13 +2,12 @@
 
 use serde_json::Value;
 
-use crate::cli::args::Output;
-use crate::cli::client::api::{Api, segment};
-use crate::cli::output::{self, items, plain};
-use crate::error::{Exit, Failure};
+use crate::cli::api::{Api, segment};
+use crate::error::{CliError, Exit};
+use crate::output::{self, Output, items, plain};
 
 /// With what the task says of its buffer, which is in its memory alone.
-pub(crate) async fn transactions(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+pub(crate) async fn transactions(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
     let path = format!("/connectors/{}", segment(name));
     let mut report = api.get(&format!("{path}/reports/transactions")).await?;
     let status = api.get(&format!("{path}/status")).await?;
@@ -17,13 +16,13 @@ pub(crate) async fn transactions(api: &Api, output: Output, name: &str) -> Resul
     failure(&report["errors"][0], "nothing was changed; the rest is printed")
 }
 
-pub(crate) async fn journal(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+pub(crate) async fn journal(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
     let report = api.get(&format!("/connectors/{}/reports/journal", segment(name))).await?;
     output::result(output, &report, &journal_text(&report))?;
     failure(&report["damage"], "nothing was changed")
 }
 
-pub(crate) async fn redo_profile(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+pub(crate) async fn redo_profile(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
     let report = api.get(&format!("/connectors/{}/reports/redo-profile", segment(name))).await?;
     Ok(output::result(output, &report, &profile_text(&report))?)
 }
@@ -42,9 +41,9 @@ fn profile_text(report: &Value) -> String {
 }
 
 /// An error that a report has in it, if there is one.
-fn failure(error: &Value, kept: &str) -> Result<(), Failure> {
+fn failure(error: &Value, kept: &str) -> Result<(), CliError> {
     let Some(code) = error["code"].as_str() else { return Ok(()) };
-    Err(Failure::new(Exit::Failed, code, plain(&error["what"]))
+    Err(CliError::new(Exit::Failed, code, plain(&error["what"]))
         .kept(kept)
         .remedy(plain(&error["do"])))
 }

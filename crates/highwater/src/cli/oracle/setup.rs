@@ -9,23 +9,22 @@ use highwater_oracle::settings::{Settings, definition};
 use highwater_oracle::{OracleError, Sessions as _, try_first_start};
 use highwater_oracle_driver::{Driver, Platform, Setup};
 
-use super::args::{PlatformArgument, SetupSql};
-use crate::cli::args::Output;
+use crate::cli::args::oracle::{PlatformArgument, SetupSql};
 use crate::cli::connector::configs::{declared, own_name};
-use crate::cli::translation::listed;
-use crate::cli::{doctor, output, servicenow};
-use crate::error::Failure;
-use crate::server::doctor as checkup;
+use crate::cli::{doctor, servicenow};
+use crate::error::{CliError, listed};
+use crate::output::{self, Output};
+use crate::server::report;
 
 /// How long a check may take.
 const PATIENCE: Duration = Duration::from_mins(10);
 
-pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), Failure> {
+pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), CliError> {
     let script = setup(asked)?.script();
     Ok(output::result(output, &serde_json::json!({ "script": script }), &script)?)
 }
 
-fn setup(asked: &SetupSql) -> Result<Setup, Failure> {
+fn setup(asked: &SetupSql) -> Result<Setup, CliError> {
     let platform = match asked.platform {
         PlatformArgument::Onprem => Platform::OnPremises,
         PlatformArgument::Rds => Platform::Rds,
@@ -34,7 +33,7 @@ fn setup(asked: &SetupSql) -> Result<Setup, Failure> {
     let is_common = !asked.non_cdb && platform != Platform::Rds;
     let user = asked.user.as_deref().unwrap_or(if is_common { "c##cdc" } else { "cdc" }).to_owned();
     if !is_common && !asked.pdbs.is_empty() {
-        return Err(Failure::usage(
+        return Err(CliError::usage(
             "--pdbs needs the root of a database with containers".to_owned(),
         ));
     }
@@ -48,18 +47,15 @@ fn setup(asked: &SetupSql) -> Result<Setup, Failure> {
 }
 
 /// It waits for the database on this thread, which has nothing else to do.
-pub(crate) fn check(output: Output, file: &Path) -> Result<(), Failure> {
+pub(crate) fn check(output: Output, file: &Path) -> Result<(), CliError> {
     let mut connector = declared(file, own_name(file))?;
     connector.properties.retain(|key, _| key.starts_with("cdc.") || key == "topic.routing");
-    let usage = |problems: Vec<Problem>| Failure::usage(listed(&problems));
+    let usage = |problems: Vec<Problem>| CliError::usage(listed(&problems));
     let given = servicenow::local_secrets().reveal(&connector.properties).map_err(usage)?;
     let settings =
         definition().parse(&given, &[]).and_then(|it| Settings::new(&it)).map_err(usage)?;
     let findings = findings(&settings);
-    doctor::print(
-        output,
-        &checkup::report(findings.into_iter().map(|it| it.of(&connector.name)).collect()),
-    )
+    doctor::print(output, &report(findings.into_iter().map(|it| it.of(&connector.name)).collect()))
 }
 
 fn findings(settings: &Settings) -> Vec<Finding> {

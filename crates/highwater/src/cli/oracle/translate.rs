@@ -7,27 +7,29 @@ use highwater_oracle::settings::{definition, problems};
 use highwater_oracle::translation::{Terms, translate};
 use serde_json::Value;
 
-use super::args::Translate;
-use crate::cli::args::Output;
+use crate::cli::args::oracle::Translate;
 use crate::cli::connector::configs::{declared, own_name, read};
 use crate::cli::translation;
-use crate::error::Failure;
+use crate::error::CliError;
+use crate::output::Output;
 
-pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), Failure> {
+pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), CliError> {
     let file = &asked.file;
     let mut old = declared(file, own_name(file))?;
     old.properties.insert("name".to_owned(), old.name.clone());
     let offsets = asked.offsets.as_deref().map(offsets).transpose()?;
     let new = translate(&old.properties, &Terms { offsets, accepts_forms: asked.accept_forms })
-        .map_err(|why| Failure::usage(format!("{} cannot be translated: {why}", file.display())))?;
+        .map_err(|why| {
+            CliError::usage(format!("{} cannot be translated: {why}", file.display()))
+        })?;
     translation::print(new.config.get("name").unwrap_or(&old.name), &new)?;
     translation::report(output, &old.properties, &new);
     translation::complete("ORACLE_TRANSLATION_INCOMPLETE", &new, refused(&new))
 }
 
-fn offsets(file: &Path) -> Result<Value, Failure> {
+fn offsets(file: &Path) -> Result<Value, CliError> {
     serde_json::from_str(&read(file)?)
-        .map_err(|error| Failure::usage(format!("{} is no JSON: {error}", file.display())))
+        .map_err(|error| CliError::usage(format!("{} is no JSON: {error}", file.display())))
 }
 
 /// What the new connector would refuse of its own keys; those of the worker are the server's to judge.

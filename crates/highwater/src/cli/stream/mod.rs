@@ -1,56 +1,45 @@
 //! `highwater stream …`
 
 mod checkpoint;
-pub(crate) mod plan;
+mod plan;
 mod tail;
 mod text;
 
 use axum::http::Method;
 use serde_json::{Map, Value, json};
 
-use super::args::{Cli, Output, StreamAttributes, StreamCommand};
-use super::client::api::{Api, segment};
+use super::api::{Api, segment};
+use super::args::{Cli, StreamAttributes, StreamCommand};
 use super::connector::configs::read;
-use super::output;
-use crate::error::Failure;
+use crate::error::CliError;
+use crate::output::{self, Report};
 
-pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), Failure> {
+pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), CliError> {
     let api = Api::of(cli)?;
-    match command {
-        StreamCommand::List => list(&api, cli.output).await,
-        StreamCommand::Show { name } => show(&api, cli.output, name).await,
-        StreamCommand::Create(attributes) => create(&api, cli.output, attributes).await,
-        StreamCommand::Delete { name } => delete(&api, cli.output, name).await,
-        StreamCommand::Plan { name, objective } => {
-            plan::run(&api, cli.output, name, objective).await
-        }
+    let report = match command {
+        StreamCommand::List => list(&api).await,
+        StreamCommand::Show { name } => show(&api, name).await,
+        StreamCommand::Create(attributes) => create(&api, attributes).await,
+        StreamCommand::Delete { name } => delete(&api, name).await,
+        StreamCommand::Plan { name, objective } => plan::run(&api, name, objective).await,
         StreamCommand::Tail { name, begin, count, checkpoint } => {
-            tail::run(&api, cli.output, name, begin, *count, checkpoint.as_deref()).await
+            return tail::run(&api, cli.output, name, begin, *count, checkpoint.as_deref()).await;
         }
-    }
+    };
+    Ok(report?.print(cli.output)?)
 }
 
 fn path(name: &str) -> String {
     format!("/services/v2/stream/{}", segment(name))
 }
 
-async fn list(api: &Api, output: Output) -> Result<(), Failure> {
+async fn list(api: &Api) -> Result<Report, CliError> {
     let answer = api.get("/services/v2/stream").await?;
     let items = answer["response"]["items"].clone();
-    if output == Output::Json {
-        output::json(&items)?;
-        return Ok(());
-    }
     let rows: Vec<Vec<String>> = items.as_array().into_iter().flatten().map(row).collect();
-    if rows.is_empty() {
-        output::line(
-            "no data streams; make one with `highwater stream create NAME --trail TRAIL`",
-        )?;
-    } else {
-        let headings = ["NAME", "READS", "QUALITY OF SERVICE", "STATUS"];
-        output::line(&output::columns(&headings, &rows))?;
-    }
-    Ok(())
+    let empty = "no data streams; make one with `highwater stream create NAME --trail TRAIL`";
+    let headings = ["NAME", "READS", "QUALITY OF SERVICE", "STATUS"];
+    Ok(Report::new(items, output::table(&headings, &rows, empty)))
 }
 
 fn row(item: &Value) -> Vec<String> {
@@ -73,13 +62,10 @@ fn reads(source: &Value) -> String {
     }
 }
 
-async fn show(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+async fn show(api: &Api, name: &str) -> Result<Report, CliError> {
     let resource = api.get(&path(name)).await?["response"].clone();
     let status = api.get(&format!("/highwater/v1/streams/{}", segment(name))).await?;
-    if output == Output::Json {
-        output::json(&json!({ "resource": resource, "status": status }))?;
-        return Ok(());
-    }
+    let document = json!({ "resource": resource, "status": status });
     let mut facts = vec![
         ("name", name.to_owned()),
         ("reads", reads(&resource["source"])),
@@ -103,7 +89,7 @@ async fn show(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
         );
         facts.push(("connection", text));
     }
-    Ok(output::line(&output::facts(&facts))?)
+    Ok(Report::new(document, output::facts(&facts)))
 }
 
 fn held(edges: &Value) -> String {
@@ -117,7 +103,7 @@ fn held(edges: &Value) -> String {
     }
 }
 
-async fn create(api: &Api, output: Output, given: &StreamAttributes) -> Result<(), Failure> {
+async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CliError> {
     let body = attributes(given)?;
     let answer = api.call(Method::POST, &path(&given.name), Some(&body)).await?;
     let made = &answer["response"];
@@ -127,23 +113,23 @@ async fn create(api: &Api, output: Output, given: &StreamAttributes) -> Result<(
         reads(&made["source"]),
         given.name
     );
-    Ok(output::result(output, made, &text)?)
+    Ok(Report::new(made.clone(), text))
 }
 
 /// The body of the request: the file, and the flags over it.
-fn attributes(given: &StreamAttributes) -> Result<Value, Failure> {
+fn attributes(given: &StreamAttributes) -> Result<Value, CliError> {
     let mut body = match &given.file {
         None => json!({}),
         Some(file) => {
             let body: Value = serde_json::from_str(&read(file)?).map_err(|error| {
-                Failure::usage(format!("{} is not JSON: {error}", file.display()))
+                CliError::usage(format!("{} is not JSON: {error}", file.display()))
             })?;
             // As it is listed by the server, too.
             body.get("response").cloned().unwrap_or(body)
         }
     };
     let Some(attributes) = body.as_object_mut() else {
-        return Err(Failure::usage("the file does not hold a JSON object"));
+        return Err(CliError::usage("the file does not hold a JSON object"));
     };
     let flags = [
         ("description", given.description.clone().map(Value::from)),
@@ -166,16 +152,16 @@ fn attributes(given: &StreamAttributes) -> Result<Value, Failure> {
         set_at(attributes, set)?;
     }
     if attributes.get("source").is_none() {
-        return Err(Failure::usage("nothing says what the stream reads")
+        return Err(CliError::usage("nothing says what the stream reads")
             .remedy("add --trail TRAIL, or --topic TOPIC --partition N"));
     }
     Ok(body)
 }
 
 /// Sets `a.b.c=value`, making the objects on the way.
-fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), Failure> {
+fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), CliError> {
     let malformed = || {
-        Failure::usage(format!("--set {set} is not PATH=VALUE"))
+        CliError::usage(format!("--set {set} is not PATH=VALUE"))
             .remedy("write such as --set encoding.json.omitNullColumnValues=true")
     };
     let (path, value) = set.split_once('=').ok_or_else(malformed)?;
@@ -194,11 +180,11 @@ fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), Failure>
     Ok(())
 }
 
-async fn delete(api: &Api, output: Output, name: &str) -> Result<(), Failure> {
+async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
     api.call(Method::DELETE, &path(name), None).await?;
     let done = "deleted; the topic and its records stay";
     let document = json!({ "stream": name, "done": done });
-    Ok(output::result(output, &document, &format!("stream {name}: {done}"))?)
+    Ok(Report::new(document, format!("stream {name}: {done}")))
 }
 
 #[cfg(test)]
@@ -208,7 +194,7 @@ mod tests {
     use super::*;
     use crate::cli::args::Command;
 
-    fn body(flags: &[&str]) -> Result<Value, Failure> {
+    fn body(flags: &[&str]) -> Result<Value, CliError> {
         let arguments = ["highwater", "stream", "create", "shop"];
         let cli = Cli::try_parse_from(arguments.iter().chain(flags)).unwrap();
         let Command::Stream { command: StreamCommand::Create(given) } = cli.command else {

@@ -3,39 +3,15 @@
 //! A trail must keep more than the time offline and the time to respond together, with a margin for the backlog and
 //! for maintenance. Who was away for H and reads 1/r times as fast as is written needs H·r/(1−r) to catch up.
 
-use clap::Args;
 use highwater_streams::Retention;
-use jiff::{SignedDuration, Span, SpanRelativeTo};
+use jiff::SignedDuration;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::args::Output;
-use crate::cli::client::api::{Api, segment};
-use crate::cli::output;
-use crate::error::{Exit, Failure};
-
-/// What a consumer asks of a trail. Times are in seconds.
-#[derive(Args, Debug)]
-pub(crate) struct Objective {
-    /// The longest that the consumer is to be offline, such as 90m, 24h or 3d.
-    #[arg(long, default_value = "24h", value_parser = seconds)]
-    offline: f64,
-    /// How long it then takes to notice and to mend.
-    #[arg(long, default_value = "12h", value_parser = seconds)]
-    response: f64,
-    /// Percent on top, for peaks and maintenance.
-    #[arg(long, default_value = "25")]
-    margin: u16,
-    /// Records a second that the consumer can take; else as measured of a connection that had to catch up.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
-    drain_rate: Option<u32>,
-}
-
-fn seconds(text: &str) -> Result<f64, &'static str> {
-    let span = text.parse::<Span>().ok().filter(|span| !span.is_negative());
-    let time = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
-    time.map(|time| time.as_secs_f64()).ok_or("write a time such as 0s, 90m, 24h or 3d")
-}
+use crate::cli::api::{Api, segment};
+use crate::cli::args::Objective;
+use crate::error::{CliError, Exit};
+use crate::output::{self, Report};
 
 /// What has no end is infinite, and null in JSON.
 #[derive(PartialEq, Debug, Serialize)]
@@ -136,23 +112,14 @@ fn size(bytes: f64) -> String {
     if bytes.is_finite() { format!("{:.2} GB", bytes / 1e9) } else { "any size".to_owned() }
 }
 
-pub(crate) async fn run(
-    api: &Api,
-    output: Output,
-    name: &str,
-    objective: &Objective,
-) -> Result<(), Failure> {
+pub(crate) async fn run(api: &Api, name: &str, objective: &Objective) -> Result<Report, CliError> {
     let answer = api.get(&format!("/highwater/v1/streams/{}/retention", segment(name))).await?;
     let mut trail: Retention = serde_json::from_value(answer).map_err(|error| {
-        Failure::new(Exit::Failed, "MALFORMED", format!("the server's answer: {error}"))
+        CliError::new(Exit::Failed, "MALFORMED", format!("the server's answer: {error}"))
     })?;
     trail.drain_per_second = objective.drain_rate.map(f64::from).or(trail.drain_per_second);
     let plan = Plan::of(&trail, objective);
-    Ok(output::result(
-        output,
-        &json!({"trail": trail, "plan": plan}),
-        &plan.text(&trail, objective),
-    )?)
+    Ok(Report::new(json!({"trail": trail, "plan": plan}), plan.text(&trail, objective)))
 }
 
 #[cfg(test)]

@@ -4,25 +4,22 @@ use std::borrow::Cow;
 use std::path::Path;
 use std::time::Duration;
 
-use axum::http::{HeaderValue, header};
 use futures_util::StreamExt;
+use highwater_net::Backoff;
 use serde_json::value::RawValue;
-use tokio_tungstenite::tungstenite::handshake::client::generate_key;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 use super::checkpoint;
 use super::text::Lines;
-use crate::cli::args::Output;
-use crate::cli::client::api::{Api, refusal, segment};
-use crate::cli::client::http::Stream;
-use crate::cli::output;
-use crate::error::{Exit, Failure};
+use crate::cli::api::{Api, Stream, refusal, segment};
+use crate::error::{CliError, Exit};
+use crate::output::{self, Output};
 
-/// First and longest wait between two attempts to reach a server that went away.
-const FIRST_WAIT: Duration = Duration::from_millis(200);
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+/// Delays between attempts to reconnect.
+const RECONNECT: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
 /// Longest silence of a server that is there: it pings every 20 s.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -62,14 +59,14 @@ pub(crate) async fn run(
     begin: &str,
     count: Option<u64>,
     checkpoint: Option<&Path>,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let begin = match checkpoint.map(checkpoint::load).transpose()?.flatten() {
         Some(position) => position,
         None => begin.to_owned(),
     };
     if let Some(path) = checkpoint {
         checkpoint::check(path).map_err(|error| {
-            Failure::usage(error.to_string()).remedy("name a file in a folder that can be written")
+            CliError::usage(error.to_string()).remedy("name a file in a folder that can be written")
         })?;
     }
     let path = format!("/services/v2/stream/{}", segment(name));
@@ -87,19 +84,14 @@ pub(crate) async fn run(
 }
 
 impl Tail<'_> {
-    async fn connect(&self) -> Result<Socket, Failure> {
+    async fn connect(&self) -> Result<Socket, CliError> {
         let path = format!("{}?begin={}", self.path, segment(&self.begin));
-        let server = self.api.server();
-        let unfit = || Failure::usage(format!("{path} is no path"));
-        let mut request = server.websocket(&path).ok_or_else(unfit)?;
-        // RFC 6455, 4.1.
-        let key = HeaderValue::try_from(generate_key()).map_err(|_| unfit())?;
-        let headers = request.headers_mut();
-        headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-        headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
-        headers.insert(header::SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
-        headers.insert(header::SEC_WEBSOCKET_KEY, key);
-        let stream = server.connect().await.map_err(|error| self.api.unanswered(error))?;
+        // The connection is opened separately, so the scheme does not decide on TLS.
+        let (_, server) = self.api.url.split_once("://").unwrap_or_default();
+        let request = format!("ws://{server}{path}").into_client_request();
+        let mut request = request.map_err(|_| CliError::usage(format!("{path} is no path")))?;
+        request.headers_mut().extend(self.api.headers.clone());
+        let stream = self.api.connect().await?;
         let config = WebSocketConfig::default()
             .max_message_size(Some(LARGEST))
             .max_frame_size(Some(LARGEST));
@@ -114,24 +106,22 @@ impl Tail<'_> {
                 let body = serde_json::from_str(&text).unwrap_or_default();
                 Err(refusal(response.status(), &body, &text))
             }
-            Err(error) => Err(Failure::new(
+            Err(error) => Err(CliError::new(
                 Exit::Unreachable,
                 "UNREACHABLE",
-                format!("no stream answers at {}{}: {error}", self.api.url(), self.path),
+                format!("no stream answers at {}{}: {error}", self.api.url, self.path),
             )
             .remedy("start the server, or name its address with --url")),
         }
     }
 
     /// Tries until the server is back; a refusal ends it.
-    async fn reconnect(&self) -> Result<Socket, Failure> {
-        let mut wait = FIRST_WAIT;
+    async fn reconnect(&self) -> Result<Socket, CliError> {
+        let mut backoff = RECONNECT;
         loop {
-            tokio::time::sleep(wait).await;
+            backoff.wait().await;
             match self.connect().await {
-                Err(failure) if failure.exit == Exit::Unreachable => {
-                    wait = (wait * 2).min(LONGEST_WAIT);
-                }
+                Err(failure) if failure.exit == Exit::Unreachable => {}
                 other => return other,
             }
         }
@@ -139,11 +129,11 @@ impl Tail<'_> {
 
     /// Where `now` was is known to nobody once the connection is gone: coming back at another `now`
     /// would skip what came in between without a word.
-    fn resumable(&self) -> Result<(), Failure> {
+    fn resumable(&self) -> Result<(), CliError> {
         if self.begin != "now" {
             return Ok(());
         }
-        Err(Failure::new(
+        Err(CliError::new(
             Exit::Unreachable,
             "POSITION_UNKNOWN",
             "the connection was lost before the first record came, so there is no position to \
@@ -153,7 +143,7 @@ impl Tail<'_> {
         .remedy("run it again; --begin earliest leaves nothing out"))
     }
 
-    async fn follow(&mut self, socket: &mut Socket) -> Result<Ended, Failure> {
+    async fn follow(&mut self, socket: &mut Socket) -> Result<Ended, CliError> {
         while let Ok(Some(Ok(message))) = tokio::time::timeout(SILENCE, socket.next()).await {
             match message {
                 Message::Text(text) if self.print(&text)? => return Ok(Ended::Enough),
@@ -175,7 +165,7 @@ impl Tail<'_> {
     }
 
     /// Prints the records of one message; whether it was enough.
-    fn print(&mut self, message: &str) -> Result<bool, Failure> {
+    fn print(&mut self, message: &str) -> Result<bool, CliError> {
         let records: Vec<&RawValue> = serde_json::from_str(message).map_err(malformed)?;
         let (mut last, mut ending) = (None, None);
         for record in records {
@@ -209,8 +199,8 @@ impl Tail<'_> {
     }
 }
 
-fn malformed(error: serde_json::Error) -> Failure {
-    Failure::new(Exit::Failed, "MALFORMED", format!("a message is no JSON array: {error}"))
+fn malformed(error: serde_json::Error) -> CliError {
+    CliError::new(Exit::Failed, "MALFORMED", format!("a message is no JSON array: {error}"))
 }
 
 /// The record that a last chunk ends, nothing for a chunk before it; any other is itself.
@@ -261,7 +251,7 @@ fn position_of(record: &RawValue) -> Option<String> {
 }
 
 /// The failure in a connection's last record, where another connection would end the same way.
-fn final_ending(record: &RawValue) -> Option<Failure> {
+fn final_ending(record: &RawValue) -> Option<CliError> {
     #[derive(serde::Deserialize)]
     struct Ending {
         #[serde(rename = "close_code")]
@@ -274,7 +264,7 @@ fn final_ending(record: &RawValue) -> Option<Failure> {
         remedy: String,
     }
     let ending: Ending = serde_json::from_str(record.get()).ok()?;
-    let failure = Failure::new(Exit::Failed, &ending.code, ending.what);
+    let failure = CliError::new(Exit::Failed, &ending.code, ending.what);
     (ending.retry == "never").then(|| failure.kept(ending.kept).remedy(ending.remedy))
 }
 

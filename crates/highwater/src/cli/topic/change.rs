@@ -5,39 +5,34 @@ use highwater_log::HOLD_PREFIX;
 use serde_json::json;
 
 use super::{is_internal, owner};
-use crate::cli::args::{Output, TopicCreate, TopicDelete, TopicHold};
-use crate::cli::client::kafka::{Cluster, failure, topic_missing};
-use crate::cli::output;
-use crate::error::{Exit, Failure};
+use crate::cli::args::{TopicCreate, TopicDelete, TopicHold};
+use crate::error::{CliError, Exit};
+use crate::kafka::{Cluster, failure, topic_missing};
+use crate::output::Report;
 
 /// A setting that the embedded log alone has.
 const OF_THE_EMBEDDED_LOG: &str = "highwater.flush";
 
 /// `topic create`.
-pub(crate) async fn create(
-    cluster: &Cluster,
-    output: Output,
-    asked: &TopicCreate,
-) -> Result<(), Failure> {
+pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Report, CliError> {
     let TopicCreate { topic: name, partitions, settings } = asked;
     let configs = settings.iter().map(|setting| pair(setting)).collect::<Result<_, _>>()?;
     let new = NewTopic { partitions: *partitions, configs, ..NewTopic::of_one(name) };
     let made = cluster.admin.create_topic(&new).await.map_err(|error| not_made(&error))?;
     if !made {
         let what = format!("topic {name} exists already");
-        return Err(Failure::new(Exit::Refused, "LOG_TOPIC_EXISTS", what)
-            .kept("nothing was changed")
+        return Err(CliError::unchanged(Exit::Refused, "LOG_TOPIC_EXISTS", what)
             .remedy(format!("highwater topic show {name}")));
     }
-    let described = cluster.admin.describe_topic(name).await.map_err(|error| failure(&error))?;
+    let described = cluster.admin.describe_topic(name).await?;
     let id = described.map(|described| described.id.to_string());
     let document = json!({ "topic": name, "id": id, "partitions": partitions });
     let text = format!("topic {name}: made, partitions: {partitions}");
-    Ok(output::result(output, &document, &text)?)
+    Ok(Report::new(document, text))
 }
 
 /// What the cluster says of a topic that it does not make, under the code that it has there.
-fn not_made(error: &KafkaError) -> Failure {
+fn not_made(error: &KafkaError) -> CliError {
     let (code, remedy) = match error {
         error if error.is(ErrorCode::INVALID_CONFIG) => (
             "TOPIC_SETTING_REFUSED",
@@ -56,13 +51,13 @@ fn not_made(error: &KafkaError) -> Failure {
         _ => "",
     };
     let what = what.strip_prefix(code).map_or(what, |what| what.trim_start_matches(": "));
-    Failure::new(Exit::Refused, code, what).kept("nothing was changed").remedy(remedy)
+    CliError::unchanged(Exit::Refused, code, what).remedy(remedy)
 }
 
-fn pair(setting: &str) -> Result<(String, String), Failure> {
+fn pair(setting: &str) -> Result<(String, String), CliError> {
     match setting.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(Failure::usage(format!("{setting:?} is not KEY=VALUE"))
+        _ => Err(CliError::usage(format!("{setting:?} is not KEY=VALUE"))
             .remedy("write settings as retention.ms=86400000")),
     }
 }
@@ -70,11 +65,10 @@ fn pair(setting: &str) -> Result<(String, String), Failure> {
 /// `topic set`.
 pub(crate) async fn set(
     cluster: &Cluster,
-    output: Output,
     topic: &str,
     settings: &[String],
     unset: &[String],
-) -> Result<(), Failure> {
+) -> Result<Report, CliError> {
     let mut changes = Vec::with_capacity(settings.len() + unset.len());
     for setting in settings {
         let (name, value) = pair(setting)?;
@@ -83,22 +77,18 @@ pub(crate) async fn set(
     changes.extend(unset.iter().map(|name| SettingChange { name: name.clone(), value: None }));
     alter(cluster, topic, &changes).await?;
     let text = format!("topic {topic}: {} settings changed", changes.len());
-    done(output, topic, &changes, &text)
+    done(topic, &changes, &text)
 }
 
 /// `topic hold`.
-pub(crate) async fn hold(
-    cluster: &Cluster,
-    output: Output,
-    asked: &TopicHold,
-) -> Result<(), Failure> {
+pub(crate) async fn hold(cluster: &Cluster, asked: &TopicHold) -> Result<Report, CliError> {
     let TopicHold { topic, name, offset, until } = asked;
     check_holds(cluster, topic).await?;
     let offsets = if offset.is_empty() { starts(cluster, topic).await? } else { offset.clone() };
     let mut text = offsets.join(" ");
     if let Some(until) = until {
         let time: jiff::Timestamp = until.parse().map_err(|_| {
-            Failure::usage(format!("--until {until:?} is not a time"))
+            CliError::usage(format!("--until {until:?} is not a time"))
                 .remedy("give a time with its zone, as 2026-12-01T00:00:00Z")
         })?;
         text.push_str(&format!(" until {time}"));
@@ -106,49 +96,42 @@ pub(crate) async fn hold(
     let key = format!("{HOLD_PREFIX}{name}");
     let change = [SettingChange { name: key, value: Some(text.clone()) }];
     alter(cluster, topic, &change).await?;
-    done(output, topic, &change, &format!("topic {topic} is held by {name}: {text}"))
+    done(topic, &change, &format!("topic {topic} is held by {name}: {text}"))
 }
 
 /// `topic release`.
 pub(crate) async fn release(
     cluster: &Cluster,
-    output: Output,
     topic: &str,
     name: &str,
-) -> Result<(), Failure> {
+) -> Result<Report, CliError> {
     check_holds(cluster, topic).await?;
     let key = format!("{HOLD_PREFIX}{name}");
-    let settings = cluster.admin.topic_settings(topic).await.map_err(|error| failure(&error))?;
+    let settings = cluster.admin.topic_settings(topic).await?;
     if !settings.iter().any(|setting| setting.name == key) {
         let what = format!("topic {topic} has no hold {name}");
-        return Err(Failure::new(Exit::NotFound, "HOLD_NOT_FOUND", what)
-            .kept("nothing was changed")
+        return Err(CliError::unchanged(Exit::NotFound, "HOLD_NOT_FOUND", what)
             .remedy(format!("highwater topic show {topic}")));
     }
     let change = [SettingChange { name: key, value: None }];
     alter(cluster, topic, &change).await?;
-    done(output, topic, &change, &format!("topic {topic} is held by {name} no longer"))
+    done(topic, &change, &format!("topic {topic} is held by {name} no longer"))
 }
 
 /// `topic delete`.
-pub(crate) async fn delete(
-    cluster: &Cluster,
-    output: Output,
-    asked: &TopicDelete,
-) -> Result<(), Failure> {
+pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Report, CliError> {
     let topic = &asked.topic;
-    let described = cluster.admin.describe_topic(topic).await.map_err(|error| failure(&error))?;
+    let described = cluster.admin.describe_topic(topic).await?;
     let Some(described) = described else {
         return Err(topic_missing(topic, cluster.reader.bootstrap()));
     };
-    let refused =
-        |code, what: String| Failure::new(Exit::Refused, code, what).kept("nothing was changed");
+    let refused = |code, what: String| CliError::unchanged(Exit::Refused, code, what);
     if is_internal(&described) {
         let what = format!("topic {topic} is the server's or the cluster's own");
         return Err(refused("TOPIC_INTERNAL", what)
             .remedy("delete the connector, stream or group that it keeps, with its own command"));
     }
-    let settings = cluster.admin.topic_settings(topic).await.map_err(|error| failure(&error))?;
+    let settings = cluster.admin.topic_settings(topic).await?;
     let hold = settings.iter().find_map(|setting| setting.name.strip_prefix(HOLD_PREFIX));
     if let Some(hold) = hold {
         let what = format!("topic {topic} is held by {hold}");
@@ -164,51 +147,50 @@ pub(crate) async fn delete(
         return Err(refused("TOPIC_DELETE_UNCONFIRMED", what)
             .remedy(format!("highwater topic delete {topic} --yes")));
     }
-    let deleted = cluster.admin.delete_topic(topic).await.map_err(|error| failure(&error))?;
+    let deleted = cluster.admin.delete_topic(topic).await?;
     if !deleted {
         return Err(topic_missing(topic, cluster.reader.bootstrap()));
     }
     let document = json!({ "topic": topic, "id": described.id.to_string(), "deleted": true });
-    Ok(output::result(output, &document, &format!("topic {topic} is deleted"))?)
+    Ok(Report::new(document, format!("topic {topic} is deleted")))
 }
 
-fn done(output: Output, topic: &str, changes: &[SettingChange], text: &str) -> Result<(), Failure> {
+fn done(topic: &str, changes: &[SettingChange], text: &str) -> Result<Report, CliError> {
     let changed: Vec<_> = changes
         .iter()
         .map(|change| json!({ "name": change.name, "value": change.value }))
         .collect();
-    Ok(output::result(output, &json!({ "topic": topic, "changed": changed }), text)?)
+    Ok(Report::new(json!({ "topic": topic, "changed": changed }), text))
 }
 
-async fn alter(cluster: &Cluster, topic: &str, changes: &[SettingChange]) -> Result<(), Failure> {
+async fn alter(cluster: &Cluster, topic: &str, changes: &[SettingChange]) -> Result<(), CliError> {
     cluster.admin.alter_topic(topic, changes).await.map_err(|error| match &error {
         KafkaError::Refused { detail, .. } if error.is(ErrorCode::INVALID_CONFIG) => {
             let what = detail.trim_start_matches(": ").to_owned();
-            Failure::new(Exit::Refused, "TOPIC_SETTING_REFUSED", what)
-                .kept("nothing was changed")
+            CliError::unchanged(Exit::Refused, "TOPIC_SETTING_REFUSED", what)
                 .remedy(format!("highwater topic show {topic} --output json names every setting"))
         }
-        error if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-            topic_missing(topic, cluster.reader.bootstrap())
-        }
-        error => failure(error),
+        error => topic_failure(cluster, topic, error),
     })
 }
 
+fn topic_failure(cluster: &Cluster, topic: &str, error: &KafkaError) -> CliError {
+    let is_missing = error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    if is_missing { topic_missing(topic, cluster.reader.bootstrap()) } else { failure(error) }
+}
+
 /// A hold is refused where the log does not know it (rule L7): it would promise what nobody keeps.
-async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), Failure> {
-    let settings = cluster.admin.topic_settings(topic).await.map_err(|error| match &error {
-        error if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-            topic_missing(topic, cluster.reader.bootstrap())
-        }
-        error => failure(error),
-    })?;
+async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CliError> {
+    let settings = cluster
+        .admin
+        .topic_settings(topic)
+        .await
+        .map_err(|error| topic_failure(cluster, topic, &error))?;
     if knows_holds(&settings) {
         return Ok(());
     }
     let what = format!("the cluster at {} has no holds", cluster.reader.bootstrap());
-    Err(Failure::new(Exit::Refused, "HOLD_UNSUPPORTED", what)
-        .kept("nothing was changed")
+    Err(CliError::unchanged(Exit::Refused, "HOLD_UNSUPPORTED", what)
         .remedy("give the topic a retention.ms that is long enough: highwater topic set TOPIC retention.ms=…"))
 }
 
@@ -217,13 +199,12 @@ fn knows_holds(settings: &[TopicSetting]) -> bool {
 }
 
 /// Where each partition begins now, as a hold says it.
-async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, Failure> {
+async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CliError> {
     let partitions = cluster.partitions(topic).await?;
     let mut starts = Vec::with_capacity(partitions.len());
     for partition in &partitions {
         let spec = OffsetSpec::Earliest;
-        let found = cluster.reader.list_offset(topic, partition.index, spec).await;
-        let found = found.map_err(|error| failure(&error))?;
+        let found = cluster.reader.list_offset(topic, partition.index, spec).await?;
         starts.push((partition.index, found.map_or(0, |found| found.offset)));
     }
     Ok(match starts.as_slice() {

@@ -14,10 +14,11 @@ use highwater_kafka::{
 use highwater_log::HOLD_PREFIX;
 use serde_json::{Value, json};
 
-use super::args::{Cli, Output, TopicArguments, TopicCommand};
-use super::client::kafka::{Cluster, bootstrap, failure, offset_spec, time_text};
-use super::{backup, output};
-use crate::error::Failure;
+use super::args::{Cli, TopicArguments, TopicCommand};
+use super::backup;
+use crate::error::CliError;
+use crate::kafka::{Cluster, bootstrap, failure, offset_spec, time_text};
+use crate::output::{self, Output, Report};
 
 /// Questions that are asked of a cluster at a time.
 const AT_ONCE: usize = 16;
@@ -33,37 +34,36 @@ const MAKE_ONE: &str =
 /// Topic of the connectors' configurations.
 const CONFIGS: &str = "highwater.configs";
 
-pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), Failure> {
+pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), CliError> {
     if let TopicCommand::Restore(asked) = &arguments.command {
-        return backup::restore_topic(cli, asked).await;
+        return Ok(backup::restore_topic(cli, asked).await?.print(cli.output)?);
     }
     let config = arguments.kafka_config.as_deref();
     let bootstrap = bootstrap("--bootstrap", &arguments.bootstrap, config)?;
     let cluster = Cluster::new(&bootstrap);
-    match &arguments.command {
-        TopicCommand::Create(asked) => change::create(&cluster, cli.output, asked).await,
-        TopicCommand::List { internal } => list(&cluster, cli.output, *internal).await,
-        TopicCommand::Show { topic } => show(&cluster, cli.output, topic).await,
-        TopicCommand::Read(read) => read::run(&cluster, cli.output, read).await,
+    let report = match &arguments.command {
+        TopicCommand::Create(asked) => change::create(&cluster, asked).await,
+        TopicCommand::List { internal } => list(&cluster, *internal).await,
+        TopicCommand::Show { topic } => show(&cluster, topic).await,
+        TopicCommand::Read(read) => return read::run(&cluster, cli.output, read).await,
         TopicCommand::Offsets { topic, spec } => {
             let spec = offset_spec("--spec", spec)?;
-            offsets(&cluster, cli.output, topic, spec).await
+            return offsets(&cluster, cli.output, topic, spec).await;
         }
         TopicCommand::Set { topic, settings, unset } => {
-            change::set(&cluster, cli.output, topic, settings, unset).await
+            change::set(&cluster, topic, settings, unset).await
         }
         // Not through the protocol of Kafka, which has no such thing.
-        TopicCommand::Restore(_) => Ok(()),
-        TopicCommand::Delete(asked) => change::delete(&cluster, cli.output, asked).await,
-        TopicCommand::Hold(asked) => change::hold(&cluster, cli.output, asked).await,
-        TopicCommand::Release { topic, name } => {
-            change::release(&cluster, cli.output, topic, name).await
-        }
-    }
+        TopicCommand::Restore(_) => return Ok(()),
+        TopicCommand::Delete(asked) => change::delete(&cluster, asked).await,
+        TopicCommand::Hold(asked) => change::hold(&cluster, asked).await,
+        TopicCommand::Release { topic, name } => change::release(&cluster, topic, name).await,
+    };
+    Ok(report?.print(cli.output)?)
 }
 
-async fn list(cluster: &Cluster, output: Output, internal: bool) -> Result<(), Failure> {
-    let mut topics = cluster.admin.topics().await.map_err(|error| failure(&error))?;
+async fn list(cluster: &Cluster, internal: bool) -> Result<Report, CliError> {
+    let mut topics = cluster.admin.topics().await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     let hidden = topics.iter().filter(|topic| is_internal(topic)).count();
     topics.retain(|topic| internal || !is_internal(topic));
@@ -73,21 +73,15 @@ async fn list(cluster: &Cluster, output: Output, internal: bool) -> Result<(), F
     let sizes = cluster.admin.topic_sizes().await.ok();
     let size = |name: &str| Some(sizes.as_ref()?.get(name).copied().unwrap_or(0));
     let described = topics.iter().zip(&kept).map(|(topic, kept)| (topic, *kept, size(&topic.name)));
-    if output == Output::Json {
-        let topics: Vec<Value> =
-            described.map(|(topic, kept, bytes)| listed(topic, kept, bytes)).collect();
-        return Ok(output::json(&json!(topics))?);
-    }
+    let document =
+        described.clone().map(|(topic, kept, bytes)| listed(topic, kept, bytes)).collect();
     let rows: Vec<Vec<String>> =
         described.map(|(topic, kept, bytes)| row(topic, kept, bytes)).collect();
-    match (rows.is_empty(), hidden) {
-        (true, 0) => output::line(&format!("no topics; {MAKE_ONE}"))?,
-        (true, hidden) => output::line(&format!(
-            "no topics but {hidden} internal ones, which --internal shows; {MAKE_ONE}"
-        ))?,
-        _ => output::line(&output::columns(&HEADINGS, &rows))?,
-    }
-    Ok(())
+    let empty = match hidden {
+        0 => format!("no topics; {MAKE_ONE}"),
+        _ => format!("no topics but {hidden} internal ones, which --internal shows; {MAKE_ONE}"),
+    };
+    Ok(Report::new(document, output::table(&HEADINGS, &rows, &empty)))
 }
 
 /// Whether a topic belongs to a server or to the cluster rather than to people.
@@ -148,10 +142,10 @@ struct Shown<'a> {
     partitions: Vec<(PartitionDescription, Option<Watermarks>)>,
 }
 
-async fn show(cluster: &Cluster, output: Output, topic: &str) -> Result<(), Failure> {
+async fn show(cluster: &Cluster, topic: &str) -> Result<Report, CliError> {
     let partitions = cluster.partitions(topic).await?;
-    let settings = cluster.admin.topic_settings(topic).await.map_err(|error| failure(&error))?;
-    let described = cluster.admin.describe_topic(topic).await.map_err(|error| failure(&error))?;
+    let settings = cluster.admin.topic_settings(topic).await?;
+    let described = cluster.admin.describe_topic(topic).await?;
     let edges: Vec<Option<Watermarks>> = stream::iter(&partitions)
         .map(|partition| edges(cluster, topic, partition.index))
         .buffered(AT_ONCE)
@@ -165,7 +159,7 @@ async fn show(cluster: &Cluster, output: Output, topic: &str) -> Result<(), Fail
         settings,
         partitions: partitions.into_iter().zip(edges).collect(),
     };
-    Ok(output::result(output, &shown.json(), &shown.text())?)
+    Ok(Report::new(shown.json(), shown.text()))
 }
 
 impl Shown<'_> {
@@ -274,7 +268,7 @@ async fn offsets(
     output: Output,
     topic: &str,
     spec: OffsetSpec,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let partitions = cluster.partitions(topic).await?;
     let found: Vec<Found> = stream::iter(&partitions)
         .map(async |partition| {
@@ -295,7 +289,7 @@ async fn offsets(
 type Found = (i32, Result<Option<ListedOffset>, KafkaError>);
 
 /// Names the partitions whose leaders could not answer; the others were printed (KIP-734).
-fn unanswered(found: &[Found]) -> Result<(), Failure> {
+fn unanswered(found: &[Found]) -> Result<(), CliError> {
     let failed = |(partition, found): &Found| Some((*partition, found.as_ref().err()?.clone()));
     let failed: Vec<(i32, KafkaError)> = found.iter().filter_map(failed).collect();
     let Some((_, first)) = failed.first() else { return Ok(()) };
@@ -321,8 +315,7 @@ fn found_json((partition, found): &Found) -> Value {
         "leader_epoch": listed.and_then(|found| found.leader_epoch),
     });
     if let Err(error) = found {
-        document["error"] =
-            json!({"code": crate::cli::client::kafka::code(error), "what": error.to_string()});
+        document["error"] = json!({"code": crate::kafka::code(error), "what": error.to_string()});
     }
     document
 }

@@ -6,10 +6,10 @@ use highwater_kafka::{OffsetSpec, Watermarks};
 use tokio::sync::watch;
 
 use super::record_text;
-use crate::cli::args::{Output, TopicRead};
-use crate::cli::client::kafka::{Cluster, failure, offset_spec};
-use crate::cli::output;
-use crate::error::{Exit, Failure};
+use crate::cli::args::TopicRead;
+use crate::error::{CliError, Exit};
+use crate::kafka::{Cluster, offset_spec};
+use crate::output::{self, Output};
 
 /// Bytes of one fetch.
 const AT_ONCE: u32 = 1 << 20;
@@ -32,7 +32,7 @@ pub(crate) async fn run(
     cluster: &Cluster,
     output: Output,
     read: &TopicRead,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let mut places = places(cluster, read).await?;
     let mut printer = Printer { cluster, output, topic: &read.topic, left: read.max };
     for place in &mut places {
@@ -43,7 +43,7 @@ pub(crate) async fn run(
 }
 
 /// Where to begin in each partition that was asked for.
-async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<Place>, Failure> {
+async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<Place>, CliError> {
     let partitions = cluster.partitions(&read.topic).await?;
     let mut wanted: Vec<i32> = partitions.iter().map(|partition| partition.index).collect();
     if let Some(partition) = read.partition {
@@ -51,13 +51,12 @@ async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<Place>, Failu
     }
     if wanted.is_empty() {
         let what = format!("topic {} has {} partitions", read.topic, partitions.len());
-        return Err(Failure::new(Exit::NotFound, "PARTITION_NOT_FOUND", what)
-            .kept("nothing was changed")
+        return Err(CliError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
             .remedy(format!("highwater topic show {} lists them", read.topic)));
     }
     if read.offset.is_some() && wanted.len() > 1 {
         let what = format!("--offset {} needs --partition", read.offset.unwrap_or_default());
-        return Err(Failure::usage(format!("{what}: the topic has {} of them", wanted.len()))
+        return Err(CliError::usage(format!("{what}: the topic has {} of them", wanted.len()))
             .remedy("add --partition N"));
     }
     let spec = offset_spec("--begin", &read.begin)?;
@@ -84,9 +83,9 @@ async fn edge(
     topic: &str,
     partition: i32,
     spec: OffsetSpec,
-) -> Result<Option<i64>, Failure> {
+) -> Result<Option<i64>, CliError> {
     let found = cluster.reader.list_offset(topic, partition, spec).await;
-    Ok(found.map_err(|error| failure(&error))?.map(|found| found.offset))
+    Ok(found?.map(|found| found.offset))
 }
 
 impl Printer<'_> {
@@ -95,13 +94,12 @@ impl Printer<'_> {
     }
 
     /// Prints what a partition holds below `end`.
-    async fn print_to(&mut self, place: &mut Place, end: i64) -> Result<(), Failure> {
+    async fn print_to(&mut self, place: &mut Place, end: i64) -> Result<(), CliError> {
         // A begin above the end is asked for once, to be refused.
         let beyond = place.next > end;
         while !self.has_enough() && (place.next < end || beyond) {
             let Place { partition, next } = *place;
-            let fetched = self.cluster.reader.fetch(self.topic, partition, next, AT_ONCE).await;
-            let fetched = fetched.map_err(|error| failure(&error))?;
+            let fetched = self.cluster.reader.fetch(self.topic, partition, next, AT_ONCE).await?;
             if fetched.next_offset <= next {
                 return Ok(());
             }
@@ -125,11 +123,11 @@ impl Printer<'_> {
     }
 
     /// Goes on with what comes.
-    async fn follow(mut self, mut places: Vec<Place>) -> Result<(), Failure> {
+    async fn follow(mut self, mut places: Vec<Place>) -> Result<(), CliError> {
         let mut edges: Vec<watch::Receiver<Watermarks>> = Vec::with_capacity(places.len());
         for place in &places {
             let watched = self.cluster.reader.watch(self.topic, place.partition).await;
-            edges.push(watched.map_err(|error| failure(&error))?);
+            edges.push(watched?);
         }
         while !self.has_enough() {
             for (place, edges) in places.iter_mut().zip(&mut edges) {
@@ -142,7 +140,7 @@ impl Printer<'_> {
             let (changed, ..) = select_all(changes).await;
             if changed.is_err() {
                 let what = format!("topic {} was deleted while it was followed", self.topic);
-                return Err(Failure::new(Exit::NotFound, "TOPIC_NOT_FOUND", what));
+                return Err(CliError::new(Exit::NotFound, "TOPIC_NOT_FOUND", what));
             }
         }
         Ok(())

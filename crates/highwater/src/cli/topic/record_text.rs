@@ -2,11 +2,12 @@
 
 use std::fmt::Write as _;
 
+use highwater_cdc::decode::hw_header;
 use highwater_connector::{HW_HEADER, Hw};
 use highwater_kafka::ReadRecord;
 use serde_json::{Map, Value, json};
 
-use crate::cli::client::kafka::time_text;
+use crate::kafka::time_text;
 
 /// The record as text: where it stands, when it came, what it says of its source, key, value.
 pub(crate) fn line(topic: &str, partition: i32, record: &ReadRecord) -> String {
@@ -47,7 +48,7 @@ pub(crate) fn object(topic: &str, partition: i32, record: &ReadRecord) -> Value 
             Value::Object(header)
         })
         .collect();
-    if let Some(hw) = record.header(HW_HEADER).and_then(|header| Hw::decode(header).ok()) {
+    if let Some(hw) = hw_header(&record.headers) {
         object["source"] = json!(source(&hw));
     }
     object

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use highwater_kafka::Bootstrap;
 
-use crate::server::{Plugins, worker_config};
-use crate::settings::{ALLOWED_PATHS, Settings};
+use crate::server::plugins::Plugins;
+use crate::settings::{ALLOWED_PATHS, Settings, worker_config};
 
 /// Files that are named, at most.
 const NAMED: usize = 10;
@@ -53,8 +53,7 @@ fn of_files(folder: &PathBuf) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::ServerFlags;
-    use crate::settings;
+    use crate::settings::{self, ServerFlags};
 
     #[test]
     fn folders_are_looked_at_with_each_file_and_its_keys() {

@@ -1,7 +1,6 @@
-//! `GET /highwater/v1/doctor`: what a running server finds wrong with itself and what it stands on.
+//! `GET /highwater/v1/doctor` and `server --check`: findings about the server and what it runs on.
 
 pub(crate) mod folders;
-pub(crate) mod host;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -18,15 +17,14 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::external_kafka;
-use super::open_files::OpenFiles;
-use super::security::http::OpenHttpGuard;
-use super::security::kafka::OpenGuard;
+use crate::host::OpenFiles;
+use crate::security::{OpenHttpSecurity, OpenKafkaSecurity};
 
 /// The parts that are looked at.
-pub(crate) struct Checkup {
+pub(crate) struct Doctor {
     /// One at a time: it syncs files and logs in at the sources, whoever asks.
     pub(crate) one: Mutex<()>,
-    pub(crate) http: OpenHttpGuard,
+    pub(crate) http: OpenHttpSecurity,
     pub(crate) log: Checked,
     pub(crate) worker: Worker,
     pub(crate) streams: Streams,
@@ -37,16 +35,16 @@ pub(crate) struct Checkup {
 /// Where the log is that is looked at.
 pub(crate) enum Checked {
     /// In this process.
-    Embedded { log: Log, data_dir: PathBuf, guard: OpenGuard },
+    Embedded { log: Log, data_dir: PathBuf, guard: OpenKafkaSecurity },
     /// In a cluster.
     Cluster(Bootstrap),
 }
 
-impl Checkup {
+impl Doctor {
     /// The route.
     pub(crate) fn router(self) -> Router {
-        let checkup = Arc::new(self);
-        let answer = async move || Json(report(checkup.findings().await));
+        let doctor = Arc::new(self);
+        let answer = async move || Json(report(doctor.findings().await));
         Router::new().route("/highwater/v1/doctor", get(answer))
     }
 
@@ -85,10 +83,10 @@ impl Checkup {
 async fn of_log(log: &Log, data_dir: &Path) -> Vec<Finding> {
     let folder = data_dir.to_owned();
     // It syncs, which may take its time.
-    let folder = tokio::task::spawn_blocking(move || host::of_folder(&folder)).await;
+    let folder = tokio::task::spawn_blocking(move || crate::host::checks::of_folder(&folder)).await;
     let mut findings = folder.unwrap_or_default();
     findings.extend(of_opening(log.opening()));
-    let free = host::space(data_dir).map_or(u64::MAX, |space| space.free);
+    let free = crate::host::checks::space(data_dir).map_or(u64::MAX, |space| space.free);
     findings.extend(of_limit(log.held_bytes(), log.limit_bytes(), free));
     findings.extend(of_partitions(log));
     findings.extend(log.topics().iter().flat_map(of_holds));

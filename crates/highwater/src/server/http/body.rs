@@ -9,7 +9,7 @@ use futures_util::StreamExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::origin_check::Refusal;
+use crate::security::Refusal;
 
 /// A configuration is never larger.
 const LARGEST: usize = 1 << 20;

@@ -1,5 +1,5 @@
 //! Serves HTTP connections within bounds: their number, the size of a request's head, and the time
-//! that its parts may take. Bodies have theirs in `http_body`.
+//! that its parts may take. Bodies have theirs in `body`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,13 +9,14 @@ use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::{Request, StatusCode};
 use highwater_access::Certificate;
-use highwater_broker::{Door, Loss, Place, Tls};
+use highwater_net::tls::ServerTls;
+use highwater_net::{ConnectionLimiter, ConnectionSlot, Eviction};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{counter, gauge};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -34,12 +35,12 @@ const LARGEST_HEAD: usize = 32 << 10;
 /// Accepts until `stopping`, then lets requests that are under way end.
 pub(crate) async fn serve(
     listener: TcpListener,
-    tls: Option<Arc<Tls>>,
+    tls: Option<Arc<ServerTls>>,
     router: Router,
     connections: usize,
     stopping: watch::Receiver<bool>,
 ) {
-    let mut door = Door::new("HTTP", connections, turned_away);
+    let mut limiter = ConnectionLimiter::new("HTTP", connections, turned_away);
     let mut serving = JoinSet::new();
     let mut stop = stopping.clone();
     loop {
@@ -47,33 +48,14 @@ pub(crate) async fn serve(
             biased;
             () = stopped(&mut stop) => break,
             Some(_) = serving.join_next() => {}
-            accepted = listener.accept() => if let Some((stream, peer, place)) = door.admit(accepted).await {
+            accepted = listener.accept() => if let Some((stream, peer, slot)) = limiter.admit(accepted).await {
                 let connection = (stream, peer, tls.clone());
-                serving.spawn(serve_connection(connection, router.clone(), place, stopping.clone()));
+                serving.spawn(serve_connection(connection, router.clone(), slot, stopping.clone()));
             },
         }
     }
     drop(listener);
     while serving.join_next().await.is_some() {}
-}
-
-/// Tells the recorder what the numbers mean.
-pub(crate) fn describe_metrics() {
-    describe_gauge!(
-        "highwater_http_connections",
-        "HTTP connections that are open, WebSockets apart"
-    );
-    describe_counter!(
-        "highwater_http_connections_refused_total",
-        "HTTP connections turned away because as many clients were connected as may be"
-    );
-    describe_counter!(
-        "highwater_http_tls_failures_total",
-        "HTTP connections that ended in the handshake of TLS"
-    );
-    // There from the start, so that the first of them is an increase.
-    counter!("highwater_http_connections_refused_total").absolute(0);
-    counter!("highwater_http_tls_failures_total").absolute(0);
 }
 
 /// Waits for the shutdown.
@@ -103,9 +85,9 @@ impl Drop for Open {
 }
 
 async fn serve_connection(
-    (stream, peer, tls): (TcpStream, SocketAddr, Option<Arc<Tls>>),
+    (stream, peer, tls): (TcpStream, SocketAddr, Option<Arc<ServerTls>>),
     router: Router,
-    (place, loss): (Place, Loss),
+    (slot, eviction): (ConnectionSlot, Eviction),
     stopping: watch::Receiver<bool>,
 ) {
     let _open = Open::count();
@@ -121,26 +103,26 @@ async fn serve_connection(
         };
         // Buffers are most of a connection's memory; who only connects does not get them.
         if has_spoken {
-            Box::pin(answer((stream, peer, tls), router, place, stopping)).await;
+            Box::pin(answer((stream, peer, tls), router, slot, stopping)).await;
         }
     };
     tokio::select! {
         () = serving => {}
-        () = loss.came() => {}
+        () = eviction.came() => {}
     }
 }
 
 /// Answers a connection, behind TLS where there is any.
 async fn answer(
-    (stream, peer, tls): (TcpStream, SocketAddr, Option<Arc<Tls>>),
+    (stream, peer, tls): (TcpStream, SocketAddr, Option<Arc<ServerTls>>),
     router: Router,
-    place: Place,
+    slot: ConnectionSlot,
     stopping: watch::Receiver<bool>,
 ) {
     let release = Release::default();
     let stream = StallGuard::new(stream, ANSWER_PATIENCE, release.clone());
     let Some(tls) = tls else {
-        return speak(stream, (peer, None), router, place, release, stopping).await;
+        return speak(stream, (peer, None), router, slot, release, stopping).await;
     };
     let mut stop = stopping.clone();
     let secured = tokio::select! {
@@ -151,14 +133,14 @@ async fn answer(
     let Some((stream, certificate)) = secured else {
         return counter!("highwater_http_tls_failures_total").increment(1);
     };
-    speak(stream, (peer, certificate), router, place, release, stopping).await;
+    speak(stream, (peer, certificate), router, slot, release, stopping).await;
 }
 
 /// The connection behind TLS, and whose certificate it came with. Who says nothing has no longer for it
 /// than who brings no request.
 async fn secured(
     stream: StallGuard,
-    tls: &Tls,
+    tls: &ServerTls,
 ) -> Option<(impl AsyncRead + AsyncWrite + Unpin + Send + use<>, Option<Certificate>)> {
     let secured = tokio::time::timeout(HEAD_PATIENCE, tls.acceptor().accept(stream)).await;
     let stream = secured.ok()?.ok()?;
@@ -172,14 +154,14 @@ async fn speak(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     (peer, certificate): (SocketAddr, Option<Certificate>),
     router: Router,
-    place: Place,
+    slot: ConnectionSlot,
     release: Release,
     mut stopping: watch::Receiver<bool>,
 ) {
     let io = TokioIo::new(stream);
     let inner = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
-        place.keep();
+        slot.keep();
         // Handlers may ask who it is.
         request.extensions_mut().insert(ConnectInfo(peer));
         if let Some(certificate) = &certificate {

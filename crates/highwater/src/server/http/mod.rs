@@ -1,15 +1,14 @@
-//! The one HTTP listener: REST, streams, health and metrics behind the guard.
+//! The HTTP listener for REST, streams, health and metrics, and the checks before every handler.
+//! Uses `security`, `readiness` and `telemetry`.
 
-pub(crate) mod access;
 mod body;
 pub(crate) mod listener;
-pub(crate) mod origin_check;
-mod roles;
 mod stall;
 
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -24,17 +23,18 @@ use serde_json::json;
 use tower_service::Service;
 
 use super::readiness::{Phase, Readiness};
-use super::telemetry::gauges::{self, LogMeasures};
-use access::{Asking, HttpAccess};
+use super::telemetry::gauges::{self, LogGauges};
+use crate::error::http_error;
+use crate::output;
+use crate::security::{Asking, HttpAccess, Refusal};
 use body::{Bodies, Gathered};
-use origin_check::Refusal;
 
 /// Stands before the parts' routes: closed while the server starts, and saying why.
 pub(crate) struct Gate {
     pub(crate) readiness: Readiness,
     parts: OnceLock<Router>,
     /// What is measured, once it is open.
-    log: OnceLock<LogMeasures>,
+    log: OnceLock<LogGauges>,
     /// Its tasks are measured, once it runs.
     worker: OnceLock<Worker>,
 }
@@ -60,7 +60,7 @@ impl Gate {
     /// Shows the log and its folder among the metrics.
     pub(crate) fn measure(&self, log: Log, data_dir: PathBuf) {
         // It is opened once.
-        let _ = self.log.set(LogMeasures::new(log, data_dir));
+        let _ = self.log.set(LogGauges::new(log, data_dir));
     }
 
     /// Shows the worker's tasks among the metrics.
@@ -85,6 +85,20 @@ impl Gate {
                 answered.unwrap_or_else(|never| match never {})
             }
             None => self.readiness.refusal(),
+        }
+    }
+}
+
+/// How often a start that takes long says how far it is.
+const STARTING: Duration = Duration::from_secs(2);
+
+/// Waits for a step of the start, and says from time to time how far it is.
+pub(crate) async fn watched<T>(gate: &Gate, step: impl Future<Output = T>) -> T {
+    let mut step = std::pin::pin!(step);
+    loop {
+        match tokio::time::timeout(STARTING, &mut step).await {
+            Ok(done) => return done,
+            Err(_) => output::note(&gate.readiness.what()),
         }
     }
 }
@@ -130,8 +144,13 @@ async fn guarded(State(guard): State<Arc<Guard>>, request: Request<Body>, next: 
 impl Guard {
     async fn answered(&self, request: Request<Body>, next: Next) -> Result<Response, Response> {
         let path = request.uri().path();
-        origin_check::check(request.method(), path, request.headers(), &self.allowed)
-            .map_err(refused)?;
+        crate::security::origin_check::check(
+            request.method(),
+            path,
+            request.headers(),
+            &self.allowed,
+        )
+        .map_err(refused)?;
         let admitted = self.access.admit(Asking::of(&request)).await;
         let (mut head, body) = request.into_parts();
         if let Some(admitted) = admitted.map_err(IntoResponse::into_response)? {
@@ -145,17 +164,7 @@ impl Guard {
 }
 
 fn refused(refusal: Refusal) -> Response {
-    let status = refusal.status();
-    // Kafka Connect's two members, and the parts of rule U3.
-    let body = json!({
-        "error_code": status.as_u16(),
-        "message": refusal.what(),
-        "code": refusal.code(),
-        "what": refusal.what(),
-        "kept": "everything: nothing was changed",
-        "do": refusal.remedy(),
-    });
-    (status, Json(body)).into_response()
+    http_error(refusal.status(), refusal.code(), refusal.what(), refusal.remedy())
 }
 
 #[cfg(test)]

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
 use highwater_log::{Log, PartitionState};
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 
-use crate::server::doctor::host;
-use crate::server::open_files::OpenFiles;
+use crate::host::{OpenFiles, checks};
 
 /// Upper bounds of the buckets of every histogram of seconds: from a fast sync to a slow answer.
 const SECONDS: [f64; 14] =
@@ -26,7 +25,7 @@ pub(crate) fn record() -> Result<PrometheusHandle, BuildError> {
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)?
         .install_recorder()?;
     describe();
-    gauge!("process_start_time_seconds").set(now_seconds());
+    gauge!("process_start_time_seconds").set(jiff::Timestamp::now().as_duration().as_secs_f64());
     let upkeep = handle.clone();
     tokio::spawn(async move {
         loop {
@@ -45,10 +44,10 @@ pub(crate) fn describe() {
     highwater_worker::describe_metrics();
     highwater_streams::describe_metrics();
     highwater_servicenow::describe_metrics();
-    crate::server::http::listener::describe_metrics();
-    crate::server::security::user_store::describe_metrics();
-    crate::server::security::listener_tls::describe_metrics();
-    crate::server::http::access::describe_metrics();
+    describe_listener();
+    crate::security::user_store::describe_metrics();
+    crate::security::listener_tls::describe_metrics();
+    crate::security::access::describe_metrics();
     describe_counter!("highwater_http_requests_total", "Requests answered, by method and status");
     let bytes = Unit::Bytes;
     describe_gauge!("highwater_log_bytes", bytes, "Bytes of a topic's segments, by topic");
@@ -86,6 +85,25 @@ pub(crate) fn describe() {
     );
 }
 
+/// Describes the HTTP listener's metrics.
+fn describe_listener() {
+    describe_gauge!(
+        "highwater_http_connections",
+        "HTTP connections that are open, WebSockets apart"
+    );
+    describe_counter!(
+        "highwater_http_connections_refused_total",
+        "HTTP connections turned away because as many clients were connected as may be"
+    );
+    describe_counter!(
+        "highwater_http_tls_failures_total",
+        "HTTP connections that ended in the handshake of TLS"
+    );
+    // There from the start, so that the first of them is an increase.
+    counter!("highwater_http_connections_refused_total").absolute(0);
+    counter!("highwater_http_tls_failures_total").absolute(0);
+}
+
 /// A request was answered.
 pub(crate) fn http(method: &'static str, status: StatusCode) {
     let labels = [("method", method.to_owned()), ("status", status.as_u16().to_string())];
@@ -106,14 +124,14 @@ pub(crate) fn method(method: &Method) -> &'static str {
 }
 
 /// The log and its volume, as they are measured.
-pub(crate) struct LogMeasures {
+pub(crate) struct LogGauges {
     log: Log,
     data_dir: PathBuf,
     /// Topics that have series, with their partitions.
     shown: Mutex<BTreeMap<String, i32>>,
 }
 
-impl LogMeasures {
+impl LogGauges {
     pub(crate) fn new(log: Log, data_dir: PathBuf) -> Self {
         Self { log, data_dir, shown: Mutex::default() }
     }
@@ -141,7 +159,7 @@ impl LogMeasures {
         }
         gauge!("highwater_log_held_bytes").set(self.log.held_bytes() as f64);
         gauge!("highwater_log_limit_bytes").set(self.log.limit_bytes().unwrap_or(0) as f64);
-        if let Ok(space) = host::space(&self.data_dir) {
+        if let Ok(space) = checks::space(&self.data_dir) {
             gauge!("highwater_log_volume_free_bytes").set(space.free as f64);
             gauge!("highwater_log_volume_size_bytes").set(space.total as f64);
         }
@@ -220,10 +238,6 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     Some((ticks.next()?.ok()? + ticks.next()?.ok()?) / 100.0)
 }
 
-fn now_seconds() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64())
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -244,7 +258,7 @@ mod tests {
         for topic in ["kept", "gone"] {
             log.create_topic(topic, 2, highwater_log::TopicConfig::default()).unwrap();
         }
-        let measures = LogMeasures::new(log.clone(), folder.path().to_owned());
+        let measures = LogGauges::new(log.clone(), folder.path().to_owned());
         let recorder = PrometheusBuilder::new().build_recorder();
         let scrape = || {
             metrics::with_local_recorder(&recorder, || measures.take());

@@ -7,26 +7,36 @@ use std::sync::Arc;
 use highwater_worker::{LogLevel, Logger, Loggers, ROOT};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::Targets;
 
-/// The parts of the program, as log lines name them; modules stand below, behind `::`.
-const PARTS: [&str; 13] = [
+/// The logger of each crate. Modules are loggers below their crate, as `crate::module`.
+const CRATES: &[&str] = &[
     "highwater",
     "highwater_access",
     "highwater_broker",
+    "highwater_cdc",
+    "highwater_client",
+    "highwater_config",
     "highwater_connector",
     "highwater_coordinator",
     "highwater_data",
     "highwater_file",
     "highwater_kafka",
     "highwater_log",
+    "highwater_net",
+    "highwater_oracle",
+    "highwater_oracle_driver",
     "highwater_postgres",
+    "highwater_protocol",
+    "highwater_servicenow",
     "highwater_streams",
     "highwater_transforms",
     "highwater_worker",
 ];
+
+/// Module loggers of earlier releases, and the modules that replaced them.
+const MOVED: [(&str, &str); 1] = [("highwater_worker::runner", "highwater_worker::task::runner")];
 
 /// Loggers there may be, modules among them: a name costs memory for as long as the server runs.
 const MOST: usize = 256;
@@ -48,7 +58,7 @@ impl LogLevels {
     /// As the settings say.
     pub(crate) fn new(directives: &str, apply: Apply) -> Arc<Self> {
         let targets: Targets = directives.parse().unwrap_or_default();
-        let names = PARTS.iter().map(|part| (*part, level_of(&targets, part)));
+        let names = CRATES.iter().map(|part| (*part, level_of(&targets, part)));
         let root = (ROOT, level_of(&targets, ""));
         let logger = |level| Logger { level, last_modified: None };
         let loggers = names.chain([root]).map(|(name, level)| (name.to_owned(), logger(level)));
@@ -62,7 +72,7 @@ impl LogLevels {
             if name == ROOT { level } else { format!("{name}={level}") }
         });
         let all: Vec<_> = [self.directives.clone()].into_iter().chain(set).collect();
-        EnvFilter::new(all.join(","))
+        env_filter(&all.join(","))
     }
 }
 
@@ -96,6 +106,15 @@ impl Loggers for LogLevels {
     }
 }
 
+/// Builds the filter. A directive for a moved module also applies to its present path.
+pub(crate) fn env_filter(directives: &str) -> EnvFilter {
+    let moved = directives.split(',').filter_map(|directive| {
+        MOVED.iter().find_map(|(old, new)| Some(format!("{new}{}", directive.strip_prefix(old)?)))
+    });
+    // They come first, so that a directive that names the present path replaces them.
+    EnvFilter::new(moved.chain([directives.to_owned()]).collect::<Vec<_>>().join(","))
+}
+
 /// Whether it can be the path of a module. Anything else could say more to the filter than one level.
 fn is_path(name: &str) -> bool {
     let fits = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '_' | ':');
@@ -109,21 +128,9 @@ fn is_below(name: &str, above: &str) -> bool {
 
 fn level_of(targets: &Targets, target: &str) -> LogLevel {
     let lets = |level: &LogLevel| {
-        let level: Option<tracing::Level> = filter_of(*level).into();
-        level.is_some_and(|level| targets.would_enable(target, &level))
+        level.name().parse().is_ok_and(|level| targets.would_enable(target, &level))
     };
     LogLevel::ALL.into_iter().rev().find(lets).unwrap_or(LogLevel::Off)
-}
-
-const fn filter_of(level: LogLevel) -> LevelFilter {
-    match level {
-        LogLevel::Off => LevelFilter::OFF,
-        LogLevel::Error => LevelFilter::ERROR,
-        LogLevel::Warn => LevelFilter::WARN,
-        LogLevel::Info => LevelFilter::INFO,
-        LogLevel::Debug => LevelFilter::DEBUG,
-        LogLevel::Trace => LevelFilter::TRACE,
-    }
 }
 
 #[cfg(test)]
@@ -163,7 +170,7 @@ mod tests {
         assert_eq!(levels.set(module, LogLevel::Trace), [module]);
         assert!(applied.lock().contains("highwater_worker::runner=trace"), "{}", applied.lock());
         assert_eq!(levels.set("highwater_worker", LogLevel::Error).len(), 2);
-        assert_eq!(levels.set(ROOT, LogLevel::Off).len(), PARTS.len() + 2);
+        assert_eq!(levels.set(ROOT, LogLevel::Off).len(), CRATES.len() + 2);
     }
 
     #[test]
@@ -178,5 +185,27 @@ mod tests {
             levels.set(&format!("highwater::m{at}"), LogLevel::Trace);
         }
         assert_eq!(levels.all().len(), MOST);
+    }
+
+    #[test]
+    fn every_crate_is_a_logger() {
+        let (levels, _) = levels("info");
+        for folder in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap() {
+            let manifest = std::fs::read_to_string(folder.unwrap().path().join("Cargo.toml"));
+            let manifest: toml::Table = manifest.unwrap().parse().unwrap();
+            let name = manifest["package"]["name"].as_str().unwrap().replace('-', "_");
+            assert_eq!(levels.set(&name, LogLevel::Debug), [name], "add it to CRATES");
+        }
+    }
+
+    #[test]
+    fn the_module_loggers_of_earlier_releases_still_work() {
+        let enables = |name: &str, target| {
+            let filter = env_filter(&format!("info,{name}=debug")).to_string();
+            filter.parse::<Targets>().unwrap().would_enable(target, &tracing::Level::DEBUG)
+        };
+        assert!(enables("highwater_worker::runner", "highwater_worker::task::runner"));
+        assert!(enables("highwater_worker::task", "highwater_worker::task::source::poll_loop"));
+        assert!(!enables("highwater_worker::runner", "highwater_worker::herder"));
     }
 }

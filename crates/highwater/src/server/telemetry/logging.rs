@@ -6,15 +6,14 @@ use std::sync::Arc;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, reload};
 
-use super::log_levels::LogLevels;
-use crate::cli::args::LogFormat;
-use crate::error::{Exit, Failure};
-use crate::settings::Settings;
+use super::log_levels::{LogLevels, env_filter};
+use crate::error::{CliError, Exit};
+use crate::settings::{LogFormat, Settings};
 
 /// Starts logging as the settings say; what is given back changes it.
-pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, Failure> {
+pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, CliError> {
     let lines = tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(&settings.log_level))
+        .with_env_filter(env_filter(&settings.log_level))
         .with_writer(std::io::stderr);
     let (started, apply) = match settings.log_format {
         LogFormat::Json => {
@@ -29,7 +28,7 @@ pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, Failure> {
             (lines.finish().try_init(), apply)
         }
     };
-    started.map_err(|error| Failure::new(Exit::Failed, "LOGGING", error.to_string()))?;
+    started.map_err(|error| CliError::new(Exit::Failed, "LOGGING", error.to_string()))?;
     Ok(LogLevels::new(&settings.log_level, apply))
 }
 

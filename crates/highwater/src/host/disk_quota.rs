@@ -1,13 +1,12 @@
 //! How much of the disk the log may take: bytes, or a share of the volume.
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fmt, io};
 
 use highwater_log::Log;
 
-use super::doctor::host;
+use super::checks;
 
 /// How often the size of the volume is looked at.
 const LOOK: Duration = Duration::from_secs(10);
@@ -17,7 +16,7 @@ const LEAST: u64 = 1 << 20;
 
 /// `log.total_max_bytes`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum LogLimit {
+pub(crate) enum DiskQuota {
     Bytes(u64),
     /// Of the volume on which the data folder lies.
     Percent(u64),
@@ -25,7 +24,7 @@ pub(crate) enum LogLimit {
     None,
 }
 
-impl LogLimit {
+impl DiskQuota {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if text == "-1" {
             return Some(Self::None);
@@ -46,7 +45,7 @@ impl LogLimit {
             Self::None => None,
             // A file system without a size, such as some network ones, has no share either.
             Self::Percent(share) => {
-                Some(host::space(data_dir)?.total / 100 * share).filter(|bytes| *bytes > 0)
+                Some(checks::space(data_dir)?.total / 100 * share).filter(|bytes| *bytes > 0)
             }
         })
     }
@@ -68,7 +67,7 @@ impl LogLimit {
     }
 }
 
-impl fmt::Display for LogLimit {
+impl fmt::Display for DiskQuota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bytes(bytes) => write!(f, "{bytes} bytes"),
@@ -85,24 +84,24 @@ mod tests {
     #[test]
     fn bytes_shares_and_no_limit() {
         for (text, limit) in [
-            ("80%", Some(LogLimit::Percent(80))),
-            ("1048576", Some(LogLimit::Bytes(LEAST))),
-            ("-1", Some(LogLimit::None)),
+            ("80%", Some(DiskQuota::Percent(80))),
+            ("1048576", Some(DiskQuota::Bytes(LEAST))),
+            ("-1", Some(DiskQuota::None)),
             ("1048575", None),
             ("0%", None),
             ("101%", None),
             ("80 GB", None),
             ("", None),
         ] {
-            assert_eq!(LogLimit::parse(text), limit, "{text:?}");
+            assert_eq!(DiskQuota::parse(text), limit, "{text:?}");
         }
     }
 
     #[test]
     fn a_share_is_of_the_volume() {
         let dir = std::env::temp_dir();
-        let all = LogLimit::Percent(100).bytes(&dir).unwrap().unwrap();
-        let half = LogLimit::Percent(50).bytes(&dir).unwrap().unwrap();
+        let all = DiskQuota::Percent(100).bytes(&dir).unwrap().unwrap();
+        let half = DiskQuota::Percent(50).bytes(&dir).unwrap().unwrap();
         assert!(half > 0 && half.abs_diff(all / 2) < 100, "{half} of {all}");
     }
 }

@@ -3,9 +3,17 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
+use clap::ValueEnum;
 use serde_json::Value;
 
-use super::args::Output;
+/// How results are printed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Output {
+    /// Aligned text.
+    Text,
+    /// One JSON document.
+    Json,
+}
 
 /// Prints one line on standard output; an error when nobody reads it any more.
 pub(crate) fn line(text: &str) -> std::io::Result<()> {
@@ -82,6 +90,22 @@ pub(crate) fn json(document: &Value) -> std::io::Result<()> {
     line(&format!("{document:#}"))
 }
 
+/// A command's result, in both output formats.
+pub(crate) struct Report {
+    document: Value,
+    text: String,
+}
+
+impl Report {
+    pub(crate) fn new(document: Value, text: impl Into<String>) -> Self {
+        Self { document, text: text.into() }
+    }
+
+    pub(crate) fn print(&self, output: Output) -> std::io::Result<()> {
+        result(output, &self.document, &self.text)
+    }
+}
+
 /// Prints a result in the form that was asked for.
 pub(crate) fn result(output: Output, document: &Value, text: &str) -> std::io::Result<()> {
     match output {
@@ -104,6 +128,11 @@ pub(crate) fn columns(headings: &[&str], rows: &[Vec<String>]) -> String {
         .map(|row| aligned(row, &widths))
         .collect::<Vec<_>>()
         .join("\n")
+}
+
+/// Formats rows like [`columns`], or returns `empty` if there are none.
+pub(crate) fn table(headings: &[&str], rows: &[Vec<String>], empty: &str) -> String {
+    if rows.is_empty() { empty.to_owned() } else { columns(headings, rows) }
 }
 
 fn aligned(row: &[String], widths: &[usize]) -> String {

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use highwater_access::{Mechanism, SubjectRules};
-use highwater_broker::{BrokerConfig, SaslSettings, TlsFiles};
-use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType};
+use highwater_broker::{BrokerConfig, SaslSettings};
+use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType, Problem};
+use highwater_net::tls::TlsFiles;
 
 use super::listener_tls::{self, Listener, ListenerTls};
 use super::user_store::UserStore;
-use crate::error::Failure;
+use crate::error::CliError;
 
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -104,7 +105,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 /// How the Kafka listener is guarded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct KafkaGuard {
+pub(crate) struct KafkaSecurity {
     pub(crate) users_file: Option<PathBuf>,
     pub(crate) tls: Option<TlsFiles>,
     rules: String,
@@ -115,20 +116,20 @@ pub(crate) struct KafkaGuard {
     connections_per_address: usize,
 }
 
-impl KafkaGuard {
+impl KafkaSecurity {
     /// Reads the settings; else the key that is wrong, and what is.
-    pub(crate) fn of(config: &Config) -> Result<Self, (&'static str, String)> {
+    pub(crate) fn of(config: &Config) -> Result<Self, Problem> {
         let users_file = config.text("access.users_file").trim();
         let users_file = (!users_file.is_empty()).then(|| PathBuf::from(users_file));
         let tls = listener_tls::files(Listener::Kafka, config, users_file.is_some())?;
-        let rules = config.text("kafka.tls.principal_rules").to_owned();
-        if let Err(error) = SubjectRules::parse(&rules) {
-            return Err(("kafka.tls.principal_rules", error.to_string()));
-        }
+        let rules = listener_tls::principal_rules(config, "kafka.tls.principal_rules")?;
         let mechanisms = config.list("kafka.sasl.mechanisms").into_iter().map(|name| {
             Mechanism::named(name).ok_or_else(|| {
                 let known = Mechanism::ALL.map(Mechanism::name).join(", ");
-                ("kafka.sasl.mechanisms", format!("names {name:?}; it must name some of {known}"))
+                Problem::new(
+                    "kafka.sasl.mechanisms",
+                    format!("names {name:?}; it must name some of {known}"),
+                )
             })
         });
         let lifetime = config.millis("kafka.sasl.max_reauth_ms");
@@ -164,9 +165,9 @@ impl KafkaGuard {
     }
 
     /// Reads the files.
-    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenGuard, Failure> {
+    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenKafkaSecurity, CliError> {
         let load = |files| ListenerTls::load(Listener::Kafka, files);
-        Ok(OpenGuard {
+        Ok(OpenKafkaSecurity {
             settings: self.clone(),
             users: users.clone(),
             tls: self.tls.clone().map(load).transpose()?,
@@ -176,13 +177,13 @@ impl KafkaGuard {
 
 /// A guard whose files were read.
 #[derive(Clone)]
-pub(crate) struct OpenGuard {
-    settings: KafkaGuard,
+pub(crate) struct OpenKafkaSecurity {
+    settings: KafkaSecurity,
     users: UserStore,
     tls: Option<ListenerTls>,
 }
 
-impl OpenGuard {
+impl OpenKafkaSecurity {
     /// Guards a listener.
     pub(crate) fn put_before(&self, config: &mut BrokerConfig) {
         let settings = &self.settings;

@@ -5,7 +5,6 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
 use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConnectorError, ErrorKind, Fate, Problem, SinkConnector as _,
     SourceConnector as _,
@@ -15,59 +14,16 @@ use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, confluen
 use highwater_worker::SecretProviders;
 use serde_json::json;
 
-use super::args::Output;
+use super::args::servicenow::{ServiceNowCommand, VerifyArguments};
 use super::connector::configs::{declared, own_name};
-use super::output::{self, Progress};
-use super::translation::{self, listed};
-use crate::error::{Exit, Failure};
+use super::translation;
+use crate::error::{CliError, Exit, listed};
+use crate::output::{self, Output, Progress};
 
 /// Ids that the text names of each kind; JSON has all.
 const NAMED: usize = 3;
 
-/// `highwater servicenow`
-#[derive(Debug, Subcommand)]
-pub(crate) enum ServiceNowCommand {
-    /// Print the configuration that takes the place of one of Confluent's ServiceNow source or sink.
-    ///
-    /// Secrets stand in it as they do in the old one. Exit code 2 when keys are left to a person: they are named
-    /// on standard error, and the rest is printed all the same.
-    Translate {
-        /// The old connector, as JSON or properties; - for standard input.
-        #[arg(long)]
-        file: PathBuf,
-        /// Up to when the old source has read, as "2026-12-24 18:00:00" in UTC. Its offsets cannot be taken over.
-        #[arg(long, value_name = "TIME")]
-        last_poll: Option<String>,
-        /// So many seconds before that the new one begins.
-        #[arg(long, value_name = "SECONDS", default_value_t = 300)]
-        margin: u32,
-    },
-    /// Compare records with the table that they came from: missing, stale, extra and repeated rows.
-    ///
-    /// Reads ids and timestamps from the instance, and changes nothing. Exit code 1 when rows are missing or stale.
-    Verify(VerifyArguments),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct VerifyArguments {
-    /// The source's configuration. Its references to files and variables are followed.
-    #[arg(long)]
-    file: PathBuf,
-    /// Which of its tables, where it has several.
-    #[arg(long)]
-    alias: Option<String>,
-    /// Compare rows that were changed at this time or later, in UTC.
-    #[arg(long, value_name = "TIME", default_value = "1970-01-01 00:00:00")]
-    since: String,
-    /// Leave out rows that were changed in the last so many seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    grace: u32,
-    /// Files with a record's value as JSON in each line, as kcat -C -e prints a topic: the old and the new.
-    #[arg(required = true)]
-    records: Vec<PathBuf>,
-}
-
-pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), Failure> {
+pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), CliError> {
     match command {
         ServiceNowCommand::Translate { file, last_poll, margin } => {
             translate(file, last_poll.as_deref(), *margin)
@@ -96,10 +52,11 @@ fn own(
     definition.parse(&given, &[])
 }
 
-fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), Failure> {
+fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), CliError> {
     let old = declared(file, own_name(file))?;
-    let new = confluent::translate(&old.properties, last_poll, margin)
-        .map_err(|why| Failure::usage(format!("{} cannot be translated: {why}", file.display())))?;
+    let new = confluent::translate(&old.properties, last_poll, margin).map_err(|why| {
+        CliError::usage(format!("{} cannot be translated: {why}", file.display()))
+    })?;
     translation::print(&old.name, &new)?;
     new.with(Fate::Dropped).for_each(|line| output::note(&format!("not needed: {}", line.key)));
     translation::complete("SNOW_TRANSLATION_INCOMPLETE", &new, problems(new.config.clone()))
@@ -116,13 +73,13 @@ fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
     problems
 }
 
-async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), Failure> {
+async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), CliError> {
     let VerifyArguments { file, alias, since, grace, records } = arguments;
     let (secrets, instances) = (local_secrets(), Instances::new(anywhere()));
     let config = secrets
         .reveal(&declared(file, "source")?.properties)
         .and_then(|given| own(ServiceNowSource::new(instances.clone()).config(), given))
-        .map_err(|problems| Failure::usage(listed(&problems)))?;
+        .map_err(|problems| CliError::usage(listed(&problems)))?;
     let mut check = Check::new(config, alias.as_deref(), since).map_err(failure)?;
     records.iter().try_for_each(|file| take(&mut check, file))?;
     let mut progress = Progress::new();
@@ -136,13 +93,12 @@ async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), Failu
     }
     let what =
         format!("{} rows are missing and {} stale", report.missing.len(), report.stale.len());
-    Err(Failure::new(Exit::Failed, "SNOW_ROWS_MISSING", what)
-        .kept("nothing was changed")
+    Err(CliError::unchanged(Exit::Failed, "SNOW_ROWS_MISSING", what)
         .remedy("stop the source and move it back before them with highwater offsets set"))
 }
 
-fn take(check: &mut Check, file: &Path) -> Result<(), Failure> {
-    let unusable = |why: String| Failure::usage(format!("{}: {why}", file.display()));
+fn take(check: &mut Check, file: &Path) -> Result<(), CliError> {
+    let unusable = |why: String| CliError::usage(format!("{}: {why}", file.display()));
     let lines =
         BufReader::new(File::open(file).map_err(|error| unusable(error.to_string()))?).lines();
     for (number, line) in (1_u64..).zip(lines) {
@@ -154,14 +110,14 @@ fn take(check: &mut Check, file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn failure(error: ConnectorError) -> Failure {
+fn failure(error: ConnectorError) -> CliError {
     let (exit, remedy) = match (error.code, error.kind) {
         ("SNOW_UNAVAILABLE", _) => (Exit::Unreachable, "check snow.url, and try again"),
         ("SNOW_LOGIN_REFUSED", _) => (Exit::Denied, &*error.remedy),
         (_, ErrorKind::Configuration) => (Exit::Usage, &*error.remedy),
         _ => (Exit::Refused, &*error.remedy),
     };
-    Failure::new(exit, error.code, &error.what).kept("nothing was changed").remedy(remedy)
+    CliError::unchanged(exit, error.code, &error.what).remedy(remedy)
 }
 
 fn text(report: &Report) -> String {

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use highwater_broker::{ClientCertificates, Tls, TlsError, TlsFiles};
-use highwater_connector::{Config, Finding, Severity};
+use highwater_access::SubjectRules;
+use highwater_connector::{Config, Finding, Problem, Severity};
+use highwater_net::tls::{ClientCertificates, ServerTls, TlsError, TlsFiles};
 use metrics::{Unit, describe_gauge, gauge};
 
-use crate::error::{Exit, Failure};
+use crate::error::CliError;
 
 /// How long before a certificate ends somebody is told.
 const SOON: i64 = 21 * 24 * 60 * 60;
@@ -85,9 +85,9 @@ pub(crate) fn files(
     listener: Listener,
     config: &Config,
     has_users: bool,
-) -> Result<Option<TlsFiles>, (&'static str, String)> {
+) -> Result<Option<TlsFiles>, Problem> {
     let path = |key| Some(config.text(key).trim()).filter(|it| !it.is_empty()).map(PathBuf::from);
-    let needs = |key, other: &str| Err((key, format!("needs {other}")));
+    let needs = |key, other: &str| Err(Problem::new(key, format!("needs {other}")));
     let [cert_key, key_key, auth_key, ca_key] = listener.keys();
     let auth = config.text(auth_key);
     let (cert, key) = match (path(cert_key), path(key_key)) {
@@ -108,26 +108,31 @@ pub(crate) fn files(
     Ok(Some(TlsFiles { cert, key, clients }))
 }
 
+/// Returns the validated rules that map a certificate to a user.
+pub(crate) fn principal_rules(config: &Config, key: &str) -> Result<String, Problem> {
+    SubjectRules::parse(config.text(key)).map_err(|error| Problem::new(key, error.to_string()))?;
+    Ok(config.text(key).to_owned())
+}
+
 /// TLS of a listener, whose files were read.
 #[derive(Clone)]
 pub(crate) struct ListenerTls {
     listener: Listener,
-    tls: Arc<Tls>,
+    tls: Arc<ServerTls>,
 }
 
 impl ListenerTls {
     /// Reads the files.
-    pub(crate) fn load(listener: Listener, files: TlsFiles) -> Result<Self, Failure> {
+    pub(crate) fn load(listener: Listener, files: TlsFiles) -> Result<Self, CliError> {
         let refused = |error: TlsError| {
             let [cert, key, _, ca] = listener.keys();
-            Failure::new(Exit::Failed, error.code(), error.to_string())
-                .kept("nothing was started")
+            CliError::not_started(error.code(), error.to_string())
                 .remedy(format!("correct {cert}, {key} or {ca}"))
         };
-        Ok(Self { listener, tls: Arc::new(Tls::load(files).map_err(refused)?) })
+        Ok(Self { listener, tls: Arc::new(ServerTls::load(files).map_err(refused)?) })
     }
 
-    pub(crate) fn tls(&self) -> Arc<Tls> {
+    pub(crate) fn tls(&self) -> Arc<ServerTls> {
         Arc::clone(&self.tls)
     }
 
@@ -162,7 +167,10 @@ impl ListenerTls {
             Finding::new(Severity::Error, error.code(), error.to_string(), reason, remedy)
                 .about(flag)
         });
-        [fault, ending(flag, self.tls.ends(), now())].into_iter().flatten().collect()
+        [fault, ending(flag, self.tls.ends(), jiff::Timestamp::now().as_second())]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }
 
@@ -182,11 +190,6 @@ fn ending(flag: &'static str, ends: i64, now: i64) -> Option<Finding> {
     let remedy = "put a new certificate and its key in place; the server takes them by itself";
     let finding = Finding::new(severity, "TLS_CERTIFICATE_ENDS", what, reason, remedy);
     Some(finding.about(flag))
-}
-
-fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -1,12 +1,19 @@
-//! The command line, as `--help` shows it.
+//! The command line, as `--help` shows it. Uses nothing else in `cli`.
 
-use std::net::SocketAddr;
+mod login;
+pub(crate) mod oracle;
+pub(crate) mod servicenow;
+
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use jiff::{Span, SpanRelativeTo};
 
-use super::client::login::LoginArguments;
-use super::oracle::args::{OracleCommand, ToScn};
+use crate::output::Output;
+use crate::settings::ServerFlags;
+use login::LoginArguments;
+use oracle::{OracleCommand, ToScn};
+use servicenow::ServiceNowCommand;
 
 /// Captures changes from databases, keeps them in a durable log, delivers them to Kafka clients
 /// and over a WebSocket.
@@ -38,15 +45,6 @@ Start with:
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 refused (nothing changed), 4 authentication or permission,
 5 unreachable, 6 not found.";
-
-/// How results are printed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum Output {
-    /// Aligned text.
-    Text,
-    /// One JSON document.
-    Json,
-}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -97,7 +95,7 @@ pub(crate) enum Command {
     /// Move over from Confluent's ServiceNow connectors, and compare topics with a table; needs no server.
     Servicenow {
         #[command(subcommand)]
-        command: crate::cli::servicenow::ServiceNowCommand,
+        command: ServiceNowCommand,
     },
     /// Print what an error code means and what to do; needs no server.
     Explain {
@@ -155,103 +153,6 @@ pub(crate) struct DoctorFlags {
     /// Folder of the log.
     #[arg(long, env = "HIGHWATER_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-}
-
-/// Flags of `highwater server`; each wins over the configuration file.
-#[derive(Debug, Args, Default)]
-pub(crate) struct ServerFlags {
-    /// Configuration file (TOML); docs/reference/configuration.md names its keys.
-    #[arg(long, env = "HIGHWATER_CONFIG")]
-    pub(crate) config: Option<PathBuf>,
-    /// Folder of the log. Made when missing. [default: highwater-data]
-    #[arg(long, env = "HIGHWATER_DATA_DIR")]
-    pub(crate) data_dir: Option<PathBuf>,
-    /// Keep the log in Apache Kafka in place of the embedded log: its brokers, several separated by
-    /// commas.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) kafka: Option<String>,
-    /// Client settings for --kafka, as Kafka's own tools take them: security.protocol, sasl.*, ssl.*.
-    #[arg(long, env = "HIGHWATER_KAFKA_CONFIG", value_name = "FILE")]
-    pub(crate) kafka_config: Option<PathBuf>,
-    /// Address for Kafka clients. [default: 127.0.0.1:9092]
-    #[arg(long)]
-    pub(crate) kafka_listen: Option<SocketAddr>,
-    /// Address for REST, streams, health and metrics. [default: 127.0.0.1:8083]
-    #[arg(long)]
-    pub(crate) http_listen: Option<SocketAddr>,
-    /// HOST:PORT that Kafka clients are told to connect to. [default: the listener]
-    #[arg(long)]
-    pub(crate) kafka_advertise: Option<String>,
-    /// HOST[:PORT] under which HTTP is reached, accepted as Host. [default: the listener]
-    #[arg(long)]
-    pub(crate) http_advertise: Option<String>,
-    /// File of the users, as `highwater user` writes it: with it clients have to log in.
-    #[arg(long, env = "HIGHWATER_USERS_FILE")]
-    pub(crate) users_file: Option<PathBuf>,
-    /// Certificate of the Kafka listener, PEM.
-    #[arg(long)]
-    pub(crate) kafka_tls_cert: Option<PathBuf>,
-    /// Key of the certificate, PEM.
-    #[arg(long)]
-    pub(crate) kafka_tls_key: Option<PathBuf>,
-    /// Certificate of the HTTP listener, PEM.
-    #[arg(long)]
-    pub(crate) http_tls_cert: Option<PathBuf>,
-    /// Key of that certificate, PEM.
-    #[arg(long)]
-    pub(crate) http_tls_key: Option<PathBuf>,
-    /// Listen beyond loopback without TLS and authentication, knowing that anyone who reaches the
-    /// port can read and change everything.
-    #[arg(long)]
-    pub(crate) insecure_listen: bool,
-    /// How log lines look on standard error. [default: text]
-    #[arg(long, value_enum)]
-    pub(crate) log_format: Option<LogFormat>,
-    /// Least level of the log lines, such as info or highwater_worker=debug,info. [default: info]
-    #[arg(long, env = "HIGHWATER_LOG")]
-    pub(crate) log_level: Option<String>,
-    /// Check the settings and the users and certificates that they name, say what the server would run with, and start nothing.
-    #[arg(long)]
-    pub(crate) check: bool,
-}
-
-/// How log lines look.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum LogFormat {
-    /// For people.
-    Text,
-    /// One JSON object a line.
-    Json,
-}
-
-impl ServerFlags {
-    /// The flags that were given, as the keys of the configuration file that they stand for.
-    pub(crate) fn values(&self) -> Vec<(String, String)> {
-        let text = |value: &Option<SocketAddr>| value.map(|value| value.to_string());
-        let path =
-            |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
-        let format = self.log_format.and_then(|format| format.to_possible_value());
-        [
-            ("data_dir", path(&self.data_dir)),
-            ("access.users_file", path(&self.users_file)),
-            ("kafka.tls.cert", path(&self.kafka_tls_cert)),
-            ("kafka.tls.key", path(&self.kafka_tls_key)),
-            ("http.tls.cert", path(&self.http_tls_cert)),
-            ("http.tls.key", path(&self.http_tls_key)),
-            ("kafka.bootstrap", self.kafka.clone()),
-            ("kafka.config", path(&self.kafka_config)),
-            ("kafka.listen", text(&self.kafka_listen)),
-            ("http.listen", text(&self.http_listen)),
-            ("kafka.advertise", self.kafka_advertise.clone()),
-            ("http.advertise", self.http_advertise.clone()),
-            ("insecure_listen", self.insecure_listen.then(|| "true".to_owned())),
-            ("logging.format", format.map(|format| format.get_name().to_owned())),
-            ("logging.level", self.log_level.clone().filter(|level| !level.is_empty())),
-        ]
-        .into_iter()
-        .filter_map(|(key, value)| Some((key.to_owned(), value?)))
-        .collect()
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -392,7 +293,7 @@ pub(crate) enum StreamCommand {
     Plan {
         name: String,
         #[command(flatten)]
-        objective: crate::cli::stream::plan::Objective,
+        objective: Objective,
     },
     /// Follow a data stream and print its records, one a line.
     ///
@@ -410,6 +311,29 @@ pub(crate) enum StreamCommand {
         #[arg(long)]
         checkpoint: Option<PathBuf>,
     },
+}
+
+/// What a consumer asks of a trail. Times are in seconds.
+#[derive(Args, Debug)]
+pub(crate) struct Objective {
+    /// The longest that the consumer is to be offline, such as 90m, 24h or 3d.
+    #[arg(long, default_value = "24h", value_parser = seconds)]
+    pub(crate) offline: f64,
+    /// How long it then takes to notice and to mend.
+    #[arg(long, default_value = "12h", value_parser = seconds)]
+    pub(crate) response: f64,
+    /// Percent on top, for peaks and maintenance.
+    #[arg(long, default_value = "25")]
+    pub(crate) margin: u16,
+    /// Records a second that the consumer can take; else as measured of a connection that had to catch up.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) drain_rate: Option<u32>,
+}
+
+pub(crate) fn seconds(text: &str) -> Result<f64, &'static str> {
+    let span = text.parse::<Span>().ok().filter(|span| !span.is_negative());
+    let time = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+    time.map(|time| time.as_secs_f64()).ok_or("write a time such as 0s, 90m, 24h or 3d")
 }
 
 const STREAM_CREATE_HELP: &str = "\

@@ -110,7 +110,8 @@ pub(crate) fn host_name(authority: &str) -> Option<String> {
     Some(authority.host().trim_matches(['[', ']']).to_ascii_lowercase())
 }
 
-fn is_ours(host: &str, allowed: &[String]) -> bool {
+/// Returns whether `host` is a loopback name or one of `allowed`.
+pub(crate) fn is_ours(host: &str, allowed: &[String]) -> bool {
     let loopback = host == "localhost"
         || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
     loopback || allowed.iter().any(|name| name == host)

@@ -4,17 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_access::{Access, SubjectRules};
-use highwater_broker::{Tls, TlsFiles};
-use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType};
+use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType, Problem};
+use highwater_net::tls::{ServerTls, TlsFiles};
 
+use super::access::HttpAccess;
 use super::listener_tls::{self, Listener, ListenerTls};
 use super::user_store::UserStore;
-use crate::error::Failure;
-use crate::server::http::access::HttpAccess;
-use crate::settings::distributed::FORWARD_USERS;
+use crate::error::CliError;
 
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+pub(crate) const FORWARD_USERS: &str = "worker.forward_users";
 
 const LOGIN: &str = "Whether requests over HTTP have to say who they come from: users, as soon as access.users_file names some; none, nobody is asked, and whoever reaches the listener may do everything. They say it by a password (Basic), a token (Bearer, of highwater user token) or a client certificate.";
 
@@ -64,17 +65,17 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 }
 
 /// The users that are servers are known by their certificates.
-fn servers(config: &Config) -> Result<Vec<String>, (&'static str, String)> {
+fn servers(config: &Config) -> Result<Vec<String>, Problem> {
     let servers: Vec<String> = config.list(FORWARD_USERS).into_iter().map(str::to_owned).collect();
     if !servers.is_empty() && config.text("http.tls.client_auth") == "none" {
-        return Err((FORWARD_USERS, "needs http.tls.client_auth".to_owned()));
+        return Err(Problem::new(FORWARD_USERS, "needs http.tls.client_auth"));
     }
     Ok(servers)
 }
 
 /// How the HTTP listener is guarded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct HttpGuard {
+pub(crate) struct HttpSecurity {
     tls: Option<TlsFiles>,
     rules: String,
     /// Users that are other servers, which bring requests.
@@ -83,14 +84,12 @@ pub(crate) struct HttpGuard {
     login: bool,
 }
 
-impl HttpGuard {
+impl HttpSecurity {
     /// Reads the settings; else the key that is wrong, and what is.
-    pub(crate) fn of(config: &Config, has_users: bool) -> Result<Self, (&'static str, String)> {
+    pub(crate) fn of(config: &Config, has_users: bool) -> Result<Self, Problem> {
         let login = has_users && config.text("http.login") == "users";
         let tls = listener_tls::files(Listener::Http, config, login)?;
-        let rules = config.text("http.tls.principal_rules").to_owned();
-        SubjectRules::parse(&rules)
-            .map_err(|error| ("http.tls.principal_rules", error.to_string()))?;
+        let rules = listener_tls::principal_rules(config, "http.tls.principal_rules")?;
         Ok(Self { tls, rules, servers: servers(config)?, login })
     }
 
@@ -119,9 +118,9 @@ impl HttpGuard {
     }
 
     /// Reads the files.
-    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenHttpGuard, Failure> {
+    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenHttpSecurity, CliError> {
         let load = |files| ListenerTls::load(Listener::Http, files);
-        Ok(OpenHttpGuard {
+        Ok(OpenHttpSecurity {
             settings: self.clone(),
             users: users.clone(),
             tls: self.tls.clone().map(load).transpose()?,
@@ -131,13 +130,13 @@ impl HttpGuard {
 
 /// A guard whose files were read.
 #[derive(Clone)]
-pub(crate) struct OpenHttpGuard {
-    settings: HttpGuard,
+pub(crate) struct OpenHttpSecurity {
+    settings: HttpSecurity,
     users: UserStore,
     tls: Option<ListenerTls>,
 }
 
-impl OpenHttpGuard {
+impl OpenHttpSecurity {
     /// What stands in front of the handlers.
     pub(crate) fn access(&self) -> HttpAccess {
         let access =
@@ -148,7 +147,7 @@ impl OpenHttpGuard {
     }
 
     /// What stands in front of the connections.
-    pub(crate) fn tls(&self) -> Option<Arc<Tls>> {
+    pub(crate) fn tls(&self) -> Option<Arc<ServerTls>> {
         self.tls.as_ref().map(ListenerTls::tls)
     }
 

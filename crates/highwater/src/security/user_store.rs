@@ -9,7 +9,7 @@ use highwater_connector::{Finding, Severity};
 use metrics::{describe_gauge, gauge};
 use tokio::sync::watch;
 
-use crate::error::{Exit, Failure};
+use crate::error::CliError;
 
 const RELOAD_FAILED: &str = "highwater_users_reload_failed";
 
@@ -31,7 +31,7 @@ pub(crate) struct UserStore {
 
 impl UserStore {
     /// Reads the file; without one nobody logs in.
-    pub(crate) fn open(file: Option<&Path>) -> Result<Self, Failure> {
+    pub(crate) fn open(file: Option<&Path>) -> Result<Self, CliError> {
         let access = match file {
             None => Access::open(),
             Some(path) => Access::of_users(UsersFile::new(path)).map_err(|error| failed(&error))?,
@@ -68,8 +68,8 @@ impl UserStore {
     }
 }
 
-fn failed(error: &AccessError) -> Failure {
-    Failure::new(Exit::Failed, error.code(), error.to_string()).kept("nothing was started").remedy(
+fn failed(error: &AccessError) -> CliError {
+    CliError::not_started(error.code(), error.to_string()).remedy(
         "highwater user list --users-file FILE tries the file; highwater user add makes one",
     )
 }

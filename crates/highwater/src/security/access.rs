@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
@@ -13,10 +12,10 @@ use axum::response::{IntoResponse, Response};
 use highwater_access::{Access, Authorization, Certificate, Pass, Principal, SubjectRules};
 use highwater_worker::{Caller, ON_BEHALF_OF};
 use metrics::{counter, describe_counter};
-use serde_json::json;
 use tokio::sync::Semaphore;
 
 use super::roles::{self, Asked};
+use crate::error::http_error;
 
 /// How long the answer to a failed login waits, as with the Kafka listener's default.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
@@ -115,16 +114,7 @@ impl Denial {
 impl IntoResponse for Denial {
     fn into_response(self) -> Response {
         let status = self.status();
-        // Kafka Connect's two members, and the parts of rule U3.
-        let body = json!({
-            "error_code": status.as_u16(),
-            "message": self.what(),
-            "code": self.code(),
-            "what": self.what(),
-            "kept": "everything: nothing was changed",
-            "do": self.remedy(),
-        });
-        let mut response = (status, Json(body)).into_response();
+        let mut response = http_error(status, self.code(), &self.what(), self.remedy());
         let headers = response.headers_mut();
         match status {
             StatusCode::UNAUTHORIZED => {

@@ -1,4 +1,4 @@
-//! A Kafka cluster as the command line asks it, and its errors in the parts of rule U3.
+//! A Kafka cluster as commands and the server's startup use it, and its errors (rule U3).
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use highwater_kafka::{
     ReaderSettings, Security,
 };
 
-use crate::error::{Exit, Failure};
+use crate::error::{CliError, Exit};
 
 /// How long a command tries to reach a cluster. A person waits.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -37,23 +37,28 @@ impl Cluster {
     pub(crate) async fn partitions(
         &self,
         topic: &str,
-    ) -> Result<Vec<PartitionDescription>, Failure> {
-        let partitions = self.admin.partitions(topic).await.map_err(|error| failure(&error))?;
+    ) -> Result<Vec<PartitionDescription>, CliError> {
+        let partitions = self.admin.partitions(topic).await?;
         partitions.ok_or_else(|| topic_missing(topic, self.reader.bootstrap()))
     }
 }
 
-pub(crate) fn topic_missing(topic: &str, bootstrap: &Bootstrap) -> Failure {
+pub(crate) fn topic_missing(topic: &str, bootstrap: &Bootstrap) -> CliError {
     let what = format!("there is no topic {topic} at {bootstrap}");
-    Failure::new(Exit::NotFound, "TOPIC_NOT_FOUND", what)
-        .kept("nothing was changed")
+    CliError::unchanged(Exit::NotFound, "TOPIC_NOT_FOUND", what)
         .remedy("highwater topic list --internal shows what there is")
 }
 
 /// A failed question to a cluster.
-pub(crate) fn failure(error: &KafkaError) -> Failure {
+pub(crate) fn failure(error: &KafkaError) -> CliError {
     let (exit, code, remedy) = meaning(error);
-    Failure::new(exit, code, error.to_string()).kept("nothing was changed").remedy(remedy)
+    CliError::unchanged(exit, code, error.to_string()).remedy(remedy)
+}
+
+impl From<KafkaError> for CliError {
+    fn from(error: KafkaError) -> Self {
+        failure(&error)
+    }
 }
 
 /// The code of a failed question.
@@ -118,36 +123,49 @@ pub(crate) fn bootstrap(
     flag: &str,
     addresses: &str,
     config: Option<&Path>,
-) -> Result<Bootstrap, Failure> {
+) -> Result<Bootstrap, CliError> {
     let is_address = |text: &str| {
         let parts = text.rsplit_once(':');
         parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
     };
     if !addresses.split(',').map(str::trim).all(is_address) {
-        return Err(Failure::usage(format!("{flag} {addresses} is not HOST:PORT"))
+        return Err(CliError::usage(format!("{flag} {addresses} is not HOST:PORT"))
             .remedy("name brokers as HOST:PORT, several separated by commas"));
     }
     let bootstrap = Bootstrap::new(addresses);
     let Some(path) = config else { return Ok(bootstrap) };
     let security = Security::load(path).map_err(|error| {
-        Failure::new(Exit::Usage, "KAFKA_CONFIG_INVALID", format!("{}: {error}", path.display()))
-            .kept("nothing was changed")
-            .remedy("correct it; highwater explain KAFKA_CONFIG_INVALID shows a whole one")
+        CliError::unchanged(
+            Exit::Usage,
+            "KAFKA_CONFIG_INVALID",
+            format!("{}: {error}", path.display()),
+        )
+        .remedy("correct it; highwater explain KAFKA_CONFIG_INVALID shows a whole one")
     })?;
     Ok(bootstrap.with(security))
+}
+
+/// Where it is, how it is spoken to, and as whom.
+pub(crate) fn described(bootstrap: &Bootstrap) -> String {
+    let security = &bootstrap.security;
+    let over = if security.tls.is_some() { ", over TLS" } else { "" };
+    let user = security.sasl.as_ref().map_or_else(String::new, |sasl| {
+        format!(", as user {} by {}", sasl.username, sasl.mechanism.name())
+    });
+    format!("Kafka at {bootstrap}{over}{user}")
 }
 
 /// Reads an offset spec as the flags take it.
 ///
 /// # Errors
 /// When it is none.
-pub(crate) fn offset_spec(flag: &str, text: &str) -> Result<OffsetSpec, Failure> {
+pub(crate) fn offset_spec(flag: &str, text: &str) -> Result<OffsetSpec, CliError> {
     match text {
         "earliest" => Ok(OffsetSpec::Earliest),
         "latest" => Ok(OffsetSpec::Latest),
         "max-timestamp" => Ok(OffsetSpec::MaxTimestamp),
         text => milliseconds(text).map(OffsetSpec::Timestamp).ok_or_else(|| {
-            Failure::usage(format!(
+            CliError::usage(format!(
                 "{flag} {text:?} is neither earliest, latest, max-timestamp nor a time"
             ))
             .remedy("give a time as 2026-11-29T08:00:00Z, or in milliseconds since 1970")

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use axum::http::HeaderValue;
 use clap::Args;
 use highwater_access::{Authorization, Password};
-use highwater_kafka::{Pem, PemPlace, Tls};
+use highwater_net::tls::{ClientTls, Pem, PemPlace};
 
-use crate::error::Failure;
+use crate::error::CliError;
 
 /// The largest file that is taken for a password or a token.
 const LONGEST: u64 = 64 << 10;
@@ -50,7 +50,7 @@ pub(crate) struct LoginArguments {
 
 impl LoginArguments {
     /// What the requests say.
-    pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, Failure> {
+    pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, CliError> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
         let said = match (&self.token_file, &self.login) {
             (Some(path), _) => Authorization::Bearer(secret(path)?.into()),
@@ -60,7 +60,7 @@ impl LoginArguments {
                     None => variable(PASSWORD).ok_or_else(no_password)?,
                 };
                 if name.contains(':') {
-                    return Err(Failure::usage(format!(
+                    return Err(CliError::usage(format!(
                         "user {name} cannot log in with a password over HTTP: its name has a colon"
                     ))
                     .remedy("use a token: highwater user token NAME"));
@@ -72,34 +72,34 @@ impl LoginArguments {
                 None => return Ok(None),
             },
         };
-        let unfit = || Failure::usage("the token or the name cannot stand in a header");
+        let unfit = || CliError::usage("the token or the name cannot stand in a header");
         let mut value = HeaderValue::try_from(said.to_header().as_str()).map_err(|_| unfit())?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
 
     /// How TLS is spoken.
-    pub(crate) fn tls(&self) -> Result<Tls, Failure> {
+    pub(crate) fn tls(&self) -> Result<ClientTls, CliError> {
         let pem = |setting, path: &Path| Pem { setting, place: PemPlace::File(path.to_owned()) };
         let identity = match (&self.client_cert, &self.client_key) {
             (Some(cert), Some(key)) => Some((pem("--client-cert", cert), pem("--client-key", key))),
             (None, None) => None,
-            _ => return Err(Failure::usage("--client-cert and --client-key go together")),
+            _ => return Err(CliError::usage("--client-cert and --client-key go together")),
         };
         let authorities = self.ca_file.as_deref().map(|path| pem("--ca-file", path));
-        Ok(Tls { authorities, identity, verify_host: true })
+        Ok(ClientTls { authorities, identity, verify_host: true })
     }
 }
 
-fn no_password() -> Failure {
-    Failure::usage("--login has no password")
+fn no_password() -> CliError {
+    CliError::usage("--login has no password")
         .remedy(format!("add --login-password-file FILE, or set {PASSWORD}"))
 }
 
 /// What a file holds, without the line's end.
-fn secret(path: &Path) -> Result<String, Failure> {
+fn secret(path: &Path) -> Result<String, CliError> {
     let failed = |why: String| {
-        Failure::usage(format!("{} cannot be read: {why}", path.display()))
+        CliError::usage(format!("{} cannot be read: {why}", path.display()))
             .remedy("name a file that holds the secret and nothing else")
     };
     let metadata = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?;

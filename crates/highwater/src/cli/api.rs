@@ -1,0 +1,288 @@
+//! The server's REST API, as the command line calls it.
+
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
+use highwater_net::http::{Client, HttpError};
+use highwater_net::tls::ClientTls;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::args::Cli;
+use crate::error::{CliError, Exit};
+use crate::output;
+use crate::security::origin_check;
+
+/// Code of an address where no server could be connected to.
+pub(crate) const UNREACHABLE: &str = "UNREACHABLE";
+
+/// Code of a server that was connected to and gave no answer.
+const SERVER_SILENT: &str = "SERVER_SILENT";
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+
+/// A connection, with or without TLS.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// The client of one server.
+pub(crate) struct Api {
+    /// The base URL, without a trailing slash.
+    pub(crate) url: String,
+    /// The headers of every request: the login, if there is one.
+    pub(crate) headers: HeaderMap,
+    authority: Authority,
+    tls: Option<ClientTls>,
+}
+
+impl Api {
+    /// The server that a command line names, as who it says.
+    pub(crate) fn of(cli: &Cli) -> Result<Self, CliError> {
+        let (authorization, tls) = (cli.login.authorization()?, cli.login.tls()?);
+        let (authority, secure) = parts(&cli.url)?;
+        if authorization.is_some() && !secure && !origin_check::is_ours(host(&authority), &[]) {
+            output::note("the login goes over the network in the clear: --url names http");
+        }
+        let url = cli.url.trim_end_matches('/').to_owned();
+        let headers = authorization.map(|it| (header::AUTHORIZATION, it)).into_iter().collect();
+        Ok(Self { url, headers, authority, tls: secure.then_some(tls) })
+    }
+
+    /// Sends a request and returns the response's JSON, or null if it has no body.
+    pub(crate) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, CliError> {
+        // The HTTP client would remove such a segment, and so address something else.
+        if path.split(['/', '?']).any(|segment| matches!(segment, "." | "..")) {
+            return Err(CliError::usage("the names . and .. cannot be used in a URL"));
+        }
+        let mut request = Request::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
+        let uri = format!("{}{path}", self.url).parse();
+        *request.uri_mut() = uri.map_err(|_| self.unreachable(format!("{path} is no path")))?;
+        *request.method_mut() = method;
+        *request.headers_mut() = self.headers.clone();
+        let json = (header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        request.headers_mut().extend(body.map(|_| json));
+        let tls = self.tls.as_ref().map(ClientTls::config).transpose();
+        let client = Client {
+            tls: tls.map_err(|cause| self.untrusted(cause))?,
+            connect_timeout: CONNECT_TIMEOUT,
+            response_timeout: RESPONSE_TIMEOUT,
+            max_response_bytes: MAX_RESPONSE_BYTES,
+        };
+        let response = client.send(request).await.map_err(|error| self.unanswered(error))?;
+        let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
+        let body = serde_json::from_str(&text).unwrap_or(Value::Null);
+        if status.is_success() { Ok(body) } else { Err(refusal(status, &body, &text)) }
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, CliError> {
+        self.call(Method::GET, path, None).await
+    }
+
+    /// Opens a connection for a WebSocket.
+    pub(crate) async fn connect(&self) -> Result<Box<dyn Stream>, CliError> {
+        let port = self.authority.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
+        let connecting = async {
+            let tcp = TcpStream::connect((host(&self.authority), port)).await;
+            let tcp = tcp.map_err(|error| self.unreachable(error.to_string()))?;
+            let _ = tcp.set_nodelay(true);
+            let Some(tls) = &self.tls else { return Ok(Box::new(tcp) as Box<dyn Stream>) };
+            let encrypted = tls.encrypt(host(&self.authority), tcp).await;
+            Ok(Box::new(encrypted.map_err(|cause| self.untrusted(cause))?))
+        };
+        let connected = timeout(CONNECT_TIMEOUT, connecting).await;
+        connected.unwrap_or_else(|_| Err(self.unanswered(HttpError::ConnectTimeout)))
+    }
+
+    fn unanswered(&self, error: HttpError) -> CliError {
+        let cause = match error {
+            HttpError::Connect(cause) => return self.unreachable(cause),
+            HttpError::ConnectTimeout => {
+                return self
+                    .unreachable(format!("no connection within {} s", CONNECT_TIMEOUT.as_secs()));
+            }
+            HttpError::Handshake(cause) => {
+                return self.untrusted(format!("TLS with {}: {cause}", host(&self.authority)));
+            }
+            HttpError::ResponseTimeout => {
+                format!("no answer within {} s", RESPONSE_TIMEOUT.as_secs())
+            }
+            HttpError::Alert(cause) | HttpError::Interrupted(cause) | HttpError::Body(cause) => {
+                cause
+            }
+        };
+        let what = format!("{} was connected to and gave no answer: {cause}", self.url);
+        CliError::new(Exit::Unreachable, SERVER_SILENT, what)
+            .kept("what was asked for may be done or not; the server goes on with it")
+            .remedy("see that --url is a Highwater server, with https where it has TLS, and what its log says, look at the state with a command that shows it, then try again")
+    }
+
+    fn unreachable(&self, cause: String) -> CliError {
+        let what = format!("no Highwater server answers at {}: {cause}", self.url);
+        CliError::new(Exit::Unreachable, UNREACHABLE, what)
+            .kept("nothing was changed: nothing was asked")
+            .remedy("start one with `highwater server`, or name its address with --url; highwater doctor looks for the cause")
+    }
+
+    fn untrusted(&self, cause: String) -> CliError {
+        let what = format!("{} cannot be trusted: {cause}", self.url);
+        CliError::new(Exit::Unreachable, UNREACHABLE, what)
+            .kept("nothing was changed: nothing was asked")
+            .remedy("name the file of the authority that signed its certificate with --ca-file, and the server in --url as its certificate does; http where it has no TLS")
+    }
+}
+
+/// Returns a server's host and port, and whether it uses TLS.
+fn parts(url: &str) -> Result<(Authority, bool), CliError> {
+    // A login in the URL would be visible to every user of the machine.
+    if let Ok(uri) = url.parse::<Uri>()
+        && uri.query().is_none()
+        && let Some(authority) = uri.authority().filter(|it| !it.as_str().contains('@'))
+        && let Some(scheme @ ("http" | "https")) = uri.scheme_str()
+    {
+        return Ok((authority.clone(), scheme == "https"));
+    }
+    // It is not quoted where a password may stand in it.
+    let shown = if url.contains('@') { "that was given" } else { url };
+    let failure = CliError::usage(format!("--url {shown} is not the URL of a server"));
+    let with_scheme = format!("http://{shown}");
+    let likely = with_scheme.parse::<Uri>().is_ok_and(|uri| uri.port().is_some());
+    Err(failure.remedy(format!(
+        "write it with its scheme and without a login, such as {}",
+        if likely { &with_scheme } else { "http://127.0.0.1:8083" }
+    )))
+}
+
+fn host(authority: &Authority) -> &str {
+    authority.host().trim_matches(['[', ']'])
+}
+
+/// The failure behind an answer that is no success.
+pub(crate) fn refusal(status: StatusCode, body: &Value, text: &str) -> CliError {
+    let part = |key: &str| body.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let what = [part("what"), part("message"), text.trim().to_owned()]
+        .into_iter()
+        .find(|text| !text.is_empty())
+        .unwrap_or_else(|| status.to_string());
+    let code = match part("code") {
+        code if code.is_empty() => format!("HTTP_{}", status.as_u16()),
+        code => code,
+    };
+    CliError::new(exit(status), &code, what).kept(part("kept")).remedy(part("do"))
+}
+
+fn exit(status: StatusCode) -> Exit {
+    match status.as_u16() {
+        401 | 403 => Exit::Denied,
+        404 => Exit::NotFound,
+        400..=499 => Exit::Refused,
+        502..=504 => Exit::Unreachable,
+        _ => Exit::Failed,
+    }
+}
+
+/// A name as one segment of a path.
+pub(crate) fn segment(name: &str) -> String {
+    let mut encoded = String::with_capacity(name.len());
+    for byte in name.bytes() {
+        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    encoded
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_keeps_connects_message_and_our_parts() {
+        let connect = serde_json::json!({"error_code": 404, "message": "Connector x not found"});
+        let failure = refusal(StatusCode::NOT_FOUND, &connect, "");
+        assert_eq!(failure.exit, Exit::NotFound);
+        assert_eq!(failure.what, "Connector x not found");
+
+        let ours = serde_json::json!({"code": "GONE", "what": "w", "kept": "k", "do": "d"});
+        let failure = refusal(StatusCode::GONE, &ours, "");
+        assert_eq!((failure.exit, failure.code.as_str()), (Exit::Refused, "GONE"));
+        assert_eq!((failure.kept.as_str(), failure.remedy.as_str()), ("k", "d"));
+    }
+
+    #[test]
+    fn an_address_without_its_scheme_is_a_usage_error() {
+        let (authority, secure) = parts("http://127.0.0.1:8083/").unwrap();
+        assert_eq!((authority.as_str(), secure), ("127.0.0.1:8083", false));
+        let (authority, secure) = parts("https://hw.example/behind/").unwrap();
+        assert_eq!((authority.as_str(), secure), ("hw.example", true));
+        for (url, remedy) in [
+            ("127.0.0.1:8083", "http://127.0.0.1:8083"),
+            ("ftp://x", "http://"),
+            ("", "http://"),
+            ("http://ann:s3cret@127.0.0.1:8083", "without a login"),
+        ] {
+            let failure = parts(url).unwrap_err();
+            assert_eq!(failure.exit, Exit::Usage);
+            assert!(failure.remedy.contains(remedy), "{}", failure.remedy);
+            assert!(!format!("{failure:?}").contains("s3cret"), "{failure:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn who_cannot_be_trusted_is_so_with_the_way_to_trust() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        let cli = Cli::parse_from(["highwater", "--url", &url, "doctor"]);
+        let api = Api::of(&cli).unwrap();
+        let speaks_no_tls = async {
+            use tokio::io::AsyncWriteExt as _;
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
+        };
+        let (asked, ()) = tokio::join!(api.get("/"), speaks_no_tls);
+        let failure = asked.unwrap_err();
+        assert_eq!((failure.exit, failure.code.as_str()), (Exit::Unreachable, UNREACHABLE));
+        assert!(failure.remedy.contains("--ca-file"), "{failure:?}");
+    }
+
+    #[tokio::test]
+    async fn who_connects_and_does_not_answer_is_not_taken_for_nobody() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let cli = Cli::parse_from(["highwater", "--url", &url, "doctor"]);
+        let api = Api::of(&cli).unwrap();
+        let hangs_up = async { drop(listener.accept().await) };
+        let (asked, ()) = tokio::join!(api.get("/"), hangs_up);
+        assert_eq!(asked.unwrap_err().code, SERVER_SILENT);
+        drop(listener);
+        assert_eq!(api.get("/").await.unwrap_err().code, UNREACHABLE);
+    }
+
+    #[test]
+    fn names_are_one_path_segment() {
+        assert_eq!(segment("a/b c?é"), "a%2Fb%20c%3F%C3%A9");
+    }
+
+    #[tokio::test]
+    async fn a_dot_segment_is_rejected_before_it_is_sent() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let api = Api::of(&Cli::parse_from(["highwater", "--url", &url, "doctor"])).unwrap();
+        assert_eq!(api.get("/connectors/./offsets").await.unwrap_err().exit, Exit::Usage);
+    }
+}

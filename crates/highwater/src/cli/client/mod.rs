@@ -1,4 +1,0 @@
-pub(crate) mod api;
-pub(crate) mod http;
-pub(crate) mod kafka;
-pub(crate) mod login;

@@ -1,0 +1,15 @@
+//! TLS, users and access checks for the Kafka and HTTP listeners. Uses no other folder.
+
+pub(crate) mod access;
+pub(crate) mod http;
+pub(crate) mod kafka;
+pub(crate) mod listener_tls;
+pub(crate) mod origin_check;
+mod roles;
+pub(crate) mod user_store;
+
+pub(crate) use access::{Asking, HttpAccess};
+pub(crate) use http::{FORWARD_USERS, HttpSecurity, OpenHttpSecurity};
+pub(crate) use kafka::{KafkaSecurity, OpenKafkaSecurity};
+pub(crate) use origin_check::Refusal;
+pub(crate) use user_store::UserStore;

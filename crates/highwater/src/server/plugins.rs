@@ -1,0 +1,27 @@
+//! The connectors that a server can run.
+
+use std::sync::Arc;
+
+use highwater_connector::AllowedPaths;
+use highwater_file::{FileSinkConnector, FileSourceConnector};
+use highwater_oracle::OracleConnector;
+use highwater_oracle_driver::Driver;
+use highwater_postgres::PostgresConnector;
+use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource};
+use highwater_worker::Plugin;
+
+/// The connectors of a server, given where files may lie.
+pub type Plugins = fn(AllowedPaths) -> Vec<Plugin>;
+
+/// The connectors of this release: one line a system and direction.
+pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
+    let instances = Instances::new(allowed.clone());
+    vec![
+        Plugin::Source(Arc::new(PostgresConnector::new())),
+        Plugin::Source(Arc::new(OracleConnector::new(Arc::new(Driver::default())))),
+        Plugin::Source(Arc::new(ServiceNowSource::new(instances.clone()))),
+        Plugin::Sink(Arc::new(ServiceNowSink::new(instances))),
+        Plugin::Source(Arc::new(FileSourceConnector::new(allowed.clone()))),
+        Plugin::Sink(Arc::new(FileSinkConnector::new(allowed))),
+    ]
+}

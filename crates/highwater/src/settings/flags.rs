@@ -1,0 +1,103 @@
+//! The flags of `highwater server`, and the settings that they override.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+
+/// Flags of `highwater server`; each wins over the configuration file.
+#[derive(Debug, Args, Default)]
+pub(crate) struct ServerFlags {
+    /// Configuration file (TOML); docs/reference/configuration.md names its keys.
+    #[arg(long, env = "HIGHWATER_CONFIG")]
+    pub(crate) config: Option<PathBuf>,
+    /// Folder of the log. Made when missing. [default: highwater-data]
+    #[arg(long, env = "HIGHWATER_DATA_DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Keep the log in Apache Kafka in place of the embedded log: its brokers, several separated by
+    /// commas.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) kafka: Option<String>,
+    /// Client settings for --kafka, as Kafka's own tools take them: security.protocol, sasl.*, ssl.*.
+    #[arg(long, env = "HIGHWATER_KAFKA_CONFIG", value_name = "FILE")]
+    pub(crate) kafka_config: Option<PathBuf>,
+    /// Address for Kafka clients. [default: 127.0.0.1:9092]
+    #[arg(long)]
+    pub(crate) kafka_listen: Option<SocketAddr>,
+    /// Address for REST, streams, health and metrics. [default: 127.0.0.1:8083]
+    #[arg(long)]
+    pub(crate) http_listen: Option<SocketAddr>,
+    /// HOST:PORT that Kafka clients are told to connect to. [default: the listener]
+    #[arg(long)]
+    pub(crate) kafka_advertise: Option<String>,
+    /// HOST[:PORT] under which HTTP is reached, accepted as Host. [default: the listener]
+    #[arg(long)]
+    pub(crate) http_advertise: Option<String>,
+    /// File of the users, as `highwater user` writes it: with it clients have to log in.
+    #[arg(long, env = "HIGHWATER_USERS_FILE")]
+    pub(crate) users_file: Option<PathBuf>,
+    /// Certificate of the Kafka listener, PEM.
+    #[arg(long)]
+    pub(crate) kafka_tls_cert: Option<PathBuf>,
+    /// Key of the certificate, PEM.
+    #[arg(long)]
+    pub(crate) kafka_tls_key: Option<PathBuf>,
+    /// Certificate of the HTTP listener, PEM.
+    #[arg(long)]
+    pub(crate) http_tls_cert: Option<PathBuf>,
+    /// Key of that certificate, PEM.
+    #[arg(long)]
+    pub(crate) http_tls_key: Option<PathBuf>,
+    /// Listen beyond loopback without TLS and authentication, knowing that anyone who reaches the
+    /// port can read and change everything.
+    #[arg(long)]
+    pub(crate) insecure_listen: bool,
+    /// How log lines look on standard error. [default: text]
+    #[arg(long, value_enum)]
+    pub(crate) log_format: Option<LogFormat>,
+    /// Least level of the log lines, such as info or highwater_worker=debug,info. [default: info]
+    #[arg(long, env = "HIGHWATER_LOG")]
+    pub(crate) log_level: Option<String>,
+    /// Check the settings and the users and certificates that they name, say what the server would run with, and start nothing.
+    #[arg(long)]
+    pub(crate) check: bool,
+}
+
+/// How log lines look.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// For people.
+    Text,
+    /// One JSON object a line.
+    Json,
+}
+
+impl ServerFlags {
+    /// The flags that were given, as the keys of the configuration file that they stand for.
+    pub(crate) fn values(&self) -> Vec<(String, String)> {
+        let text = |value: &Option<SocketAddr>| value.map(|value| value.to_string());
+        let path =
+            |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+        let format = self.log_format.and_then(|format| format.to_possible_value());
+        [
+            ("data_dir", path(&self.data_dir)),
+            ("access.users_file", path(&self.users_file)),
+            ("kafka.tls.cert", path(&self.kafka_tls_cert)),
+            ("kafka.tls.key", path(&self.kafka_tls_key)),
+            ("http.tls.cert", path(&self.http_tls_cert)),
+            ("http.tls.key", path(&self.http_tls_key)),
+            ("kafka.bootstrap", self.kafka.clone()),
+            ("kafka.config", path(&self.kafka_config)),
+            ("kafka.listen", text(&self.kafka_listen)),
+            ("http.listen", text(&self.http_listen)),
+            ("kafka.advertise", self.kafka_advertise.clone()),
+            ("http.advertise", self.http_advertise.clone()),
+            ("insecure_listen", self.insecure_listen.then(|| "true".to_owned())),
+            ("logging.format", format.map(|format| format.get_name().to_owned())),
+            ("logging.level", self.log_level.clone().filter(|level| !level.is_empty())),
+        ]
+        .into_iter()
+        .filter_map(|(key, value)| Some((key.to_owned(), value?)))
+        .collect()
+    }
+}
