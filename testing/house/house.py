@@ -24,7 +24,7 @@ MAY_USE = {
     "data": {"config", "net"},
     "connector": {"config", "data", "protocol"},
     "transforms": {"config", "data"},
-    "cdc": {"connector"},
+    "cdc": {"connector", "data"},
     "log": {"protocol"},
     "kafka": {"net", "protocol"},
     "coordinator": {"log", "net", "protocol"},

@@ -1,4 +1,47 @@
 //! The change model that all database sources share.
+//!
+//! A source decodes its database's log into a [`Change`]. This crate does the rest, once for every
+//! database: [`filter`] selects tables and columns, [`schema`] describes them, [`encode`] writes
+//! keys and envelopes, [`route`] makes the records, and [`snapshot`] plans snapshots. Streams and
+//! sinks read the records back through [`decode`]. Nothing here does I/O.
+//!
+//! ```
+//! use highwater_cdc::encode::{Encoder, Format, JsonEncoder};
+//! use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
+//! use highwater_cdc::{Cell, Op};
+//!
+//! let columns = vec![
+//!     ColumnSchema::new("id", LogicalType::Int32, false),
+//!     ColumnSchema::new("note", LogicalType::Text, true),
+//! ];
+//! let key = Key::Columns(vec![0]);
+//! let table = TableSchema::new(["shop", "public", "orders"], "shop".into(), 1, columns, key);
+//! let mut encoder = JsonEncoder::new(Format {
+//!     connector: "example",
+//!     server: "shop".to_owned(),
+//!     source_fields: &[],
+//!     placeholder: None,
+//!     modes: None,
+//! });
+//! let row: &[Cell] = &[Cell::Text("7"), Cell::Null];
+//! assert_eq!(encoder.key(&table, row, None)?.unwrap(), r#"{"id":7}"#);
+//! let rows = encoder.rows(&table, &Op::Create(row))?;
+//! assert_eq!(rows, r#"{"before":null,"after":{"id":7,"note":null}}"#);
+//! # Ok::<(), highwater_cdc::ValueError>(())
+//! ```
 
+#[macro_use]
+#[doc(hidden)]
+pub mod mutants;
+
+mod change;
 pub mod decode;
+pub mod encode;
+pub mod filter;
+pub mod route;
 pub mod schema;
+pub mod snapshot;
+
+pub use change::{
+    Cell, Change, FieldWriter, Op, Origin, Row, Scratch, SnapshotMark, SourceFields, ValueError,
+};

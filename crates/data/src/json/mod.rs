@@ -118,6 +118,15 @@ impl JsonConverter {
         Ok(Some(out.into()))
     }
 
+    /// Returns a schema as the JSON that the converter writes beside a value.
+    ///
+    /// # Errors
+    /// A default does not fit its schema.
+    pub fn schema_json(schema: &Schema) -> Result<String, DataError> {
+        let text = Self::new(JsonOptions::default())?.schema_text(schema)?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
+    }
+
     fn schema_text(&self, schema: &Schema) -> Result<Arc<[u8]>, DataError> {
         if let Some((_, text)) = self.written.lock().get(&schema.identity()) {
             return Ok(Arc::clone(text));

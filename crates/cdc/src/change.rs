@@ -1,0 +1,216 @@
+//! The change that every database source produces.
+
+use crate::schema::TableSchema;
+
+/// One column of a row image. Values borrow from the source's read buffer or from a [`Scratch`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cell<'a> {
+    /// The image does not include the column.
+    Absent,
+    /// The statement did not change the value, and the database did not send it.
+    Unchanged,
+    /// The value may have changed, and the source cannot provide it.
+    Unavailable,
+    /// SQL NULL.
+    Null,
+    /// A value in the text syntax of the column's [`LogicalType`](crate::schema::LogicalType).
+    Text(&'a str),
+    /// The value of a binary column.
+    Bytes(&'a [u8]),
+}
+
+/// Reusable space for a value that a source must rewrite before it can lend it out.
+#[derive(Debug, Default)]
+#[expect(missing_docs, reason = "one buffer for each kind of cell")]
+pub struct Scratch {
+    pub text: String,
+    pub bytes: Vec<u8>,
+}
+
+/// A value cannot be represented under the connector's value modes.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ValueError {
+    /// The column and the start of its value.
+    #[error("the value {1:?} of column {0:?} has no form under the modes of the configuration")]
+    Unrepresentable(String, String),
+    /// The field whose value does not fit its Connect schema, such as a NULL in a required field.
+    #[error("the value of field {0:?} does not fit its schema")]
+    SchemaMismatch(String),
+}
+
+/// A row image. Cells are read on demand, so encoding a row allocates nothing.
+pub trait Row: Copy {
+    /// The source's error for a row that cannot be delivered.
+    type Error: From<ValueError>;
+
+    /// Returns the cell of the column at `index` in the table's schema.
+    ///
+    /// # Errors
+    /// When the database's value cannot be read.
+    fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, Self::Error>;
+
+    /// Returns the cell of a key column. A cell without a value leaves the record without a key.
+    ///
+    /// # Errors
+    /// As [`cell`](Self::cell), and when the source rejects a row whose key is incomplete.
+    fn key_cell<'s>(
+        &'s self,
+        index: usize,
+        scratch: &'s mut Scratch,
+    ) -> Result<Cell<'s>, Self::Error> {
+        self.cell(index, scratch)
+    }
+
+    /// Returns true if this after image is known to repeat the before image's value, which lets
+    /// the encoder copy the text that it has already written.
+    fn repeats_before(&self, _index: usize) -> bool {
+        false
+    }
+}
+
+impl Row for &[Cell<'_>] {
+    type Error = ValueError;
+
+    fn cell<'s>(&'s self, index: usize, _: &'s mut Scratch) -> Result<Cell<'s>, ValueError> {
+        Ok(self.get(index).copied().unwrap_or(Cell::Absent))
+    }
+}
+
+/// What happened to a table, with the row images of that operation.
+#[derive(Clone, Copy, Debug)]
+pub enum Op<'a, R> {
+    /// A row was inserted.
+    Create(R),
+    /// A snapshot read a row.
+    Read(R),
+    /// A row was updated.
+    Update {
+        /// The old row, if the database logs it.
+        before: Option<R>,
+        /// The new row.
+        after: R,
+        /// Whether the row has a different key now. Only per-table topics need to know.
+        key_changed: bool,
+    },
+    /// A row was deleted.
+    Delete(R),
+    /// The table was truncated.
+    Truncate,
+    /// The table's definition changed.
+    Ddl {
+        /// The SQL statement.
+        statement: &'a str,
+        /// Whether the source derived the statement by comparing two definitions.
+        is_inferred: bool,
+    },
+    /// The table's snapshot at this point begins; consumers empty their copy (rule R2).
+    SnapshotBegin(&'a str),
+    /// The table's snapshot at this point is complete.
+    SnapshotEnd(&'a str),
+}
+
+impl<R: Copy> Op<'_, R> {
+    /// Returns the envelope's `op`.
+    pub(crate) const fn code(&self) -> &'static str {
+        match self {
+            Self::Create(_) => "c",
+            Self::Read(_) => "r",
+            Self::Update { .. } => "u",
+            Self::Delete(_) => "d",
+            Self::Truncate => "t",
+            Self::Ddl { .. } => "ddl",
+            Self::SnapshotBegin(_) => "snapshot_begin",
+            Self::SnapshotEnd(_) => "snapshot_end",
+        }
+    }
+
+    /// Returns the before and the after image.
+    pub(crate) const fn images(&self) -> (Option<R>, Option<R>) {
+        match *self {
+            Self::Create(after) | Self::Read(after) => (None, Some(after)),
+            Self::Update { before, after, .. } => (before, Some(after)),
+            Self::Delete(before) => (Some(before), None),
+            _ => (None, None),
+        }
+    }
+}
+
+/// The role of a row within a snapshot: the envelope's `source.snapshot`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SnapshotMark {
+    /// The first row of a snapshot.
+    First,
+    /// Any other row.
+    True,
+    /// The last row of a snapshot.
+    Last,
+    /// A row of a snapshot that was requested while streaming.
+    Incremental,
+}
+
+/// Where and when a change happened. The `hw` header and the envelope are made from it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin<'a> {
+    /// The lane that orders the change (rule P5). Snapshot rows have none.
+    pub lane: Option<&'a str>,
+    /// The position of the commit or snapshot, as text that sorts in log order.
+    pub position: &'a str,
+    /// The index of the change at that position.
+    pub index: u64,
+    /// The number of changes in the transaction, if it is known.
+    pub count: Option<u64>,
+    /// The transaction's id.
+    pub xid: Option<&'a str>,
+    /// The time of the commit or snapshot, in microseconds since 1970.
+    pub time_us: i64,
+    /// Set for the records of a snapshot.
+    pub snapshot: Option<SnapshotMark>,
+    /// Debezium's `source.sequence`.
+    pub sequence: Option<(u64, u64)>,
+    /// The change's number among its table's changes in the transaction, from 1. With it the
+    /// envelope has a `transaction` block.
+    pub table_order: Option<u64>,
+}
+
+impl Origin<'_> {
+    pub(crate) const fn snapshot_text(&self) -> &'static str {
+        match self.snapshot {
+            None => "false",
+            Some(SnapshotMark::First) => "first",
+            Some(SnapshotMark::True) => "true",
+            Some(SnapshotMark::Last) => "last",
+            Some(SnapshotMark::Incremental) => "incremental",
+        }
+    }
+}
+
+/// The fields that one kind of database adds to the envelope's `source`.
+pub trait SourceFields: Copy {
+    /// Writes the fields that [`Format::source_fields`](crate::encode::Format) declares.
+    fn write(&self, out: &mut impl FieldWriter);
+}
+
+/// Receives [`SourceFields`]. `None` is null.
+pub trait FieldWriter {
+    /// Adds a string field.
+    fn text(&mut self, name: &'static str, value: Option<&str>);
+    /// Adds an integer field.
+    fn integer(&mut self, name: &'static str, value: Option<u64>);
+}
+
+/// One change to one table.
+#[derive(Clone, Copy, Debug)]
+pub struct Change<'a, R, S> {
+    /// The operation and its rows.
+    pub op: Op<'a, R>,
+    /// The table, at the version that describes the rows.
+    pub table: &'a TableSchema,
+    /// The database's own id of the row, for tables keyed by it.
+    pub row_id: Option<&'a str>,
+    /// Where and when the change happened.
+    pub origin: Origin<'a>,
+    /// The database-specific part of the envelope's `source`.
+    pub source: S,
+    /// When the source processed the change, in microseconds since 1970.
+    pub now_us: i64,
+}

@@ -1,0 +1,170 @@
+//! The Connect schemas of columns, keys and envelopes, with Debezium's names.
+
+use highwater_data::{Logical, Schema, Type};
+
+use super::Format;
+use super::modes::{BinaryMode, DecimalMode, IntervalMode, TimeUnit, ValueModes};
+use super::values::connect_value;
+use crate::schema::{ColumnSchema, ConnectSchemas, Key, LogicalType, TableSchema};
+
+const SNAPSHOT_MARKS: &str =
+    "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
+
+/// Returns the JSON primitive of a type's values, as table descriptions name it.
+pub fn json_type(kind: &LogicalType, modes: Option<&ValueModes>) -> &'static str {
+    match type_schema(kind, modes).kind() {
+        Type::Boolean => "boolean",
+        Type::String | Type::Bytes | Type::Struct(_) => "string",
+        _ => "number",
+    }
+}
+
+/// Returns the schema of a required value of this type.
+pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Schema {
+    use LogicalType as T;
+    let modes = match (kind, modes) {
+        (T::Boolean, _) => return Type::Boolean.into(),
+        (T::Int16, _) => return Type::Int16.into(),
+        (T::Int32, _) => return Type::Int32.into(),
+        (T::Int64, _) => return Type::Int64.into(),
+        (T::Float32, _) => return Type::Float32.into(),
+        (T::Float64, _) => return Type::Float64.into(),
+        (T::Binary, _) if modes.is_none_or(|it| it.binary == BinaryMode::Bytes) => {
+            return Type::Bytes.into();
+        }
+        (_, Some(modes)) if modes.covers(kind) => modes,
+        _ => return Type::String.into(),
+    };
+    match kind {
+        T::Bit => Type::Boolean.into(),
+        T::Bits(length) => {
+            debezium(Type::Bytes, "data.Bits").parameter("length", length.to_string())
+        }
+        T::Decimal { .. } | T::VariableDecimal | T::Money => decimal(kind, modes.decimal),
+        T::Date => time(Logical::Date, "Date", modes.time_unit(kind)),
+        T::Time { .. } => time(Logical::Time, "Time", modes.time_unit(kind)),
+        T::Timestamp { .. } => time(Logical::Timestamp, "Timestamp", modes.time_unit(kind)),
+        T::ZonedTime => debezium(Type::String, "time.ZonedTime"),
+        T::ZonedTimestamp { .. } => debezium(Type::String, "time.ZonedTimestamp"),
+        T::Interval if modes.interval == IntervalMode::Iso => {
+            debezium(Type::String, "time.Interval")
+        }
+        T::Interval => debezium(Type::Int64, "time.MicroDuration"),
+        T::Uuid => debezium(Type::String, "data.Uuid"),
+        T::Json => debezium(Type::String, "data.Json"),
+        T::Xml => debezium(Type::String, "data.Xml"),
+        T::Enum(labels) => enumeration(&labels.join(",")),
+        _ => Type::String.into(),
+    }
+}
+
+fn named(schema: impl Into<Schema>, name: &str, version: Option<i32>) -> Schema {
+    schema.into().named(Some(name.into())).versioned(version)
+}
+
+fn debezium(schema: impl Into<Schema>, name: &str) -> Schema {
+    named(schema, &format!("io.debezium.{name}"), Some(1))
+}
+
+fn enumeration(allowed: &str) -> Schema {
+    debezium(Type::String, "data.Enum").parameter("allowed", allowed)
+}
+
+fn decimal(kind: &LogicalType, mode: DecimalMode) -> Schema {
+    match (mode, kind) {
+        (DecimalMode::Text, _) => Type::String.into(),
+        (DecimalMode::Double, _) => Type::Float64.into(),
+        (_, LogicalType::Decimal { precision, scale }) => {
+            Logical::decimal(*scale).parameter("connect.decimal.precision", precision.to_string())
+        }
+        (_, LogicalType::Money) => Logical::decimal(2),
+        _ => {
+            let fields = [("scale", Type::Int32.into()), ("value", Type::Bytes.into())];
+            debezium(Schema::of_fields(fields), "data.VariableScaleDecimal")
+                .documented(Some("Variable scaled decimal".into()))
+        }
+    }
+}
+
+fn time(connect: Logical, noun: &str, unit: TimeUnit) -> Schema {
+    let (kind, prefix) = match unit {
+        TimeUnit::Connect => return connect.schema(),
+        TimeUnit::Iso => (Type::String, "Iso"),
+        TimeUnit::Micros if connect != Logical::Date => (Type::Int64, "Micro"),
+        TimeUnit::Nanos if connect != Logical::Date => (Type::Int64, "Nano"),
+        _ => (connect.schema().kind().clone(), ""),
+    };
+    debezium(kind, &format!("time.{prefix}{noun}"))
+}
+
+fn optional(kind: Type) -> Schema {
+    Schema::new(kind).optional(true)
+}
+
+impl Format {
+    /// Returns the schemas of a table's keys and values.
+    pub(super) fn schemas<'t>(&self, table: &'t TableSchema) -> &'t ConnectSchemas {
+        table.connect.get_or_init(|| self.build_schemas(table))
+    }
+
+    fn build_schemas(&self, table: &TableSchema) -> ConnectSchemas {
+        let field = |(_, column): (usize, &ColumnSchema)| (column.name.clone(), self.field(column));
+        let name = |suffix: &str| format!("{}.{suffix}", table.topic);
+        let key = match table.key {
+            Key::RowId => Schema::of_fields([("ROWID", Type::String.into())]),
+            _ => Schema::of_fields(table.key_columns().map(field)),
+        };
+        let row = named(Schema::of_fields(table.captured().map(field)), &name("Value"), None);
+        let row = row.optional(true);
+        let transaction = Schema::of_fields([
+            ("id", Type::String.into()),
+            ("total_order", Type::Int64.into()),
+            ("data_collection_order", Type::Int64.into()),
+        ]);
+        let transaction = named(transaction, "event.block", Some(1)).optional(true);
+        let source = self.source_schema();
+        let mut fields = vec![
+            ("before", row.clone()),
+            ("after", row.clone()),
+            ("source", source.clone()),
+            ("transaction", transaction.clone()),
+            ("op", Type::String.into()),
+            ("ts_ms", optional(Type::Int64)),
+        ];
+        let more: &[_] = match self.modes {
+            Some(_) => &[("ts_us", Type::Int64), ("ts_ns", Type::Int64)],
+            None => {
+                &[("ddl", Type::String), ("ddl_inferred", Type::Boolean), ("point", Type::String)]
+            }
+        };
+        fields.extend(more.iter().map(|(name, kind)| (*name, optional(kind.clone()))));
+        let envelope = named(Schema::of_fields(fields), &name("Envelope"), Some(2));
+        ConnectSchemas { key: named(key, &name("Key"), None), row, source, transaction, envelope }
+    }
+
+    fn field(&self, column: &ColumnSchema) -> Schema {
+        let schema = type_schema(&column.logical_type, self.modes.as_ref());
+        let default = self.default(column).and_then(|datum| connect_value(&schema, datum));
+        schema.optional(column.is_optional).with_default(default.unwrap_or_default())
+    }
+
+    fn source_schema(&self) -> Schema {
+        let not_snapshot = highwater_data::Value::text("false");
+        let common = [
+            ("version", Type::String.into()),
+            ("connector", Type::String.into()),
+            ("name", Type::String.into()),
+            ("ts_ms", Type::Int64.into()),
+            ("snapshot", enumeration(SNAPSHOT_MARKS).optional(true).with_default(not_snapshot)),
+            ("db", Type::String.into()),
+            ("sequence", optional(Type::String)),
+            ("ts_us", optional(Type::Int64)),
+            ("ts_ns", optional(Type::Int64)),
+            ("schema", Type::String.into()),
+            ("table", Type::String.into()),
+        ];
+        let own = self.source_fields.iter().map(|(name, kind)| (*name, optional(kind.clone())));
+        let name = format!("connector.{}.Source", self.connector);
+        debezium(Schema::of_fields(common.into_iter().chain(own)), &name)
+    }
+}

@@ -1,0 +1,255 @@
+//! Converts a cell to the primitive that its column's type and the value modes call for.
+
+use std::borrow::Cow;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use highwater_connector::ColumnStates;
+use highwater_data::Type;
+use num_bigint::BigInt;
+
+use super::connect_schema::type_schema;
+use super::interval::Interval;
+use super::modes::{BinaryMode, DecimalMode, IntervalMode, TimeUnit, ValueModes};
+use super::{Format, ValueError, temporal};
+use crate::change::Cell;
+use crate::schema::{ColumnSchema, LogicalType};
+
+/// A converted value, ready for either encoder.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Datum<'a> {
+    Null,
+    Boolean(bool),
+    /// A number in the source's own digits.
+    Digits(&'a str),
+    Integer(i128),
+    Float32(f32),
+    Float64(f64),
+    Text(Cow<'a, str>),
+    Bytes(Cow<'a, [u8]>),
+    /// Debezium's `VariableScaleDecimal`: the scale and the unscaled value.
+    VariableDecimal(usize, Vec<u8>),
+}
+
+impl Format {
+    /// Converts a cell of a row image. Returns `None` for a column that the image leaves out.
+    /// Under a schema a required column cannot be left out, so it gets its default or a zero.
+    #[inline]
+    pub(super) fn datum<'a>(
+        &'a self,
+        column: &'a ColumnSchema,
+        cell: Cell<'a>,
+        has_schema: bool,
+        states: &mut ColumnStates,
+    ) -> Result<Option<Datum<'a>>, ValueError> {
+        let is_required = has_schema && !column.is_optional;
+        let list = match cell {
+            Cell::Absent if !is_required => return Ok(None),
+            Cell::Absent | Cell::Unavailable => &mut states.unavailable,
+            Cell::Unchanged => &mut states.unchanged,
+            _ => return self.value(column, cell),
+        };
+        list.push(column.name.clone());
+        let placeholder = self.placeholder.as_deref().filter(|_| cell != Cell::Absent);
+        let filler = || self.default(column).unwrap_or_else(|| self.substitute(column, ""));
+        let substitute = placeholder.map(|text| self.substitute(column, text));
+        Ok(substitute.or_else(|| is_required.then(filler)))
+    }
+
+    /// Converts a cell. Returns `None` if it has no value.
+    #[inline]
+    pub(super) fn value<'a>(
+        &self,
+        column: &ColumnSchema,
+        cell: Cell<'a>,
+    ) -> Result<Option<Datum<'a>>, ValueError> {
+        Ok(Some(match (cell, &self.modes) {
+            (Cell::Text(text), None) => source_text(&column.logical_type, text),
+            (Cell::Text(text), Some(modes)) => {
+                let shown = || text.chars().take(64).collect();
+                let error = || ValueError::Unrepresentable(column.name.clone(), shown());
+                debezium(&column.logical_type, modes, text).ok_or_else(error)?
+            }
+            (Cell::Bytes(bytes), _) => binary(bytes.into(), self.binary_mode()),
+            (Cell::Null, _) => Datum::Null,
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Converts a column's default, if it has one that can be represented.
+    pub(super) fn default<'a>(&self, column: &'a ColumnSchema) -> Option<Datum<'a>> {
+        self.value(column, Cell::Text(column.default.as_deref()?)).ok()?
+    }
+
+    /// Returns `text` where the column can hold it, and otherwise null or the type's zero.
+    fn substitute<'a>(&self, column: &ColumnSchema, text: &'a str) -> Datum<'a> {
+        use LogicalType as T;
+        let kind = &column.logical_type;
+        if *kind == T::Binary && self.binary_mode() != BinaryMode::Hex {
+            return binary(text.as_bytes().into(), self.binary_mode());
+        }
+        let is_text = matches!(kind, T::Binary | T::Text | T::Uuid | T::Json | T::Xml | T::Enum(_));
+        if is_text || self.modes.is_none_or(|modes| !modes.covers(kind)) {
+            return Datum::Text(text.into());
+        }
+        if column.is_optional {
+            return Datum::Null;
+        }
+        match type_schema(kind, self.modes.as_ref()).kind() {
+            Type::Struct(_) => Datum::VariableDecimal(0, vec![0]),
+            Type::Boolean => Datum::Boolean(false),
+            Type::Bytes => Datum::Bytes(Cow::Borrowed(&[])),
+            Type::String => Datum::Text("".into()),
+            _ => Datum::Digits("0"),
+        }
+    }
+
+    fn binary_mode(&self) -> BinaryMode {
+        self.modes.map_or(BinaryMode::Bytes, |modes| modes.binary)
+    }
+}
+
+/// Keeps the source's text; only booleans and numbers are not strings (rule R1).
+#[inline]
+fn source_text<'a>(kind: &LogicalType, text: &'a str) -> Datum<'a> {
+    use LogicalType as T;
+    match kind {
+        T::Boolean if matches!(text, "t" | "f") => Datum::Boolean(text == "t"),
+        T::Int16 | T::Int32 | T::Int64 | T::Float32 | T::Float64 => Datum::Digits(text),
+        _ => Datum::Text(text.into()),
+    }
+}
+
+/// Converts text to Debezium's form. Returns `None` if the value has none.
+fn debezium<'a>(kind: &LogicalType, modes: &ValueModes, text: &'a str) -> Option<Datum<'a>> {
+    use LogicalType as T;
+    Some(match kind {
+        T::Boolean => Datum::Boolean(text == "t"),
+        T::Bit => Datum::Boolean(text == "1"),
+        T::Bits(_) => Datum::Bytes(bits(text).into()),
+        T::Int16 | T::Int32 | T::Int64 => Datum::Digits(text),
+        T::Float32 => match text.parse::<f32>() {
+            Ok(number) if number.is_finite() => Datum::Float32(number),
+            _ => Datum::Text(text.into()),
+        },
+        T::Float64 => double(text.into()),
+        T::Decimal { .. } | T::VariableDecimal if modes.covers(kind) => {
+            decimal(text.into(), *kind == T::VariableDecimal, modes.decimal)?
+        }
+        T::Money => {
+            let amount = text.chars().filter(|c| c.is_ascii_digit() || matches!(c, '-' | '.'));
+            decimal(amount.collect(), false, modes.decimal)?
+        }
+        T::Binary => {
+            let bytes = base16ct::mixed::decode_vec(text.strip_prefix("\\x")?).ok()?;
+            binary(bytes.into(), modes.binary)
+        }
+        T::Interval => match modes.interval {
+            IntervalMode::Micros => Datum::Integer(Interval::parse(text)?.micros()),
+            IntervalMode::Iso => Datum::Text(Interval::parse(text)?.iso().into()),
+        },
+        _ => return time(kind, modes.time_unit(kind), text),
+    })
+}
+
+/// Converts dates and times, and leaves every other type as text.
+fn time<'a>(kind: &LogicalType, unit: TimeUnit, text: &'a str) -> Option<Datum<'a>> {
+    use LogicalType as T;
+    let counted = |micros: i128| {
+        let count = match unit {
+            TimeUnit::Millis | TimeUnit::Connect => micros.div_euclid(1_000),
+            TimeUnit::Micros | TimeUnit::Iso => micros,
+            TimeUnit::Nanos => micros * 1_000,
+        };
+        i64::try_from(count).ok().map(|_| Datum::Integer(count))
+    };
+    let iso = match (kind, unit == TimeUnit::Iso) {
+        (T::Date, false) => return temporal::date(text).map(Datum::Integer),
+        (T::Time { .. }, false) => return counted(temporal::time(text)?),
+        (T::Timestamp { .. }, false) => return counted(temporal::timestamp(text)?),
+        (T::Date, _) => temporal::iso_date(temporal::date(text)?) + "Z",
+        (T::Time { .. }, _) => temporal::iso_time(temporal::time(text)?, None) + "Z",
+        (T::Timestamp { .. }, _) => temporal::iso_timestamp(temporal::timestamp(text)?, None),
+        (T::ZonedTime, _) => {
+            let (micros, offset) = temporal::zoned_time(text)?;
+            temporal::iso_time(micros - offset, None) + "Z"
+        }
+        (T::ZonedTimestamp { precision }, _) if !text.ends_with("infinity") => {
+            temporal::iso_timestamp(temporal::timestamp(text)?, Some(*precision))
+        }
+        _ => return Some(Datum::Text(text.into())),
+    };
+    Some(Datum::Text(iso.into()))
+}
+
+/// JSON has no number for NaN and the infinities, so they stay text.
+fn double(text: Cow<'_, str>) -> Datum<'_> {
+    match text.parse::<f64>() {
+        Ok(number) if number.is_finite() => Datum::Float64(number),
+        _ => Datum::Text(text),
+    }
+}
+
+fn decimal(text: Cow<'_, str>, is_variable: bool, mode: DecimalMode) -> Option<Datum<'_>> {
+    Some(match mode {
+        DecimalMode::Double => double(text),
+        DecimalMode::Text => Datum::Text(match &*text {
+            "NaN" => "NAN".into(),
+            "Infinity" => "POSITIVE_INFINITY".into(),
+            "-Infinity" => "NEGATIVE_INFINITY".into(),
+            _ => text,
+        }),
+        DecimalMode::Precise => {
+            let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
+            let fraction = if is_variable { fraction.trim_end_matches('0') } else { fraction };
+            let unscaled = [whole, fraction].concat().parse::<BigInt>().ok()?.to_signed_bytes_be();
+            match is_variable {
+                true => Datum::VariableDecimal(fraction.len(), unscaled),
+                false => Datum::Bytes(unscaled.into()),
+            }
+        }
+    })
+}
+
+fn binary(bytes: Cow<'_, [u8]>, mode: BinaryMode) -> Datum<'_> {
+    let text = match mode {
+        BinaryMode::Bytes => return Datum::Bytes(bytes),
+        BinaryMode::Base64 => STANDARD.encode(bytes),
+        BinaryMode::Base64Url => URL_SAFE.encode(bytes),
+        BinaryMode::Hex => base16ct::lower::encode_string(&bytes),
+    };
+    Datum::Text(text.into())
+}
+
+/// Packs `000100000001` into bytes, the lowest bit first, without trailing zero bytes.
+fn bits(text: &str) -> Vec<u8> {
+    let byte = |digits: &[u8]| digits.iter().fold(0, |byte, it| byte << 1 | u8::from(*it == b'1'));
+    text.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_precise_decimal_is_its_unscaled_value_in_twos_complement() {
+        let precise = |text: &str, is_variable| {
+            decimal(text.to_owned().into(), is_variable, DecimalMode::Precise)
+        };
+        let cases: [(&str, &[u8]); 5] = [
+            ("0.00", &[0]),
+            ("1.27", &[127]),
+            ("1.28", &[0, 128]),
+            ("-1.28", &[128]),
+            ("-1.29", &[255, 127]),
+        ];
+        for (text, bytes) in cases {
+            assert_eq!(precise(text, false), Some(Datum::Bytes(bytes.into())), "{text}");
+        }
+        assert_eq!(precise("1.2300", true), Some(Datum::VariableDecimal(2, vec![123])));
+        assert_eq!(precise("100.00", true), Some(Datum::VariableDecimal(0, vec![100])));
+        assert_eq!(precise("NaN", false), None);
+        let longest = precise(&"9".repeat(131_072), false);
+        assert!(matches!(longest, Some(Datum::Bytes(bytes)) if bytes.len() == 54_427));
+    }
+}

@@ -1,0 +1,309 @@
+//! The direct path: writes keys and envelopes as JSON into one reused buffer.
+
+use std::ops::Range;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use highwater_connector::{ColumnStates, Json};
+use highwater_data::{JsonConverter, Schema, float_text};
+
+use super::datum::Datum;
+use super::{Encoder, Format};
+use crate::change::{Change, FieldWriter, Op, Row, Scratch, SourceFields};
+use crate::schema::{JsonLayout, Key, TableSchema};
+
+/// Encodes changes as JSON without building a tree.
+#[derive(Debug)]
+pub struct JsonEncoder {
+    format: Format,
+    json: Json,
+    scratch: Scratch,
+    /// The members of `source` that are the same for the whole connector.
+    source_head: String,
+    /// Where each column's member is in the before image; empty if the image lacks the column.
+    before: Vec<Range<usize>>,
+}
+
+impl JsonEncoder {
+    /// Returns an encoder for one connector.
+    pub fn new(format: Format) -> Self {
+        let source_head = format!(
+            r#","source":{{"version":"{}","connector":"{}","name":{},"ts_ms":"#,
+            env!("CARGO_PKG_VERSION"),
+            format.connector,
+            serde_json::Value::from(&*format.server)
+        );
+        let json = format.writer();
+        Self { format, json, scratch: Scratch::default(), source_head, before: Vec::new() }
+    }
+
+    /// Encodes only the `before` and `after` members of an envelope, as a JSON object.
+    ///
+    /// # Errors
+    /// When a cell cannot be read or represented.
+    pub fn rows<R: Row>(&mut self, table: &TableSchema, op: &Op<'_, R>) -> Result<Bytes, R::Error> {
+        self.json.discard();
+        self.images(table, op, &mut ColumnStates::default())?;
+        self.json.raw("}");
+        Ok(self.json.finish())
+    }
+
+    fn images<R: Row>(
+        &mut self,
+        table: &TableSchema,
+        op: &Op<'_, R>,
+        states: &mut ColumnStates,
+    ) -> Result<(), R::Error> {
+        let (before, after) = op.images();
+        self.before.clear();
+        self.json.raw(r#"{"before":"#);
+        self.image::<R, true>(table, before, states)?;
+        self.json.raw(r#","after":"#);
+        self.image::<R, false>(table, after, states)
+    }
+
+    fn image<R: Row, const IS_BEFORE: bool>(
+        &mut self,
+        table: &TableSchema,
+        row: Option<R>,
+        states: &mut ColumnStates,
+    ) -> Result<(), R::Error> {
+        let Self { format, json, scratch, before, .. } = self;
+        let Some(row) = row else {
+            json.raw("null");
+            return Ok(());
+        };
+        let layout = format.layout(table);
+        let has_schema = !layout.prefixes[1].is_empty();
+        if IS_BEFORE {
+            before.resize(table.columns.len(), 0..0);
+        }
+        let mut separator = "{";
+        for (index, (column, member)) in table.columns.iter().zip(&layout.members).enumerate() {
+            if column.is_excluded {
+                continue;
+            }
+            if !IS_BEFORE
+                && let Some(written) = before.get(index).filter(|written| !written.is_empty())
+                && row.repeats_before(index)
+            {
+                json.raw(std::mem::replace(&mut separator, ","));
+                json.again(written.clone());
+                continue;
+            }
+            let cell = row.cell(index, scratch)?;
+            let Some(datum) = format.datum(column, cell, has_schema, states)? else { continue };
+            json.raw(std::mem::replace(&mut separator, ","));
+            let start = json.len();
+            json.raw(member);
+            write(json, &datum);
+            if IS_BEFORE && let Some(written) = before.get_mut(index) {
+                *written = start..json.len();
+            }
+        }
+        json.raw(if separator == "{" { "{}" } else { "}" });
+        Ok(())
+    }
+
+    fn source<R, S: SourceFields>(&mut self, change: &Change<'_, R, S>) {
+        let (json, origin) = (&mut self.json, &change.origin);
+        let [before_sequence, after_sequence] = &self.format.layout(change.table).source;
+        json.raw(&self.source_head);
+        times(json, origin.time_us, true);
+        json.raw(r#","snapshot":""#);
+        json.raw(origin.snapshot_text());
+        json.raw(before_sequence);
+        match origin.sequence {
+            Some((first, second)) => {
+                json.raw(r#""[\""#);
+                json.int(first.into());
+                json.raw(r#"\",\""#);
+                json.int(second.into());
+                json.raw(r#"\"]""#);
+            }
+            None => json.raw("null"),
+        }
+        json.raw(after_sequence);
+        change.source.write(json);
+        json.raw(r#"},"transaction":"#);
+        let Some(table_order) = origin.table_order else { return json.raw("null") };
+        json.raw(r#"{"id":"#);
+        json.string(origin.xid.unwrap_or_default());
+        json.integer("total_order", Some(origin.index + 1));
+        json.integer("data_collection_order", Some(table_order));
+        json.raw("}");
+    }
+
+    fn finish(&mut self, prefix: &str) -> Bytes {
+        self.json.raw(if prefix.is_empty() { "}" } else { "}}" });
+        self.json.finish()
+    }
+}
+
+impl Encoder for JsonEncoder {
+    type Output = Bytes;
+
+    fn key<R: Row>(
+        &mut self,
+        table: &TableSchema,
+        row: R,
+        row_id: Option<&str>,
+    ) -> Result<Option<Bytes>, R::Error> {
+        let layout = self.format.layout(table);
+        let json = &mut self.json;
+        json.discard();
+        json.raw(&layout.prefixes[0]);
+        match (&table.key, row_id) {
+            (Key::Columns(_), _) => {
+                for (nth, (index, column)) in table.key_columns().enumerate() {
+                    let cell = row.key_cell(index, &mut self.scratch)?;
+                    let Some(datum) = self.format.value(column, cell)? else { return Ok(None) };
+                    json.raw(if nth == 0 { "{" } else { "," });
+                    json.raw(layout.members.get(index).map_or("", String::as_str));
+                    write(json, &datum);
+                }
+            }
+            (Key::RowId, Some(row_id)) => {
+                json.raw(r#"{"ROWID":"#);
+                json.string(row_id);
+            }
+            _ => return Ok(None),
+        }
+        Ok(Some(self.finish(&layout.prefixes[0])))
+    }
+
+    fn value<R: Row, S: SourceFields>(
+        &mut self,
+        change: &Change<'_, R, S>,
+        states: &mut ColumnStates,
+    ) -> Result<Bytes, R::Error> {
+        let prefix = &self.format.layout(change.table).prefixes[1];
+        self.json.discard();
+        self.json.raw(prefix);
+        self.images(change.table, &change.op, states)?;
+        self.source(change);
+        let json = &mut self.json;
+        json.raw(r#","op":"#);
+        json.plain_string(&[change.op.code()]);
+        match change.op {
+            Op::Ddl { statement, is_inferred } => {
+                json.text("ddl", Some(statement));
+                json.raw(if is_inferred { r#","ddl_inferred":true"# } else { "" });
+            }
+            Op::SnapshotBegin(point) | Op::SnapshotEnd(point) => json.text("point", Some(point)),
+            _ => {}
+        }
+        json.raw(r#","ts_ms":"#);
+        times(json, change.now_us, self.format.modes.is_some());
+        Ok(self.finish(prefix))
+    }
+}
+
+impl Format {
+    /// Debezium's forms are escaped as Kafka Connect's converter escapes them.
+    fn writer(&self) -> Json {
+        if self.modes.is_some() { Json::java() } else { Json::default() }
+    }
+
+    #[inline]
+    fn layout<'t>(&self, table: &'t TableSchema) -> &'t JsonLayout {
+        table.json.get_or_init(|| self.build_layout(table))
+    }
+
+    fn build_layout(&self, table: &TableSchema) -> JsonLayout {
+        let quoted = |text: &str| {
+            let mut json = self.writer();
+            json.string(text);
+            json.into_text()
+        };
+        let prefix = |schema: &Schema| {
+            // Only a default that does not fit its schema is an error, and defaults are checked.
+            let schema = JsonConverter::schema_json(schema).unwrap_or_default();
+            format!(r#"{{"schema":{schema},"payload":"#)
+        };
+        let key = self.modes.filter(|it| it.key_schema).map(|_| &self.schemas(table).key);
+        let value = self.modes.filter(|it| it.value_schema).map(|_| &self.schemas(table).envelope);
+        let [database, schema, name] = &table.names;
+        JsonLayout {
+            members: table.columns.iter().map(|column| quoted(&column.name) + ":").collect(),
+            source: [
+                format!(r#"","db":{},"sequence":"#, serde_json::Value::from(&**database)),
+                format!(r#","schema":{},"table":{}"#, quoted(schema), quoted(name)),
+            ],
+            prefixes: [key, value].map(|schema| schema.map(prefix).unwrap_or_default()),
+        }
+    }
+}
+
+impl FieldWriter for Json {
+    #[inline(always)]
+    fn text(&mut self, name: &'static str, value: Option<&str>) {
+        member(self, name);
+        match value {
+            Some(text) => self.string(text),
+            None => self.raw("null"),
+        }
+    }
+
+    #[inline(always)]
+    fn integer(&mut self, name: &'static str, value: Option<u64>) {
+        member(self, name);
+        match value {
+            Some(number) => self.int(number.into()),
+            None => self.raw("null"),
+        }
+    }
+}
+
+#[inline(always)]
+fn member(json: &mut Json, name: &'static str) {
+    json.raw(",\"");
+    json.raw(name);
+    json.raw("\":");
+}
+
+/// Writes the value of `ts_ms`, and then `ts_us` and `ts_ns` if `is_precise`.
+fn times(json: &mut Json, time_us: i64, is_precise: bool) {
+    json.int(time_us.div_euclid(1_000).into());
+    if is_precise {
+        let mut digits = itoa::Buffer::new();
+        let digits = digits.format(time_us);
+        json.raw(r#","ts_us":"#);
+        json.raw(digits);
+        json.raw(r#","ts_ns":"#);
+        json.raw(digits);
+        json.raw(if time_us == 0 { "" } else { "000" });
+    }
+}
+
+#[inline]
+fn write(json: &mut Json, datum: &Datum<'_>) {
+    match datum {
+        Datum::Null => json.raw("null"),
+        Datum::Boolean(value) => json.raw(if *value { "true" } else { "false" }),
+        Datum::Digits(digits) => json.number(digits),
+        Datum::Integer(number) => json.int(*number),
+        Datum::Float32(number) => json.raw(&float_text::of_f32(*number)),
+        Datum::Float64(number) => json.raw(&float_text::of_f64(*number)),
+        Datum::Text(text) => json.string(text),
+        Datum::Bytes(bytes) => base64(json, bytes),
+        Datum::VariableDecimal(scale, unscaled) => {
+            json.raw(&format!(r#"{{"scale":{scale},"value":"#));
+            base64(json, unscaled);
+            json.raw("}");
+        }
+    }
+}
+
+fn base64(json: &mut Json, bytes: &[u8]) {
+    // A multiple of three, so that only the last piece is padded.
+    const PIECE: usize = 96;
+    json.raw("\"");
+    let mut text = [0; PIECE / 3 * 4];
+    for piece in bytes.chunks(PIECE) {
+        let length = STANDARD.encode_slice(piece, &mut text).unwrap_or_default();
+        json.raw(text.get(..length).and_then(|it| str::from_utf8(it).ok()).unwrap_or_default());
+    }
+    json.raw("\"");
+}

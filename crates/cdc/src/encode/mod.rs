@@ -1,0 +1,66 @@
+//! Turns a [`Change`] into a key and Debezium's envelope (rules R1 and R6). Uses `change` and
+//! `schema`.
+//!
+//! There are two paths. [`JsonEncoder`] writes JSON straight into a buffer. [`ValuesEncoder`]
+//! builds Connect values for transforms and converters. Both take every cell through `datum`, and
+//! a property test keeps them equal.
+
+mod connect_schema;
+mod datum;
+mod interval;
+mod json;
+mod modes;
+mod temporal;
+mod values;
+
+use highwater_connector::ColumnStates;
+use highwater_data::Type;
+
+use crate::change::{Change, Row, SourceFields, ValueError};
+use crate::schema::TableSchema;
+pub use connect_schema::json_type;
+pub use json::JsonEncoder;
+pub use modes::{BinaryMode, DecimalMode, IntervalMode, JSON_CONVERTER, TimeMode, ValueModes};
+pub use values::ValuesEncoder;
+
+/// The settings that decide what one connector's records look like.
+#[derive(Clone, Debug)]
+pub struct Format {
+    /// The envelope's `source.connector`, such as `postgresql`.
+    pub connector: &'static str,
+    /// The envelope's `source.name`: the connector's topic prefix.
+    pub server: String,
+    /// The optional fields that the source's [`SourceFields`] write.
+    pub source_fields: &'static [(&'static str, Type)],
+    /// The text that replaces an unchanged or unavailable value. `None` leaves the column out.
+    pub placeholder: Option<String>,
+    /// Debezium's value modes. `None` keeps each value as the source's text.
+    pub modes: Option<ValueModes>,
+}
+
+/// One of the two ways to encode changes.
+pub trait Encoder {
+    /// An encoded key or value.
+    type Output: Clone;
+
+    /// Encodes the key of a row. Returns `None` if the table has no key or the row lacks part of it.
+    ///
+    /// # Errors
+    /// When a cell cannot be read or represented.
+    fn key<R: Row>(
+        &mut self,
+        table: &TableSchema,
+        row: R,
+        row_id: Option<&str>,
+    ) -> Result<Option<Self::Output>, R::Error>;
+
+    /// Encodes the envelope of a change, and lists in `states` the columns that have no value.
+    ///
+    /// # Errors
+    /// When a cell cannot be read or represented.
+    fn value<R: Row, S: SourceFields>(
+        &mut self,
+        change: &Change<'_, R, S>,
+        states: &mut ColumnStates,
+    ) -> Result<Self::Output, R::Error>;
+}

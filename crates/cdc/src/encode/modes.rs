@@ -1,0 +1,199 @@
+//! Debezium's value modes, for a pipeline that is taken over from it (rule R6).
+//!
+//! Without modes a value is the source's own text (rule R1). With them, keys and values are what
+//! Kafka Connect's `JsonConverter` writes for Debezium's records.
+
+use highwater_connector::Config;
+
+use crate::schema::LogicalType;
+
+/// The one converter that is known.
+pub const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+
+/// `decimal.handling.mode`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DecimalMode {
+    /// Connect's Decimal: the unscaled number's bytes.
+    Precise,
+    /// The digits.
+    Text,
+    /// A floating-point number.
+    Double,
+}
+
+/// `time.precision.mode`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TimeMode {
+    /// Milliseconds or microseconds, as the column's precision asks for.
+    Adaptive,
+    /// The same, but times of day are microseconds.
+    AdaptiveMicros,
+    /// Connect's own types: milliseconds.
+    Connect,
+    /// ISO 8601 in UTC.
+    Iso,
+    /// Microseconds.
+    Micros,
+    /// Nanoseconds.
+    Nanos,
+}
+
+/// `binary.handling.mode`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BinaryMode {
+    /// Bytes, which JSON shows as base64.
+    Bytes,
+    /// A base64 text.
+    Base64,
+    /// The same in the alphabet for URLs.
+    Base64Url,
+    /// Hexadecimal digits.
+    Hex,
+}
+
+/// `interval.handling.mode`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IntervalMode {
+    /// Microseconds, a month being 30.4375 days.
+    Micros,
+    /// ISO 8601.
+    Iso,
+}
+
+/// The unit of a date or time value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TimeUnit {
+    Millis,
+    Micros,
+    Nanos,
+    /// Connect's own types: days and milliseconds.
+    Connect,
+    /// ISO 8601 text.
+    Iso,
+}
+
+/// The modes that a configuration selects.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the types name their keys")]
+pub struct ValueModes {
+    pub decimal: DecimalMode,
+    pub time: TimeMode,
+    pub binary: BinaryMode,
+    pub interval: IntervalMode,
+    /// `key.converter.schemas.enable`.
+    pub key_schema: bool,
+    /// `value.converter.schemas.enable`.
+    pub value_schema: bool,
+}
+
+/// What a pipeline that is taken over has to state, each with Debezium's or Connect's default.
+const STATED: [(&str, &str); 5] = [
+    ("key.converter", JSON_CONVERTER),
+    ("value.converter", JSON_CONVERTER),
+    ("decimal.handling.mode", "precise"),
+    ("time.precision.mode", "adaptive"),
+    ("binary.handling.mode", "bytes"),
+];
+
+/// The modes that say what a value is without converters: the source's text.
+const TEXT: [(&str, &str); 4] = [
+    ("decimal.handling.mode", "string"),
+    ("time.precision.mode", "isostring"),
+    ("binary.handling.mode", "hex"),
+    ("interval.handling.mode", ""),
+];
+
+impl ValueModes {
+    /// Reads the modes from Debezium's keys. Returns `None` if no converter is named.
+    ///
+    /// # Errors
+    /// When only some modes are set, or they are set on a trail.
+    pub fn read(config: &Config) -> Result<Option<Self>, String> {
+        let converters = ["key.converter", "value.converter"];
+        if converters.iter().all(|key| config.text(key).is_empty()) {
+            return text_alone(config).map(|()| None);
+        }
+        let missing: Vec<String> = STATED
+            .iter()
+            .filter(|(key, _)| config.text(key).is_empty())
+            .map(|(key, default)| format!("{key} (Debezium's default: {default})"))
+            .collect();
+        if !missing.is_empty() {
+            return Err(format!(
+                "a pipeline taken over from Debezium states all of its forms; missing: {}",
+                missing.join(", ")
+            ));
+        }
+        if config.text("topic.routing") != "table" {
+            return Err("key.converter and value.converter need topic.routing=table".to_owned());
+        }
+        Ok(Some(Self::of(config)))
+    }
+
+    /// Returns true if values of this type have Debezium's form. Others stay the source's text.
+    pub fn covers(&self, kind: &LogicalType) -> bool {
+        match kind {
+            LogicalType::Other => false,
+            // The unscaled value would need a different scale than the text has.
+            LogicalType::Decimal { scale, .. } => {
+                *scale >= 0 || self.decimal != DecimalMode::Precise
+            }
+            _ => true,
+        }
+    }
+
+    pub(super) const fn time_unit(&self, kind: &LogicalType) -> TimeUnit {
+        use LogicalType::{Time, Timestamp};
+        match (self.time, kind) {
+            (TimeMode::Iso, _) => TimeUnit::Iso,
+            (TimeMode::Connect, _) => TimeUnit::Connect,
+            (TimeMode::Nanos, _) => TimeUnit::Nanos,
+            (TimeMode::Adaptive, Time { precision: ..=3 })
+            | (TimeMode::Adaptive | TimeMode::AdaptiveMicros, Timestamp { precision: ..=3 }) => {
+                TimeUnit::Millis
+            }
+            _ => TimeUnit::Micros,
+        }
+    }
+
+    fn of(config: &Config) -> Self {
+        Self {
+            decimal: match config.text("decimal.handling.mode") {
+                "string" => DecimalMode::Text,
+                "double" => DecimalMode::Double,
+                _ => DecimalMode::Precise,
+            },
+            time: match config.text("time.precision.mode") {
+                "adaptive_time_microseconds" => TimeMode::AdaptiveMicros,
+                "connect" => TimeMode::Connect,
+                "isostring" => TimeMode::Iso,
+                "microseconds" => TimeMode::Micros,
+                "nanoseconds" => TimeMode::Nanos,
+                _ => TimeMode::Adaptive,
+            },
+            binary: match config.text("binary.handling.mode") {
+                "base64" => BinaryMode::Base64,
+                "base64-url-safe" => BinaryMode::Base64Url,
+                "hex" => BinaryMode::Hex,
+                _ => BinaryMode::Bytes,
+            },
+            interval: match config.text("interval.handling.mode") {
+                "string" => IntervalMode::Iso,
+                _ => IntervalMode::Micros,
+            },
+            key_schema: config.flag("key.converter.schemas.enable"),
+            value_schema: config.flag("value.converter.schemas.enable"),
+        }
+    }
+}
+
+fn text_alone(config: &Config) -> Result<(), String> {
+    let other = TEXT.iter().find(|(key, text)| !["", text].contains(&config.text(key)));
+    match other {
+        None => Ok(()),
+        Some((key, _)) => Err(format!(
+            "{key}={} is a form of Debezium's: it needs key.converter and value.converter",
+            config.text(key)
+        )),
+    }
+}

@@ -1,0 +1,197 @@
+//! The values path: builds keys and envelopes as Connect values, for transforms and converters.
+
+use highwater_connector::ColumnStates;
+use highwater_data::{Logical, Schema, SchemaAndValue, Struct, Type, Value};
+
+use super::datum::Datum;
+use super::{Encoder, Format, ValueError};
+use crate::change::{Change, FieldWriter, Op, Row, Scratch, SourceFields};
+use crate::schema::{Key, TableSchema};
+
+/// Encodes changes as Connect values. NULL stays NULL, whatever the column's default.
+#[derive(Debug)]
+pub struct ValuesEncoder {
+    format: Format,
+    scratch: Scratch,
+}
+
+impl ValuesEncoder {
+    /// Returns an encoder for one connector.
+    pub fn new(format: Format) -> Self {
+        Self { format, scratch: Scratch::default() }
+    }
+
+    fn image<R: Row>(
+        &mut self,
+        table: &TableSchema,
+        row: Option<R>,
+        states: &mut ColumnStates,
+    ) -> Result<Value, R::Error> {
+        let Some(row) = row else { return Ok(Value::Null) };
+        let mut image = Builder::new(&self.format.schemas(table).row);
+        for (index, column) in table.captured() {
+            let cell = row.cell(index, &mut self.scratch)?;
+            let datum = self.format.datum(column, cell, true, states)?;
+            image.datum(&column.name, datum.unwrap_or(Datum::Null));
+        }
+        Ok(image.finish()?)
+    }
+
+    fn source<R, S: SourceFields>(&self, change: &Change<'_, R, S>) -> Result<Value, ValueError> {
+        let (origin, [database, schema, table]) = (&change.origin, &change.table.names);
+        let mut source = Builder::new(&self.format.schemas(change.table).source);
+        let sequence = origin.sequence.map(|(first, second)| format!(r#"["{first}","{second}"]"#));
+        source.text("version", Some(env!("CARGO_PKG_VERSION")));
+        source.text("connector", Some(self.format.connector));
+        source.text("name", Some(&self.format.server));
+        source.times(origin.time_us, true);
+        source.text("snapshot", Some(origin.snapshot_text()));
+        source.text("db", Some(database));
+        source.text("sequence", sequence.as_deref());
+        source.text("schema", Some(schema));
+        source.text("table", Some(table));
+        change.source.write(&mut source);
+        source.finish()
+    }
+}
+
+impl Encoder for ValuesEncoder {
+    type Output = SchemaAndValue;
+
+    fn key<R: Row>(
+        &mut self,
+        table: &TableSchema,
+        row: R,
+        row_id: Option<&str>,
+    ) -> Result<Option<SchemaAndValue>, R::Error> {
+        let schema = &self.format.schemas(table).key;
+        let mut key = Builder::new(schema);
+        match (&table.key, row_id) {
+            (Key::Columns(_), _) => {
+                for (index, column) in table.key_columns() {
+                    let cell = row.key_cell(index, &mut self.scratch)?;
+                    let Some(datum) = self.format.value(column, cell)? else { return Ok(None) };
+                    key.datum(&column.name, datum);
+                }
+            }
+            (Key::RowId, Some(_)) => key.text("ROWID", row_id),
+            _ => return Ok(None),
+        }
+        Ok(Some(SchemaAndValue::of(schema.clone(), key.finish()?)))
+    }
+
+    fn value<R: Row, S: SourceFields>(
+        &mut self,
+        change: &Change<'_, R, S>,
+        states: &mut ColumnStates,
+    ) -> Result<SchemaAndValue, R::Error> {
+        let (schemas, origin) = (self.format.schemas(change.table), &change.origin);
+        let (before, after) = change.op.images();
+        let mut envelope = Builder::new(&schemas.envelope);
+        envelope.put("before", Some(self.image(change.table, before, states)?));
+        envelope.put("after", Some(self.image(change.table, after, states)?));
+        envelope.put("source", Some(self.source(change)?));
+        if origin.table_order.is_some() {
+            let mut transaction = Builder::new(&schemas.transaction);
+            transaction.text("id", origin.xid);
+            transaction.integer("total_order", Some(origin.index + 1));
+            transaction.integer("data_collection_order", origin.table_order);
+            envelope.put("transaction", Some(transaction.finish()?));
+        }
+        envelope.text("op", Some(change.op.code()));
+        envelope.times(change.now_us, self.format.modes.is_some());
+        match change.op {
+            Op::Ddl { statement, is_inferred } => {
+                envelope.text("ddl", Some(statement));
+                let inferred = if is_inferred { Datum::Boolean(true) } else { Datum::Null };
+                envelope.datum("ddl_inferred", inferred);
+            }
+            Op::SnapshotBegin(at) | Op::SnapshotEnd(at) => envelope.text("point", Some(at)),
+            _ => {}
+        }
+        Ok(SchemaAndValue::of(schemas.envelope.clone(), envelope.finish()?))
+    }
+}
+
+/// Fills a struct, and remembers the first field that does not fit.
+struct Builder(Result<Struct, ValueError>);
+
+impl Builder {
+    fn new(schema: &Schema) -> Self {
+        Self(Struct::new(schema).ok_or_else(|| ValueError::SchemaMismatch(String::new())))
+    }
+
+    /// Sets a field. `None` is a value that could not be converted.
+    fn put(&mut self, name: &str, value: Option<Value>) {
+        if let Ok(row) = &mut self.0
+            && value.is_none_or(|value| row.put(name, value).is_err())
+        {
+            self.0 = Err(ValueError::SchemaMismatch(name.to_owned()));
+        }
+    }
+
+    fn datum(&mut self, name: &str, datum: Datum<'_>) {
+        let field = self.0.as_ref().ok().and_then(|row| row.schema().fields()?.get(name));
+        let value = field.and_then(|field| connect_value(&field.schema, datum));
+        self.put(name, value);
+    }
+
+    fn times(&mut self, time_us: i64, is_precise: bool) {
+        self.datum("ts_ms", Datum::Integer(time_us.div_euclid(1_000).into()));
+        if is_precise {
+            self.datum("ts_us", Datum::Integer(time_us.into()));
+            self.datum("ts_ns", Datum::Integer(i128::from(time_us) * 1_000));
+        }
+    }
+
+    fn finish(self) -> Result<Value, ValueError> {
+        self.0.map(Value::from)
+    }
+}
+
+impl FieldWriter for Builder {
+    fn text(&mut self, name: &'static str, value: Option<&str>) {
+        self.put(name, Some(value.map_or(Value::Null, Value::text)));
+    }
+
+    fn integer(&mut self, name: &'static str, value: Option<u64>) {
+        self.datum(name, value.map_or(Datum::Null, |number| Datum::Integer(number.into())));
+    }
+}
+
+/// Converts a datum to a value of `schema`. Returns `None` if it is out of range.
+pub(super) fn connect_value(schema: &Schema, datum: Datum<'_>) -> Option<Value> {
+    let plain = match (schema.kind(), datum) {
+        (_, Datum::Null) => return Some(Value::Null),
+        (_, Datum::Boolean(value)) => Value::Boolean(value),
+        (_, Datum::Float32(number)) => Value::Float32(number),
+        (_, Datum::Float64(number)) => Value::Float64(number),
+        (_, Datum::Bytes(bytes)) => Value::Bytes(bytes.into_owned().into()),
+        (Type::String, Datum::Text(text)) => Value::text(text),
+        (kind, Datum::Text(text)) => number(kind, &text)?,
+        (kind, Datum::Digits(digits)) => number(kind, digits)?,
+        (Type::Int32, Datum::Integer(number)) => Value::Int32(number.try_into().ok()?),
+        (_, Datum::Integer(number)) => Value::Int64(number.try_into().ok()?),
+        (_, Datum::VariableDecimal(scale, unscaled)) => {
+            let mut decimal = Builder::new(schema);
+            decimal.put("scale", scale.try_into().ok().map(Value::Int32));
+            decimal.put("value", Some(Value::Bytes(unscaled.into())));
+            decimal.finish().ok()?
+        }
+    };
+    match Logical::of(schema) {
+        Some(logical) => logical.from_plain(schema, &plain).ok(),
+        None => Some(plain),
+    }
+}
+
+fn number(kind: &Type, text: &str) -> Option<Value> {
+    match kind {
+        Type::Int16 => text.parse().ok().map(Value::Int16),
+        Type::Int32 => text.parse().ok().map(Value::Int32),
+        Type::Int64 => text.parse().ok().map(Value::Int64),
+        Type::Float32 => text.parse().ok().map(Value::Float32),
+        Type::Float64 => text.parse().ok().map(Value::Float64),
+        _ => None,
+    }
+}

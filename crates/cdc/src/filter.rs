@@ -1,0 +1,66 @@
+//! Include and exclude lists for schemas, tables and columns.
+
+use regex::{Regex, RegexBuilder};
+
+/// Regular expressions, each of which must match a whole name.
+#[derive(Clone, Debug, Default)]
+pub struct Patterns(Vec<(String, Regex)>);
+
+impl Patterns {
+    /// Compiles the patterns.
+    ///
+    /// # Errors
+    /// When a pattern is not a regular expression.
+    pub fn new(patterns: &[String], is_case_sensitive: bool) -> Result<Self, regex::Error> {
+        let compile = |pattern: &String| {
+            let mut builder = RegexBuilder::new(&format!(r"\A(?:{pattern})\z"));
+            Ok((pattern.clone(), builder.case_insensitive(!is_case_sensitive).build()?))
+        };
+        patterns.iter().map(compile).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Returns true if the list has no pattern.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if any pattern matches `name`.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.iter().any(|(_, regex)| regex.is_match(name))
+    }
+
+    /// Returns the patterns that match none of `names`.
+    pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
+        let unused = self.0.iter().filter(|(_, it)| !names.iter().any(|name| it.is_match(name)));
+        unused.map(|(text, _)| text.as_str()).collect()
+    }
+}
+
+/// An include list and an exclude list over one kind of name.
+#[derive(Clone, Debug, Default)]
+pub struct NameFilter {
+    /// The names to capture. An empty list includes every name.
+    pub include: Patterns,
+    /// The names to leave out, even if they are included.
+    pub exclude: Patterns,
+}
+
+impl NameFilter {
+    /// Compiles both lists.
+    ///
+    /// # Errors
+    /// When a pattern is not a regular expression.
+    pub fn new(
+        include: &[String],
+        exclude: &[String],
+        is_case_sensitive: bool,
+    ) -> Result<Self, regex::Error> {
+        let compile = |list| Patterns::new(list, is_case_sensitive);
+        Ok(Self { include: compile(include)?, exclude: compile(exclude)? })
+    }
+
+    /// Returns true if `name` is included and not excluded.
+    pub fn accepts(&self, name: &str) -> bool {
+        (self.include.is_empty() || self.include.matches(name)) && !self.exclude.matches(name)
+    }
+}

@@ -1,0 +1,92 @@
+//! Decides which records a change becomes and where they go (rules R2 and R3). Uses `change`,
+//! `schema` and `encode`.
+
+mod records;
+mod topics;
+
+use highwater_connector::ColumnStates;
+
+use crate::change::{Change, Op, Row, SourceFields};
+use crate::encode::Encoder;
+pub use records::{RecordFactory, description_record, plain_record};
+pub use topics::{TopicError, TopicRegistry, TopicRule};
+
+/// How changes are spread over topics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Route {
+    /// All tables share one partition, in commit order.
+    Trail,
+    /// Each table has its own topic, partitioned by key.
+    PerTable {
+        /// Whether a tombstone follows each delete.
+        tombstones: bool,
+    },
+}
+
+/// The key and value of one record.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Message<T> {
+    /// `None` if the row has no key, or the change has no row.
+    pub key: Option<T>,
+    /// `None` in a tombstone.
+    pub value: Option<T>,
+    /// The columns that have no value.
+    pub states: ColumnStates,
+    /// After a key change: the new key in parts 0 and 1, and the old key in part 2.
+    pub other_key: Option<T>,
+}
+
+/// The records of one change, by part number: the change itself, the tombstone of a delete, and
+/// the create that completes a key change.
+pub type Parts<T> = [Option<Message<T>>; 3];
+
+impl Route {
+    /// Returns true for [`Route::PerTable`]. Such topics carry only rows and TRUNCATE, as
+    /// Debezium's consumers expect: sources leave out DDL and snapshot marks.
+    pub const fn is_per_table(self) -> bool {
+        matches!(self, Self::PerTable { .. })
+    }
+
+    /// Encodes a change as its parts.
+    ///
+    /// # Errors
+    /// When a cell cannot be read or represented.
+    pub fn messages<E: Encoder, R: Row, S: SourceFields>(
+        self,
+        encoder: &mut E,
+        change: &Change<'_, R, S>,
+    ) -> Result<Parts<E::Output>, R::Error> {
+        let (deleted, created) = match change.op {
+            Op::Delete(_) => (message(encoder, change)?, None),
+            Op::Update { before: Some(old), after, key_changed: true } if self.is_per_table() => {
+                let mut deleted = message(encoder, &Change { op: Op::Delete(old), ..*change })?;
+                let mut created = message(encoder, &Change { op: Op::Create(after), ..*change })?;
+                (deleted.other_key, created.other_key) = (created.key.clone(), deleted.key.clone());
+                (deleted, Some(created))
+            }
+            _ => return Ok([Some(message(encoder, change)?), None, None]),
+        };
+        let has_tombstone = self == Self::PerTable { tombstones: true } && deleted.key.is_some();
+        let tombstone = has_tombstone.then(|| Message {
+            key: deleted.key.clone(),
+            value: None,
+            states: ColumnStates::default(),
+            other_key: deleted.other_key.clone(),
+        });
+        Ok([Some(deleted), tombstone, created])
+    }
+}
+
+fn message<E: Encoder, R: Row, S: SourceFields>(
+    encoder: &mut E,
+    change: &Change<'_, R, S>,
+) -> Result<Message<E::Output>, R::Error> {
+    let (before, after) = change.op.images();
+    let key = match after.or(before) {
+        Some(row) => encoder.key(change.table, row, change.row_id)?,
+        None => None,
+    };
+    let mut states = ColumnStates::default();
+    let value = Some(encoder.value(change, &mut states)?);
+    Ok(Message { key, value, states, other_key: None })
+}

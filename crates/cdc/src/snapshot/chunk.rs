@@ -1,0 +1,144 @@
+//! A chunk of rows, and the steps in which it is delivered.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use super::Progress;
+use crate::change::SnapshotMark;
+
+/// A chunk ends at this size, however few rows it has.
+const MAX_BYTES: usize = 16 << 20;
+
+/// Rows `R` of one table, read as of the point `P`. `C` is what the source needs to deliver them.
+#[derive(Debug)]
+pub struct Chunk<P, C, R> {
+    /// The table's name.
+    pub table: String,
+    /// The first point whose commits the chunk does not contain.
+    pub until: P,
+    /// The source's own notes, such as the table's version.
+    pub context: C,
+    /// The names of the columns that order the rows; empty for the order of row ids.
+    pub order: Vec<String>,
+    /// The chunk starts after the row with this frontier. `None` if the table starts here.
+    pub after: Option<Vec<String>>,
+    /// The SQL condition that rows must meet.
+    pub condition: Option<String>,
+    /// Whether the table ends with this chunk.
+    pub is_last: bool,
+    /// Each row with its frontier.
+    pub(super) rows: Vec<(R, Vec<String>)>,
+    pub(super) max_rows: usize,
+    pub(super) bytes: usize,
+}
+
+/// The side of a table's rows that a mark is on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SnapshotEdge {
+    /// Before the rows. It voids the rows of earlier snapshots.
+    Begin,
+    /// After the rows.
+    End,
+}
+
+/// One step of delivering a chunk.
+#[derive(Debug)]
+pub enum Step<R> {
+    /// Store this progress from here on, and write the mark with its record index if there is one.
+    Advance(Progress, Option<(SnapshotEdge, u64)>),
+    /// Write a row with its record index, under a position that holds this progress.
+    Row(R, u64, SnapshotMark, RowProgress),
+}
+
+/// The progress after one row. Few positions are ever stored, so it is built only on demand.
+#[derive(Debug)]
+pub struct RowProgress {
+    /// The progress before the chunk's rows, the table, and its order.
+    chunk: Arc<(Progress, String, Vec<String>)>,
+    frontier: Vec<String>,
+    records: u64,
+}
+
+impl RowProgress {
+    /// Builds the progress.
+    pub fn get(&self) -> Progress {
+        let (before, table, order) = &*self.chunk;
+        let mut progress = before.clone();
+        rule!("snapshot.frontier", progress.reach(table, order, &self.frontier) => ());
+        progress.records = self.records;
+        progress
+    }
+}
+
+impl<P, C, R> Chunk<P, C, R> {
+    /// Adds a row of about `bytes` bytes, whose place in the order is `frontier`. Breaks if the
+    /// chunk is already full, which also shows that it is not the table's last.
+    pub fn push(&mut self, row: R, frontier: Vec<String>, bytes: usize) -> ControlFlow<()> {
+        if self.rows.len() >= self.max_rows || self.bytes >= MAX_BYTES {
+            self.is_last = false;
+            return ControlFlow::Break(());
+        }
+        self.bytes += bytes;
+        self.rows.push((row, frontier));
+        ControlFlow::Continue(())
+    }
+
+    /// Returns the number of rows.
+    pub const fn row_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Moves `progress` past the chunk.
+    pub fn advance(&self, progress: &mut Progress) {
+        match self.rows.last().filter(|_| !self.is_last) {
+            Some((_, frontier)) => progress.reach(&self.table, &self.order, frontier),
+            None => progress.finish(&self.table),
+        }
+    }
+
+    /// Takes the rows out as the steps that follow `progress`. `ends_snapshot` is true if no table
+    /// is left after this chunk.
+    pub fn steps(
+        &mut self,
+        mut progress: Progress,
+        ends_snapshot: bool,
+    ) -> impl Iterator<Item = Step<R>> + use<P, C, R> {
+        // Marks tell a consumer that these are all rows, so a filtered snapshot has none (rule R2).
+        let has_marks = self.condition.is_none();
+        let marked = |progress: &mut Progress, edge| {
+            progress.records += 1;
+            Step::Advance(progress.clone(), has_marks.then_some((edge, progress.records - 1)))
+        };
+        let begin = self.after.is_none().then(|| {
+            progress.reach(&self.table, &self.order, &[]);
+            marked(&mut progress, SnapshotEdge::Begin)
+        });
+        let chunk = Arc::new((progress.clone(), self.table.clone(), self.order.clone()));
+        let (first, is_scoped, is_new) =
+            (progress.records, progress.is_scoped(), progress.is_untouched());
+        self.advance(&mut progress);
+        progress.records += self.rows.len() as u64;
+        let after_rows = progress.records;
+        let end = match self.is_last {
+            true => marked(&mut progress, SnapshotEdge::End),
+            false => Step::Advance(progress, None),
+        };
+        let rows = (first..).zip(std::mem::take(&mut self.rows));
+        let rows = rows.map(move |(index, (row, frontier))| {
+            let records = index + 1;
+            let mark = match () {
+                () if is_scoped => SnapshotMark::Incremental,
+                () if ends_snapshot && records == after_rows => SnapshotMark::Last,
+                () if is_new && index == first => SnapshotMark::First,
+                () => SnapshotMark::True,
+            };
+            Step::Row(
+                row,
+                index,
+                mark,
+                RowProgress { chunk: Arc::clone(&chunk), frontier, records },
+            )
+        });
+        begin.into_iter().chain(rows).chain([end])
+    }
+}

@@ -1,0 +1,46 @@
+//! A condition in SQL that somebody has written, before it is put between parentheses.
+
+/// Longest condition, bytes: that of a signal stands in every offset while its snapshot runs.
+const LONGEST: usize = 4_000;
+
+/// Whether a condition stays inside of its parentheses. What it means is for the database to say.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn check_condition(condition: &str) -> Result<(), &'static str> {
+    if condition.trim().is_empty() || condition.len() > LONGEST {
+        return Err("is empty, or longer than 4000 bytes");
+    }
+    let (mut depth, mut quote, mut before) = (0_u32, None, ' ');
+    for letter in condition.chars() {
+        match (quote, before, letter) {
+            (Some(open), ..) => quote = Some(open).filter(|open| *open != letter),
+            (_, 'q' | 'Q', '\'') => return Err("has a literal of the form q'...'"),
+            (_, _, '\'' | '"') => quote = Some(letter),
+            (_, '-', '-') | (_, '/', '*') => return Err("has a comment"),
+            (_, _, ';' | ':') => return Err("has a semicolon or a colon outside of quotes"),
+            (_, _, '(') => depth += 1,
+            (_, _, ')') => depth = depth.checked_sub(1).ok_or("closes what it did not open")?,
+            _ => {}
+        }
+        before = letter;
+    }
+    if depth == 0 && quote.is_none() { Ok(()) } else { Err("leaves something open") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_condition_cannot_get_out_of_its_parentheses() {
+        for good in ["ID > 7 AND (A = ')--;' OR \"B(\" IS NULL)", "N = 'it''s'"] {
+            assert_eq!(check_condition(good), Ok(()));
+        }
+        for bad in
+            ["", "1=1) UNION (SELECT 1", "1=1 --", "1=1 /*", "A = q'[']'", "A = :1", "(", "'"]
+        {
+            assert!(check_condition(bad).is_err(), "{bad}");
+        }
+    }
+}

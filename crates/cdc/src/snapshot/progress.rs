@@ -1,0 +1,208 @@
+//! The progress of a snapshot, as a source stores it in its offset.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The version of the block that is written, and the only one that is read.
+const VERSION: u64 = 1;
+
+/// The progress of a snapshot, by table name.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Progress {
+    v: u64,
+    #[serde(default)]
+    complete: bool,
+    /// Records of all snapshots so far, by which each has an identity of its own (rule P4).
+    #[serde(default)]
+    pub(super) records: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    paused: bool,
+    /// The tables that were asked for; all that are captured without it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scope: Option<Vec<String>>,
+    #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
+    condition: Option<String>,
+    /// Those that were begun.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    tables: BTreeMap<String, TableProgress>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct TableProgress {
+    done: bool,
+    /// Columns in whose order it is read; none for that of ROWIDs. A frontier of another order, or of a
+    /// connector that names none, says nothing here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    by: Option<Vec<String>>,
+    /// Where the last row that was delivered stands in that order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    frontier: Vec<String>,
+}
+
+/// None runs.
+impl Default for Progress {
+    fn default() -> Self {
+        let (scope, condition, tables) = (None, None, BTreeMap::new());
+        Self { v: VERSION, complete: true, records: 0, paused: false, scope, condition, tables }
+    }
+}
+
+impl Progress {
+    /// Reads stored progress. `None` means that no snapshot is running.
+    ///
+    /// # Errors
+    /// The reason, when the text has another version or is not valid.
+    pub fn read(block: Option<&str>) -> Result<Self, String> {
+        match block.map(serde_json::from_str::<Self>) {
+            None => Ok(Self::default()),
+            Some(Ok(progress)) if progress.v == VERSION => Ok(progress),
+            Some(Ok(progress)) => Err(format!("it has version {}, not {VERSION}", progress.v)),
+            // The parser's own message may quote a row's key.
+            Some(Err(error)) => Err(format!("it is wrong at character {}", error.column())),
+        }
+    }
+
+    /// The block as JSON text.
+    pub fn write(&self) -> String {
+        // Texts, numbers and maps by text always serialise.
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// In a sentence for an operator; none where nothing is left to do.
+    pub fn explain(&self) -> Option<String> {
+        let (done, begun): (Vec<_>, Vec<_>) = self.tables.iter().partition(|(_, it)| it.done);
+        let of = self.scope.as_ref().map_or("all tables".to_owned(), |scope| scope.join(", "));
+        let state = if self.paused { "is paused" } else { "runs" };
+        let at = begun.first().map(|(table, _)| format!(", and {table} is begun"));
+        let (done, at) = (done.len(), at.unwrap_or_default());
+        self.is_running().then(|| format!("A snapshot of {of} {state}: {done} are done{at}."))
+    }
+
+    /// Whether there is more to read.
+    pub const fn is_running(&self) -> bool {
+        !self.complete
+    }
+
+    pub(super) const fn is_paused(&self) -> bool {
+        self.paused
+    }
+
+    /// Whether it is of some tables, and not the first one of all.
+    pub(super) const fn is_scoped(&self) -> bool {
+        self.scope.is_some()
+    }
+
+    /// The condition that it was asked for with.
+    pub fn condition(&self) -> Option<&str> {
+        self.condition.as_deref()
+    }
+
+    /// Whether no table has a row delivered, or is done.
+    pub(super) fn is_untouched(&self) -> bool {
+        self.tables.values().all(|progress| !progress.done && progress.frontier.is_empty())
+    }
+
+    /// Whether rows of a table are still to be read.
+    pub fn wants(&self, table: &str) -> bool {
+        self.is_running()
+            && self.scope.as_ref().is_none_or(|scope| scope.iter().any(|name| name == table))
+            && self.tables.get(table).is_none_or(|progress| !progress.done)
+    }
+
+    /// Returns the row after which a table continues in this order: empty before the first row, and
+    /// `None` if the table was not started in this order.
+    pub fn frontier(&self, table: &str, order: &[String]) -> Option<&[String]> {
+        let is_of_order =
+            |it: &&TableProgress| rule!("snapshot.order", it.by.as_deref() == Some(order) => true);
+        self.tables.get(table).filter(is_of_order).map(|progress| &*progress.frontier)
+    }
+
+    /// Starts a snapshot of the tables in `scope`, or of all, with an optional SQL condition.
+    pub fn begin(&mut self, scope: Option<Vec<String>>, condition: Option<String>) {
+        *self =
+            Self { complete: false, records: self.records, scope, condition, ..Self::default() };
+    }
+
+    /// Ends the snapshot, and keeps only the count of records.
+    pub fn end(&mut self) {
+        *self = Self { records: self.records, ..Self::default() };
+    }
+
+    /// Pauses or resumes the snapshot.
+    pub const fn set_paused(&mut self, is_paused: bool) {
+        self.paused = is_paused;
+    }
+
+    /// A table is delivered up to a row.
+    pub(super) fn reach(&mut self, table: &str, order: &[String], frontier: &[String]) {
+        let (by, frontier) = (Some(order.to_vec()), frontier.to_vec());
+        self.tables.insert(table.to_owned(), TableProgress { done: false, by, frontier });
+    }
+
+    pub(super) fn finish(&mut self, table: &str) {
+        self.tables.insert(table.to_owned(), TableProgress { done: true, ..Default::default() });
+    }
+
+    /// A table has another name, under which it is read from its beginning if it was still wanted.
+    pub(super) fn rename(&mut self, from: &str, to: &str) {
+        let is_wanted = self.wants(from);
+        self.tables.retain(|name, _| name != from && name != to);
+        if let Some(scope) = self.scope.as_mut().filter(|_| is_wanted) {
+            scope.retain(|name| name != to);
+            scope.push(to.to_owned());
+        }
+    }
+
+    /// Rows of a table may have other ROWIDs now: if it is being read by those, it begins again.
+    pub(super) fn forget_row_ids(&mut self, table: &str) {
+        if self.frontier(table, &[]).is_some() {
+            self.tables.remove(table);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frontier_holds_in_its_own_order_alone() {
+        let (id, mut snapshot) = (["ID".to_owned()], Progress::default());
+        snapshot.begin(None, None);
+        snapshot.reach("A.B", &id, &["7".to_owned()]);
+        let read = Progress::read(Some(&snapshot.write())).unwrap();
+        assert_eq!(read.frontier("A.B", &id).unwrap(), ["7"]);
+        assert!(read.frontier("A.B", &[]).is_none());
+        assert_eq!(
+            read.explain().unwrap(),
+            "A snapshot of all tables runs: 0 are done, and A.B is begun."
+        );
+    }
+
+    #[test]
+    fn a_table_that_takes_the_name_of_one_that_is_done_is_not_done() {
+        let mut snapshot = Progress::default();
+        snapshot.begin(None, None);
+        snapshot.finish("S.A");
+        snapshot.rename("S.B", "S.A");
+        assert!(snapshot.wants("S.A"));
+    }
+
+    #[test]
+    fn of_the_java_connector_what_is_done_stays_done_and_what_is_begun_begins_again() {
+        let block = r#"{"v":1,"complete":false,"tables":{"A.B":{"done":true},"A.C":{"done":false,"frontier":["n:7"]}}}"#;
+        let read = Progress::read(Some(block)).unwrap();
+        assert!(!read.wants("A.B") && read.wants("A.C") && read.wants("A.D"));
+        assert!(read.frontier("A.C", &["ID".to_owned()]).is_none());
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_not_taken_for_complete() {
+        for block in [r#"{"v":2,"complete":true}"#, r#"{"complete":true}"#, r#"{"v":1,"tables":7}"#]
+        {
+            assert!(Progress::read(Some(block)).is_err());
+        }
+    }
+}
