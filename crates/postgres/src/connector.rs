@@ -95,7 +95,7 @@ impl SourceConnector for PostgresConnector {
         let settings = Settings::new(config)?;
         let mut change = change.clone();
         if let Some(wanted) = change.wanted.as_ref().filter(|wanted| is_debeziums(wanted)) {
-            if settings.forms.is_none() {
+            if settings.modes.is_none() {
                 let ConnectorError { what, remedy, .. } = forms_unstated(wanted);
                 return Ok(OffsetVerdict::Refused { what, remedy });
             }

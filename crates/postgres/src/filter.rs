@@ -1,7 +1,7 @@
 //! Which tables are captured: include and exclude lists, as in Debezium.
 
+use highwater_cdc::filter::NameFilter;
 use highwater_connector::patterns;
-use regex::{Regex, RegexBuilder};
 
 use crate::table_name::TableName;
 
@@ -12,16 +12,8 @@ const SYSTEM_SCHEMAS: [&str; 3] = ["pg_catalog", "information_schema", "pg_toast
 /// its case.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter {
-    include_schemas: Vec<Item>,
-    exclude_schemas: Vec<Item>,
-    include_tables: Vec<Item>,
-    exclude_tables: Vec<Item>,
-}
-
-#[derive(Clone, Debug)]
-struct Item {
-    text: String,
-    regex: Regex,
+    schemas: NameFilter,
+    tables: NameFilter,
 }
 
 impl Filter {
@@ -35,51 +27,29 @@ impl Filter {
         include_tables: &str,
         exclude_tables: &str,
     ) -> Result<Self, regex::Error> {
-        Ok(Self {
-            include_schemas: items(include_schemas)?,
-            exclude_schemas: items(exclude_schemas)?,
-            include_tables: items(include_tables)?,
-            exclude_tables: items(exclude_tables)?,
-        })
+        let lists =
+            |include, exclude| NameFilter::new(&patterns(include), &patterns(exclude), false);
+        let schemas = lists(include_schemas, exclude_schemas)?;
+        Ok(Self { schemas, tables: lists(include_tables, exclude_tables)? })
     }
 
     /// Whether a table is captured.
     pub(crate) fn matches(&self, name: &TableName) -> bool {
         let schema = name.schema.as_str();
         let system = SYSTEM_SCHEMAS.contains(&schema) || schema.starts_with("pg_temp");
-        !system
-            && passes(&self.include_schemas, &self.exclude_schemas, schema)
-            && passes(&self.include_tables, &self.exclude_tables, &name.plain())
+        !system && self.schemas.accepts(schema) && self.tables.accepts(&name.plain())
     }
 
     /// Whether tables are captured by naming them.
     pub(crate) const fn includes(&self) -> bool {
-        !self.include_tables.is_empty()
+        !self.tables.include.is_empty()
     }
 
     /// Items of `table.include.list` that match none of these tables.
     pub(crate) fn unmatched<'a>(&'a self, tables: &[TableName]) -> Vec<&'a str> {
         let names: Vec<String> = tables.iter().map(TableName::plain).collect();
-        self.include_tables
-            .iter()
-            .filter(|item| !names.iter().any(|name| item.regex.is_match(name)))
-            .map(|item| item.text.as_str())
-            .collect()
+        self.tables.include.unmatched(&names)
     }
-}
-
-fn passes(include: &[Item], exclude: &[Item], name: &str) -> bool {
-    let any = |items: &[Item]| items.iter().any(|item| item.regex.is_match(name));
-    (include.is_empty() || any(include)) && !any(exclude)
-}
-
-fn items(list: &str) -> Result<Vec<Item>, regex::Error> {
-    patterns(list).into_iter().map(item).collect()
-}
-
-fn item(text: String) -> Result<Item, regex::Error> {
-    let regex = RegexBuilder::new(&format!(r"\A(?:{text})\z")).case_insensitive(true).build()?;
-    Ok(Item { text, regex })
 }
 
 #[cfg(test)]

@@ -4,17 +4,18 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use highwater_connector::{Json, SourceOffset};
+use highwater_cdc::encode::JsonEncoder;
+use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
+use highwater_cdc::{Cell, Op};
+use highwater_connector::SourceOffset;
 
 use crate::client::auth::Authentication;
 use crate::client::frame::{Frame, FrameBuffer};
 use crate::client::replication_connection::{server_error, text_row};
-use crate::encode::column_encoder::plain;
 use crate::filter::Filter;
 use crate::offset::StoredOffset;
 use crate::replication::pgoutput::{Decoder, cut_row};
 use crate::replication::wal_receiver::{Wal, copy_data, cut};
-use crate::schema::row_layout::JsonKind;
 use crate::settings::{Settings, definition};
 use crate::snapshot::copy_text;
 use crate::startup::timeline;
@@ -97,20 +98,7 @@ fn copy(input: &[u8]) {
 
 /// Bodies of authentication messages, each behind its length in two bytes, in one dialogue.
 fn auth(mut input: &[u8]) {
-    let values = BTreeMap::from(
-        [
-            ("database.hostname", "h"),
-            ("database.user", "u"),
-            ("database.password", "p"),
-            ("database.dbname", "d"),
-            ("topic.prefix", "t"),
-        ]
-        .map(|(key, value)| (key.to_owned(), value.to_owned())),
-    );
-    let config = definition().parse(&values, &[]);
-    let Some(settings) = config.ok().and_then(|config| Settings::new(&config).ok()) else {
-        panic!("the configuration of this entry is refused")
-    };
+    let settings = Settings::sample();
     let mut dialogue = Authentication::new(&settings.login, None);
     while let Some((length, rest)) = input.split_first_chunk() {
         let length = usize::from(u16::from_be_bytes(*length)).min(rest.len());
@@ -160,15 +148,28 @@ fn name(input: &[u8]) {
 
 /// Whatever the source sends for a value, what is written is JSON.
 fn json(input: &[u8]) {
-    let mut json = Json::default();
-    for kind in [JsonKind::String, JsonKind::Boolean, JsonKind::Number] {
-        match plain(&mut json, kind, input) {
-            Ok(()) => {
-                let text = json.finish();
-                let read = serde_json::from_slice::<serde_json::Value>(&text);
-                assert!(read.is_ok(), "{text:?} is no JSON: {read:?}");
-            }
-            Err(_) => json.discard(),
-        }
+    let Ok(text) = std::str::from_utf8(input) else { return };
+    let kinds = [LogicalType::Text, LogicalType::Boolean, LogicalType::Float64];
+    let columns = kinds.map(|kind| ColumnSchema::new("c", kind, true)).to_vec();
+    let table = TableSchema::new(["d", "s", "t"], "t".into(), 1, columns, Key::None);
+    let mut encoder = JsonEncoder::new(crate::output::format(&Settings::sample()));
+    let rows = encoder.rows(&table, &Op::Create(&[Cell::Text(text); 3][..])).unwrap_or_default();
+    assert!(serde_json::from_slice::<serde_json::Value>(&rows).is_ok(), "{rows:?} is not JSON");
+}
+
+impl Settings {
+    /// Returns the smallest valid settings, for fuzz entries and unit tests.
+    pub(crate) fn sample() -> Self {
+        let values = [
+            ("database.hostname", "h"),
+            ("database.user", "u"),
+            ("database.password", "p"),
+            ("database.dbname", "d"),
+            ("topic.prefix", "shop"),
+        ];
+        let values = BTreeMap::from(values.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let config = definition().parse(&values, &[]);
+        let settings = config.ok().and_then(|config| Self::new(&config).ok());
+        settings.unwrap_or_else(|| panic!("the sample configuration is rejected"))
     }
 }

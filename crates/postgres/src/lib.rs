@@ -6,19 +6,16 @@
 //! so what is stored and what the server keeps always fit each other, and where they do not the
 //! start is refused with both numbers.
 //!
-//! The parts, along the flow of data:
+//! The modules, along the flow of data:
 //!
 //! - `settings`, `filter`: the configuration, under Debezium's names.
-//! - `opening`: a start. `start_decision` and `preflight` decide it without I/O.
-//! - `transport`, `tls`, `channel_binding`: the way to the server.
-//! - `session`, `frame`, `reader`: the replication connection.
-//! - [`pgoutput`]: the decoder of the stream.
-//! - `engine`, `tables`, `envelope`, `topic_names`: from messages to records, without I/O.
-//! - `forms`, `table_form`, `column_form`: keys and values as Debezium writes them, where a pipeline
-//!   was taken over from it.
-//! - `snapshot`, `copy_text`, `progress`: the tables as they were at a point.
-//! - `watch`, `holding`, `publication_change`: what the stream does not say of the server.
-//! - `release`: letting go of a slot for good.
+//! - `client`, `catalog`: the replication connection, and queries on an ordinary one.
+//! - `startup`: checks the server and the slot, and decides how a task starts.
+//! - `snapshot`: reads the tables as of the slot's start.
+//! - `replication`: receives the WAL stream, decodes [`pgoutput`] and counts events.
+//! - `schema`, `output`: tables and rows in the terms of `highwater_cdc`, which makes the records.
+//! - `offset`: the stored position, and edits to it.
+//! - `monitor`: retained WAL, publication changes, the doctor, and dropping a slot.
 //! - [`PostgresConnector`]: what the worker sees of all this.
 //!
 //! ```
@@ -44,7 +41,6 @@
 mod catalog;
 mod client;
 mod connector;
-mod encode;
 mod error;
 mod filter;
 #[cfg(any(test, feature = "fuzz"))]
@@ -52,6 +48,7 @@ pub mod fuzz;
 mod lsn;
 mod monitor;
 mod offset;
+mod output;
 mod replication;
 mod schema;
 mod settings;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use highwater_cdc::encode::{JSON_CONVERTER, ValueModes};
 use highwater_connector::{
     Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, Importance, KeyType, Routing,
 };
 use sha2::{Digest as _, Sha256};
 
 use crate::client::tls::{SslMode, Tls};
-use crate::encode::value_modes::{Forms, JSON_CONVERTER};
 use crate::error::code;
 use crate::filter::Filter;
 
@@ -83,7 +83,7 @@ pub(crate) struct Settings {
     /// Whether a tombstone follows a DELETE.
     pub(crate) tombstones: bool,
     /// Debezium's forms, where the configuration states them (rule R6).
-    pub(crate) forms: Option<Forms>,
+    pub(crate) modes: Option<ValueModes>,
     /// Name of the slot.
     pub(crate) slot: String,
     /// Name of the publication.
@@ -461,7 +461,7 @@ impl Settings {
             login: login(config),
             prefix: text("topic.prefix"),
             routing: routing(config),
-            forms: Forms::read(config).map_err(wrong)?,
+            modes: ValueModes::read(config).map_err(wrong)?,
             tombstones: config.text("tombstones.on.delete") != "false",
             slot: text("slot.name"),
             publication: text("publication.name"),
@@ -664,9 +664,9 @@ mod tests {
     fn debeziums_forms_are_stated_whole_or_not_at_all() {
         let table = [("topic.routing", "table")];
         let stated: Vec<_> = FORMS.into_iter().chain(table).collect();
-        let forms = Settings::new(&config(&stated)).unwrap().forms.unwrap();
+        let forms = Settings::new(&config(&stated)).unwrap().modes.unwrap();
         assert!(forms.key_schema && forms.value_schema);
-        assert_eq!(Settings::new(&config(&table)).unwrap().forms, None);
+        assert_eq!(Settings::new(&config(&table)).unwrap().modes, None);
         for missing in 0..FORMS.len() {
             let mut pairs = stated.clone();
             let (key, _) = pairs.remove(missing);

@@ -14,14 +14,13 @@ use tokio_postgres::{Client, CopyOutStream, Row};
 
 use crate::client::replication_connection::{NEVER_IDLE, PINNED, Session, silent};
 use crate::client::transport::{Established, Transport};
-use crate::encode::column_encoder::ColumnFacts;
-use crate::encode::table_schema::TableFacts;
 use crate::error::{code, from_query};
 use crate::lsn::Lsn;
 use crate::monitor::doctor::Room;
 use crate::monitor::retained_wal::Holding;
 use crate::replication::pgoutput::{Relation, ReplicaIdentity};
-use crate::schema::row_layout::{JsonKind, type_id};
+use crate::schema::column_type::{ColumnFacts, json_type, type_id};
+use crate::schema::table_schema::TableFacts;
 use crate::settings::Login;
 use crate::startup::preflight::{Capacity, Publication, Published, Table, row_security};
 use crate::startup::start_decision::Slot;
@@ -530,7 +529,7 @@ fn column(row: &Row) -> Column {
     Column {
         name: row.get(0),
         source_type: row.get(1),
-        json_type: JsonKind::of_type(base.unwrap_or(oid)).name().to_owned(),
+        json_type: json_type(base.unwrap_or(oid)).to_owned(),
         nullable: row.get(2),
         key: row.get(3),
         type_id: type_id(oid, modifier),

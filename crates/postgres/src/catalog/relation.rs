@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_cdc::schema::ObservedColumns;
 use highwater_connector::Column;
 
-use crate::encode::table_schema::TableFacts;
 use crate::filter::Filter;
 use crate::lsn::Lsn;
-use crate::replication::pgoutput::{Relation, RelationColumn};
-use crate::schema::row_layout::{JsonKind, Shape, flags_are_key, type_id};
-use crate::schema::versions::Seen;
+use crate::replication::pgoutput::{Relation, RelationColumn, ReplicaIdentity};
+use crate::schema::column_type::{json_type, type_id};
+use crate::schema::table_schema::{Table, TableFacts};
 use crate::table_name::TableName;
 
 /// What the catalog says of a table, beside what the stream says.
@@ -43,16 +43,18 @@ pub(crate) struct Known {
     pub(crate) captured: bool,
     /// Changes committed below are part of the table's snapshot.
     pub(crate) point: Lsn,
-    /// Its shape, once a change made it matter.
-    pub(crate) shape: Option<Arc<Shape>>,
+    /// Its current version, once a change has needed it.
+    pub(crate) table: Option<Arc<Table>>,
 }
 
 impl Known {
     /// The columns as the stream tells them, with what the catalog adds.
-    pub(crate) fn seen(&self, domains: &HashMap<u32, JsonKind>) -> Seen {
-        let keys_certain = flags_are_key(self.relation.identity);
+    pub(crate) fn seen(&self, domains: &HashMap<u32, &'static str>) -> ObservedColumns {
+        // FULL flags every column and NOTHING flags none, so the catalog must supply the key.
+        let keys_certain =
+            matches!(self.relation.identity, ReplicaIdentity::Default | ReplicaIdentity::Index);
         let columns = self.relation.columns.iter();
-        Seen {
+        ObservedColumns {
             columns: columns.map(|column| self.column(column, keys_certain, domains)).collect(),
             keys_certain,
             nulls_certain: false,
@@ -63,17 +65,17 @@ impl Known {
         &self,
         column: &RelationColumn,
         keys_certain: bool,
-        domains: &HashMap<u32, JsonKind>,
+        domains: &HashMap<u32, &'static str>,
     ) -> Column {
         let RelationColumn { type_oid, type_modifier, .. } = *column;
         let key =
             if keys_certain { column.key } else { self.facts.primary_key.contains(&column.name) };
-        let kind = domains.get(&type_oid).copied().unwrap_or(JsonKind::of_type(type_oid));
+        let kind = domains.get(&type_oid).copied().unwrap_or(json_type(type_oid));
         let type_name = self.facts.type_names.get(&(type_oid, type_modifier)).cloned();
         Column {
             name: column.name.clone(),
             source_type: type_name.unwrap_or_else(|| format!("type {type_oid}")),
-            json_type: kind.name().to_owned(),
+            json_type: kind.to_owned(),
             nullable: !key,
             key,
             type_id: type_id(type_oid, type_modifier),

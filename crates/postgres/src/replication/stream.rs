@@ -6,7 +6,7 @@ use highwater_connector::{ConnectorError, SourceItem};
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
-use super::event_builder::Engine;
+use super::event_builder::EventBuilder;
 use super::pgoutput::{Decoder, Message, Relation};
 use super::wal_receiver::{Reader, Wal};
 use crate::catalog::Catalog;
@@ -17,8 +17,8 @@ use crate::lsn::Lsn;
 use crate::monitor::Watch;
 use crate::monitor::retained_wal::bytes;
 use crate::offset::{Reached, State, StoredOffset};
+use crate::output::Output;
 use crate::settings::Settings;
-use crate::snapshot::Maker;
 use crate::table_name::{literal, quoted};
 
 /// An idle position is stored at most this often (rule P1).
@@ -47,7 +47,7 @@ pub(crate) struct Stream {
     settings: Arc<Settings>,
     reader: Reader,
     decoder: Decoder,
-    engine: Engine,
+    engine: EventBuilder,
     /// With the time of the last question.
     catalog: Option<(Catalog, Instant)>,
     watch: Watch,
@@ -67,19 +67,18 @@ impl Stream {
     pub(crate) async fn start(
         settings: Arc<Settings>,
         mut session: Session,
-        maker: Maker,
+        output: Output,
         offset: &StoredOffset,
         behind: Behind,
         watch: Watch,
     ) -> Result<Self, ConnectorError> {
         let sql = start_statement(&settings, offset.lsn);
         session.start_replication(&sql, settings.record_limit + FRAME_SLACK).await?;
-        let Maker { output, envelope, tables } = maker;
         let filter = settings.filter.clone();
         Ok(Self {
             reader: Reader::spawn(session, offset.lsn, Arc::clone(&settings)),
             decoder: Decoder::default(),
-            engine: Engine::new(output, envelope, filter, tables, offset),
+            engine: EventBuilder::new(output, filter, offset),
             catalog: None,
             watch,
             stored: (offset.lsn, offset.partial),
@@ -213,7 +212,7 @@ impl Stream {
                 Some((catalog, _)) => catalog,
                 None => Catalog::connect(&self.settings.login).await?,
             };
-            let facts = catalog.facts(relation, self.settings.forms.is_some()).await;
+            let facts = catalog.facts(relation, self.settings.modes.is_some()).await;
             self.catalog = Some((catalog, Instant::now()));
             facts
         };

@@ -1,3 +1,6 @@
+//! Column types, defaults and keys in the change model's terms, and inferred DDL. No I/O.
+
+mod column_default;
+pub(crate) mod column_type;
 pub(crate) mod ddl;
-pub(crate) mod row_layout;
-pub(crate) mod versions;
+pub(crate) mod table_schema;

@@ -14,22 +14,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use highwater_connector::{ConnectorError, ErrorKind, Fact, Hw, Position, SourceItem};
+use highwater_cdc::schema::ObservedColumns;
+use highwater_cdc::{Op, Origin, SnapshotMark};
+use highwater_connector::{ConnectorError, ErrorKind, Fact, Position, SourceItem, SourceRecord};
 use tokio::time::{Instant, timeout_at};
 use tokio_postgres::CopyOutStream;
 
 use crate::catalog::Catalog;
 use crate::client::replication_connection::Session;
-use crate::encode::envelope::{Change, Encoded, Envelope, Origin};
-use crate::encode::table_schema::TableFacts;
 use crate::error::{code, from_query};
 use crate::lsn::Lsn;
 use crate::monitor::Watch;
 use crate::offset::{Positions, State, StoredOffset};
-use crate::replication::event_builder::{Output, undeliverable};
-use crate::replication::pgoutput::Tuple;
-use crate::schema::row_layout::Shape;
-use crate::schema::versions::{Seen, Tables};
+use crate::output::row::{Image, RowError};
+use crate::output::{Output, undeliverable};
+use crate::schema::table_schema::{Table, TableFacts};
 use crate::startup::preflight::Published;
 use crate::table_name::{TableName, literal, quoted};
 use copy_text::Lines;
@@ -37,13 +36,6 @@ use progress::Progress;
 
 /// How often the progress is logged at most.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
-
-/// What records are made with; goes on to the stream.
-pub(crate) struct Maker {
-    pub(crate) output: Output,
-    pub(crate) envelope: Envelope,
-    pub(crate) tables: Tables,
-}
 
 /// An exported snapshot and the connection that holds it.
 pub(crate) struct Exported {
@@ -59,7 +51,9 @@ pub(crate) struct Exported {
 
 /// See the module.
 pub(crate) struct Snapshot {
-    maker: Maker,
+    output: Output,
+    /// Reused space for the record of one row.
+    parts: Vec<SourceRecord>,
     catalog: Catalog,
     holder: Session,
     temporary: Option<String>,
@@ -84,7 +78,7 @@ pub(crate) struct Snapshot {
 
 struct Reading {
     table: Published,
-    shape: Shape,
+    version: Table,
     rows: Pin<Box<CopyOutStream>>,
     lines: Lines,
     count: u64,
@@ -101,7 +95,7 @@ impl Snapshot {
     pub(crate) async fn open(
         exported: Exported,
         catalog: Catalog,
-        maker: Maker,
+        output: Output,
         mut offset: StoredOffset,
         published: &[Published],
         watch: Watch,
@@ -126,7 +120,8 @@ impl Snapshot {
             }
         }
         let mut snapshot = Self {
-            maker,
+            output,
+            parts: Vec::new(),
             holder,
             temporary,
             point,
@@ -166,12 +161,12 @@ impl Snapshot {
     /// When the server fails.
     pub(crate) async fn finish(
         mut self,
-    ) -> Result<(Maker, Session, StoredOffset, Watch), ConnectorError> {
+    ) -> Result<(Output, Session, StoredOffset, Watch), ConnectorError> {
         if let Some(slot) = &self.temporary {
             // The stream keeps the connection, and with it the slot would go on holding WAL.
             self.holder.query(&format!("DROP_REPLICATION_SLOT {}", quoted(slot))).await?;
         }
-        Ok((self.maker, self.holder, self.offset, self.watch))
+        Ok((self.output, self.holder, self.offset, self.watch))
     }
 
     /// What is seen of the server meanwhile.
@@ -262,26 +257,24 @@ impl Snapshot {
         self.catalog.require_all_rows(&table, &mut self.holder).await?;
         let columns = self.catalog.columns(&table).await?;
         let sql = copy_statement(&table, columns.iter().map(|column| column.name.as_str()));
-        let facts = match self.maker.output.forms {
+        let facts = match self.output.modes {
             Some(_) => self.catalog.table_facts(table.oid).await?,
             None => TableFacts::default(),
         };
-        let mut seen = Seen { columns, keys_certain: true, nulls_certain: true };
-        self.maker.output.retype(&mut seen, &facts);
-        let name = table.name.to_string();
-        let resolved = self.maker.tables.resolve(&name, seen, (&self.position_text, 0));
+        let observed = ObservedColumns { columns, keys_certain: true, nulls_certain: true };
+        let resolved = self.output.resolve(&table.name, observed, &facts, (&self.position_text, 0));
         if resolved.fresh {
             let position = Arc::clone(&self.position);
-            let record = self.maker.output.description(&resolved.description, position);
+            let record = self.output.description(&resolved.description, position);
             items.push(SourceItem::Record(record));
         }
         let name = table.name.clone();
-        let shape = self.maker.output.shape(name, &resolved.description, None, &facts)?;
-        self.mark(&shape, Change::SnapshotBegin(self.point), items)?;
+        let version = self.output.table(name, &resolved.description, None, &facts)?;
+        self.mark(&version, Op::SnapshotBegin(&self.point.sortable()), items)?;
         let rows = Box::pin(self.catalog.copy(&sql).await?);
         Ok(Reading {
             table,
-            shape,
+            version,
             rows,
             lines: Lines::default(),
             count: 0,
@@ -318,30 +311,14 @@ impl Snapshot {
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         for line in reading.lines.feed(chunk) {
-            let row = copy_text::row(&line, reading.shape.columns.len());
-            let row = row.map_err(|error| {
-                undeliverable(&reading.table.name, &self.origin(), &error.to_string())
-            })?;
-            self.row(&reading.shape, &row, items)?;
+            let row = copy_text::row(&line, reading.version.schema.columns().len());
+            let row =
+                row.map_err(|error| undeliverable(&reading.table.name, self.point, &error))?;
+            self.emit(&reading.version, Image::after(&reading.version, &row).map(Op::Read), items)?;
             reading.count += 1;
             self.read += 1;
         }
         Ok(())
-    }
-
-    fn row(
-        &mut self,
-        shape: &Shape,
-        row: &Tuple,
-        items: &mut Vec<SourceItem>,
-    ) -> Result<(), ConnectorError> {
-        let origin = self.origin();
-        let encoded = self
-            .maker
-            .envelope
-            .row(shape, Change::Read { new: row }, &origin)
-            .map_err(|error| undeliverable(&shape.name, &origin, &error.to_string()))?;
-        self.push(shape, encoded, items)
     }
 
     /// Finishes a table: the mark's position says so.
@@ -357,7 +334,7 @@ impl Snapshot {
             table.point = Some(point);
         }
         self.settle();
-        self.mark(&reading.shape, Change::SnapshotEnd(self.point), items)
+        self.mark(&reading.version, Op::SnapshotEnd(&self.point.sortable()), items)
     }
 
     /// Below which a table's changes are left out of the stream, as part of its snapshot.
@@ -367,7 +344,7 @@ impl Snapshot {
     /// would stay there for ever. So nothing that the slot gives is left out, and a reader that
     /// keeps rows by their keys comes out right.
     fn left_out_below(&self) -> Lsn {
-        if self.maker.output.names.per_table() { self.offset.lsn } else { self.point }
+        if self.output.is_per_table() { self.offset.lsn } else { self.point }
     }
 
     /// Makes the position that holds now.
@@ -386,55 +363,39 @@ impl Snapshot {
     /// A mark of the trail. Readers of a table's topic know none; the position stands alone there.
     fn mark(
         &mut self,
-        shape: &Shape,
-        change: Change<'_>,
+        table: &Table,
+        op: Op<'_, Image<'_>>,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        if self.maker.output.names.per_table() {
-            if matches!(change, Change::SnapshotEnd(_)) {
-                items.push(SourceItem::Idle(self.position()));
-            }
-            return Ok(());
+        if !self.output.is_per_table() {
+            return self.emit(table, Ok(op), items);
         }
-        let origin = self.origin();
-        let value = self.maker.envelope.mark(shape, change, &origin);
-        self.push(shape, Encoded::bare(value), items)
-    }
-
-    fn push(
-        &mut self,
-        shape: &Shape,
-        encoded: Encoded,
-        items: &mut Vec<SourceItem>,
-    ) -> Result<(), ConnectorError> {
-        let hw = Hw {
-            generation: self.maker.output.generation,
-            lane: None,
-            position: self.position_text.clone(),
-            index: self.index,
-            part: 0,
-            commit_time_us: Some(self.time_us),
-            table_version: Some(shape.version),
-            xid: None,
-            count: None,
-            repeats_from_us: None,
-        };
-        self.index += 1;
-        let position = Arc::clone(&self.position);
-        // A task may stop behind any row: the table is read again whole.
-        let record = self.maker.output.event(shape, encoded, hw, position, true)?;
-        items.push(SourceItem::Record(record));
+        if matches!(op, Op::SnapshotEnd(_)) {
+            items.push(SourceItem::Idle(self.position()));
+        }
         Ok(())
     }
 
-    const fn origin(&self) -> Origin {
-        Origin {
+    /// Every record of a table has the same position, because an interrupted table starts over.
+    fn emit(
+        &mut self,
+        table: &Table,
+        op: Result<Op<'_, Image<'_>>, RowError>,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        let origin = Origin {
+            position: &self.position_text,
+            index: self.index,
             time_us: self.time_us,
-            xid: None,
-            lsn: self.point,
-            sequence: (self.point, self.point),
-            snapshot: true,
-        }
+            snapshot: Some(SnapshotMark::True),
+            sequence: Some((self.point.0, self.point.0)),
+            ..Origin::default()
+        };
+        self.index += 1;
+        let position = |_| Arc::clone(&self.position);
+        self.output.records((table, op), (origin, None, self.point), position, &mut self.parts)?;
+        items.extend(self.parts.drain(..).map(SourceItem::Record));
+        Ok(())
     }
 }
 

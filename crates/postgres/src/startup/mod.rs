@@ -20,8 +20,6 @@ use tokio::time::timeout;
 use crate::catalog::Catalog;
 use crate::catalog::relation::captured;
 use crate::client::replication_connection::{QueryError, Session, TextRow};
-use crate::encode::envelope::Envelope;
-use crate::encode::topic_names::TopicNames;
 use crate::error::{begin_again, code, drop_statement, sqlstate, unreadable};
 use crate::lsn::Lsn;
 use crate::monitor::Watch;
@@ -29,11 +27,10 @@ use crate::monitor::publication_change::{self, Capture};
 use crate::monitor::publication_tables::{Gap, Membership};
 use crate::offset::debezium::is_debeziums;
 use crate::offset::{State, StoredOffset};
-use crate::replication::event_builder::Output;
+use crate::output::Output;
 use crate::replication::stream::{Behind, Stream};
-use crate::schema::versions::Tables;
 use crate::settings::{Settings, SnapshotMode};
-use crate::snapshot::{Exported, Maker, Snapshot, progress_of};
+use crate::snapshot::{Exported, Snapshot, progress_of};
 use crate::table_name::{TableName, quoted};
 use preflight::{Capacity, Found, Plan, Publication, Published, Table};
 use start_decision::{Action, Server, Situation, Slot, decide};
@@ -106,11 +103,12 @@ pub(crate) async fn open(
         Action::Adopt(lsn) => (opening.stored(opening.offset(State::Streaming, lsn)).await?, None),
         Action::Resume(offset) => (opening.looked(*offset).await?, None),
     };
-    let mut maker = maker(settings, start, &opening.server);
+    let mut output =
+        Output::new(settings, &opening.server.database, start.generation, start.tables);
     for table in &names {
-        maker.output.names.topic(table)?;
+        output.topic(table)?;
     }
-    opening.go_on(offset, exported, maker, &publication.tables, watch).await
+    opening.go_on(offset, exported, output, &publication.tables, watch).await
 }
 
 struct Opening<'a> {
@@ -226,14 +224,14 @@ impl Opening<'_> {
         mut self,
         offset: StoredOffset,
         exported: Option<Export>,
-        maker: Maker,
+        output: Output,
         published: &[Published],
         watch: Watch,
     ) -> Result<Opened, ConnectorError> {
         if offset.state != State::Snapshot {
             let settings = Arc::clone(self.settings);
             let stream =
-                Stream::start(settings, self.session, maker, &offset, Behind::Stored, watch)
+                Stream::start(settings, self.session, output, &offset, Behind::Stored, watch)
                     .await?;
             return Ok(Opened::Stream(Box::new(stream)));
         }
@@ -246,7 +244,7 @@ impl Opening<'_> {
         };
         let exported = Exported { holder: self.session, name, temporary, point };
         let snapshot =
-            Snapshot::open(exported, self.catalog, maker, offset, published, watch).await?;
+            Snapshot::open(exported, self.catalog, output, offset, published, watch).await?;
         Ok(Opened::Snapshot(Box::new(snapshot)))
     }
 }
@@ -264,7 +262,7 @@ pub(crate) fn read(
     offset: &SourceOffset,
     settings: &Settings,
 ) -> Result<StoredOffset, ConnectorError> {
-    if is_debeziums(offset) && settings.forms.is_none() {
+    if is_debeziums(offset) && settings.modes.is_none() {
         return Err(forms_unstated(offset));
     }
     StoredOffset::read(offset).map_err(|error| {
@@ -293,26 +291,6 @@ pub(crate) fn forms_unstated(offset: &SourceOffset) -> ConnectorError {
     .keeping(
         "the stored offset and everything already in the log; nothing was read from the source",
     )
-}
-
-fn maker(settings: &Settings, start: Start, server: &Server) -> Maker {
-    Maker {
-        output: Output {
-            names: TopicNames::new(&settings.routing),
-            tombstones: settings.tombstones,
-            forms: settings.forms,
-            schema: Arc::from(highwater_connector::schema_topic(&settings.prefix)),
-            generation: start.generation,
-            record_limit: settings.record_limit,
-        },
-        envelope: Envelope::new(
-            &settings.prefix,
-            &server.database,
-            &settings.placeholder,
-            settings.forms.is_some(),
-        ),
-        tables: Tables::new(start.tables),
-    }
 }
 
 /// The slot, after waiting a moment for somebody who is about to let go of it.

@@ -1,12 +1,15 @@
 //! The engine on simulated histories: crash anywhere, whatever was stored, and exactly the rest
 //! comes again.
 
-use highwater_connector::{Routing, SourceOffset};
+use highwater_connector::{
+    Generation, OtherKey, RecordKind, Routing, SourceOffset, TableDescription,
+};
 use proptest::prelude::*;
 
 use super::*;
 use crate::offset::{State, TableProgress};
 use crate::replication::pgoutput::{Cell, OldTuple, RelationColumn, ReplicaIdentity};
+use crate::settings::Settings;
 
 fn offset(lsn: u64) -> StoredOffset {
     StoredOffset {
@@ -23,7 +26,7 @@ fn offset(lsn: u64) -> StoredOffset {
     }
 }
 
-fn engine_with(offset: &StoredOffset, descriptions: Vec<TableDescription>) -> Engine {
+fn engine_with(offset: &StoredOffset, descriptions: Vec<TableDescription>) -> EventBuilder {
     engine_of(&trail(), offset, descriptions)
 }
 
@@ -39,21 +42,14 @@ fn engine_of(
     routing: &Routing,
     offset: &StoredOffset,
     descriptions: Vec<TableDescription>,
-) -> Engine {
-    let output = Output {
-        names: TopicNames::new(routing),
-        tombstones: true,
-        forms: None,
-        schema: Arc::from("shop.schema"),
-        generation: Generation::from_bits(1),
-        record_limit: 10_000,
-    };
-    let filter = Filter::new("", "", "", r"public\.t0").unwrap();
-    let tables = Tables::new(descriptions);
-    Engine::new(output, Envelope::new("shop", "d", "?", false), filter, tables, offset)
+) -> EventBuilder {
+    let settings =
+        Settings { routing: routing.clone(), record_limit: 10_000, ..Settings::sample() };
+    let output = Output::new(&settings, "d", Generation::from_bits(1), descriptions);
+    EventBuilder::new(output, Filter::new("", "", "", r"public\.t0").unwrap(), offset)
 }
 
-fn engine(offset: &StoredOffset) -> Engine {
+fn engine(offset: &StoredOffset) -> EventBuilder {
     engine_with(offset, Vec::new())
 }
 
@@ -99,7 +95,7 @@ enum Out {
     Description(u32, String, u64),
 }
 
-fn run(engine: &mut Engine, messages: &[Message]) -> Result<Vec<SourceItem>, ConnectorError> {
+fn run(engine: &mut EventBuilder, messages: &[Message]) -> Result<Vec<SourceItem>, ConnectorError> {
     let mut items = Vec::new();
     for message in messages {
         engine.apply(message, Lsn(1), &mut items)?;

@@ -1,0 +1,243 @@
+//! Hands snapshot rows and streamed changes to the change model, which makes the records. No I/O.
+
+pub(crate) mod row;
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use highwater_cdc::encode::{Format, JsonEncoder, ValueModes, json_type};
+use highwater_cdc::route::{RecordFactory, Route, TopicRegistry, TopicRule, description_record};
+use highwater_cdc::schema::{ObservedColumns, Resolved, SchemaHistory};
+use highwater_cdc::{Change, FieldWriter, Op, Origin, SourceFields};
+use highwater_connector::{
+    ConnectorError, ErrorKind, Generation, Position, Routing, SourceRecord, TableDescription, Type,
+    schema_topic,
+};
+
+use crate::error::code;
+use crate::lsn::Lsn;
+use crate::replication::pgoutput::Relation;
+use crate::schema::table_schema::{Table, TableFacts};
+use crate::settings::{RECORD_LIMIT, Settings};
+use crate::table_name::TableName;
+use row::{Image, RowError};
+
+const SOURCE_FIELDS: &[(&str, Type)] = &[
+    ("txId", Type::Int64),
+    ("lsn", Type::Int64),
+    ("xmin", Type::Int64),
+    ("origin", Type::String),
+    ("origin_lsn", Type::Int64),
+];
+
+/// PostgreSQL's fields in the envelope's `source`.
+#[derive(Clone, Copy, Debug)]
+struct Source {
+    xid: Option<u32>,
+    lsn: Lsn,
+    has_modes: bool,
+}
+
+impl SourceFields for Source {
+    fn write(&self, out: &mut impl FieldWriter) {
+        out.integer("txId", self.xid.map(u64::from));
+        out.integer("lsn", Some(self.lsn.0));
+        out.integer("xmin", None);
+        if self.has_modes {
+            out.text("origin", None);
+            out.integer("origin_lsn", None);
+        }
+    }
+}
+
+/// Returns the record format that the settings select.
+pub(crate) fn format(settings: &Settings) -> Format {
+    Format {
+        connector: "postgresql",
+        server: settings.prefix.clone(),
+        source_fields: SOURCE_FIELDS,
+        placeholder: Some(settings.placeholder.clone()),
+        modes: settings.modes,
+    }
+}
+
+/// Makes one task's records. The snapshot passes it on to the stream.
+#[derive(Debug)]
+pub(crate) struct Output {
+    /// All versions of the captured tables.
+    pub(crate) history: SchemaHistory,
+    /// Debezium's value modes, if they are configured.
+    pub(crate) modes: Option<ValueModes>,
+    /// The limit on a record's key and value together, in bytes.
+    pub(crate) record_limit: usize,
+    records: RecordFactory,
+    routing: Routing,
+    topics: TopicRegistry,
+    schema_topic: Arc<str>,
+    database: String,
+}
+
+impl Output {
+    /// Returns the output of a task that continues after the `stored` table descriptions.
+    pub(crate) fn new(
+        settings: &Settings,
+        database: &str,
+        generation: Generation,
+        stored: Vec<TableDescription>,
+    ) -> Self {
+        let encoder = JsonEncoder::new(format(settings));
+        let route = match settings.routing {
+            Routing::Tables(_) => Route::PerTable { tombstones: settings.tombstones },
+            Routing::Trail(_) | Routing::Shared(_) => Route::Trail,
+        };
+        Self {
+            history: SchemaHistory::new(stored),
+            modes: settings.modes,
+            record_limit: settings.record_limit,
+            records: RecordFactory { encoder, route, generation },
+            routing: settings.routing.clone(),
+            topics: TopicRegistry::new(TopicRule::Debezium, Vec::new()),
+            schema_topic: schema_topic(&settings.prefix).into(),
+            database: database.to_owned(),
+        }
+    }
+
+    /// Returns true if each table has its own topic.
+    pub(crate) const fn is_per_table(&self) -> bool {
+        self.records.route.is_per_table()
+    }
+
+    /// Returns the description of a table that has these columns at this position and event index.
+    pub(crate) fn resolve(
+        &mut self,
+        name: &TableName,
+        mut observed: ObservedColumns,
+        facts: &TableFacts,
+        at: (&str, u64),
+    ) -> Resolved {
+        for column in &mut observed.columns {
+            if let (Some(modes), Some(known)) = (&self.modes, facts.columns.get(&column.name)) {
+                column.json_type = json_type(&known.logical_type(), Some(modes)).to_owned();
+                column.key = facts.key.contains(&column.name);
+                observed.keys_certain = false;
+            }
+        }
+        self.history.resolve(&name.to_string(), observed, at)
+    }
+
+    /// Returns the record that stores a table description.
+    pub(crate) fn description(
+        &self,
+        description: &TableDescription,
+        position: Arc<dyn Position>,
+    ) -> SourceRecord {
+        description_record(&self.schema_topic, description, position)
+    }
+
+    /// Returns the topic of a table's records.
+    ///
+    /// # Errors
+    /// When another table has that topic, or Kafka would reject its name.
+    pub(crate) fn topic(&mut self, name: &TableName) -> Result<Arc<str>, ConnectorError> {
+        let Routing::Tables(prefix) = &self.routing else {
+            return Ok(self.routing.named().concat().into());
+        };
+        let wanted = format!("{prefix}.{}", name.plain());
+        self.topics.claim(&name.to_string(), &wanted).map_err(|error| {
+            ConnectorError::stop(
+                code::TOPIC_NAME,
+                ErrorKind::Configuration,
+                error.to_string(),
+                "leave the table out of the captured ones, rename it, or set topic.routing=trail",
+            )
+        })
+    }
+
+    /// Prepares a version of a table for its rows.
+    ///
+    /// # Errors
+    /// When the table cannot have its topic, or its key has no Debezium form.
+    pub(crate) fn table(
+        &mut self,
+        name: TableName,
+        description: &TableDescription,
+        relation: Option<&Relation>,
+        facts: &TableFacts,
+    ) -> Result<Table, ConnectorError> {
+        let topic = self.topic(&name)?;
+        let names = (&*self.database, name, topic);
+        Table::new(names, description, relation, (self.modes.as_ref(), facts))
+    }
+
+    /// Appends the records of a change at `lsn` to `out`; see [`RecordFactory::records`].
+    ///
+    /// # Errors
+    /// When the row cannot be delivered. Nothing is appended then.
+    pub(crate) fn records(
+        &mut self,
+        (table, op): (&Table, Result<Op<'_, Image<'_>>, RowError>),
+        (origin, xid, lsn): (Origin<'_>, Option<u32>, Lsn),
+        position: impl FnMut(bool) -> Arc<dyn Position>,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<(), ConnectorError> {
+        let (from, source) = (out.len(), Source { xid, lsn, has_modes: self.modes.is_some() });
+        let change = |op| Change {
+            op,
+            table: &table.schema,
+            row_id: None,
+            origin,
+            source,
+            now_us: now_us(),
+        };
+        op.and_then(|op| self.records.records(&change(op), position, out))
+            .map_err(|error| undeliverable(&table.name, lsn, &error))?;
+        let size = |it: &SourceRecord| it.key.iter().chain(&it.value).map(|part| part.len()).sum();
+        let Some(large) = out[from..].iter().find(|it| self.record_limit < size(it)) else {
+            return Ok(());
+        };
+        let error = too_large(&table.name, large.key.as_deref(), size(large), self.record_limit);
+        out.truncate(from);
+        Err(error)
+    }
+}
+
+/// Returns this machine's clock, in microseconds since 1970.
+pub(crate) fn now_us() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_micros()).unwrap_or(0)
+}
+
+pub(crate) fn too_large(
+    table: &TableName,
+    key: Option<&[u8]>,
+    size: usize,
+    limit: usize,
+) -> ConnectorError {
+    let key = key.map_or_else(|| "none".into(), String::from_utf8_lossy);
+    ConnectorError::stop(
+        code::TOO_LARGE,
+        ErrorKind::Data,
+        format!(
+            "a row of {table} with key {key} makes a record of {size} bytes; {RECORD_LIMIT} of the \
+             connector is {limit}, and max.message.bytes of its topic is at least as much if the \
+             worker made it"
+        ),
+        format!(
+            "raise max.message.bytes of its topic above {size} where it is less, then \
+             {RECORD_LIMIT} of the connector"
+        ),
+    )
+}
+
+pub(crate) fn undeliverable(
+    table: &TableName,
+    lsn: Lsn,
+    why: &dyn std::error::Error,
+) -> ConnectorError {
+    ConnectorError::stop(
+        code::VALUE,
+        ErrorKind::Data,
+        format!("a row of {table} at {lsn} cannot be delivered: {why}"),
+        "leave the table out of the captured ones, or fix the row at the source",
+    )
+}

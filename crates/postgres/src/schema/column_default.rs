@@ -1,0 +1,106 @@
+//! Defaults of columns as Debezium puts them into schemas (`PostgresDefaultValueConverter`).
+
+use std::borrow::Cow;
+
+use highwater_cdc::schema::LogicalType as T;
+
+use super::column_type::ColumnFacts;
+
+/// Returns the text of a column's default, if Debezium puts one into the schema.
+///
+/// Debezium takes a literal's text. For a function call it takes a constant of the type, so a
+/// `serial` column has the default 0. It leaves out what it cannot evaluate.
+pub(super) fn default_text(facts: &ColumnFacts) -> Option<String> {
+    let expression = facts.default.as_deref()?;
+    let kind = facts.logical_type();
+    let constant = match kind {
+        T::Boolean => "false",
+        T::Int16 | T::Int32 | T::Int64 if facts.oid != 26 => "0",
+        T::Float32 | T::Float64 | T::Decimal { .. } => "0.0",
+        T::Date => "1970-01-01",
+        T::Time { .. } => "00:00:00",
+        T::Timestamp { .. } => "1970-01-01 00:00:00",
+        T::ZonedTimestamp { .. } => "1970-01-01 00:00:00+00",
+        T::Text | T::Xml if matches!(facts.oid, 25 | 1042 | 1043 | 142) => "",
+        T::Json => "{}",
+        T::Uuid => "00000000-0000-0000-0000-000000000000",
+        _ => return None,
+    };
+    let text = if is_call(expression) { constant.into() } else { literal(expression) };
+    match kind {
+        T::Text | T::Xml | T::Json | T::Uuid => Some(text.into_owned()),
+        _ if expression.starts_with("NULL::") => None,
+        T::Boolean => Some(if text.eq_ignore_ascii_case("true") { "t" } else { "f" }.to_owned()),
+        T::Int16 | T::Int32 | T::Int64 => Some(text.parse::<i64>().ok()?.to_string()),
+        T::Float32 | T::Float64 => text.parse::<f64>().ok().map(|_| text.into_owned()),
+        T::Decimal { scale, .. } => scaled(&text, usize::try_from(scale).ok()?),
+        _ => Some(text.into_owned()),
+    }
+}
+
+/// `nextval('s'::regclass)`, and in parentheses.
+fn is_call(expression: &str) -> bool {
+    let name = expression.strip_prefix('(').unwrap_or(expression);
+    let rest = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+    rest.len() < name.len() && rest.starts_with('(') && rest.contains(')')
+}
+
+/// What stands between the first two quotes that are no doubled ones, or all of it where there are
+/// none.
+fn literal(expression: &str) -> Cow<'_, str> {
+    let Some((_, behind)) = expression.split_once('\'') else { return expression.into() };
+    // What follows a doubled quote begins with the second one.
+    let mut pieces = behind.split('\'').peekable();
+    let mut text = pieces.next().unwrap_or_default().to_owned();
+    while pieces.next_if_eq(&"").is_some() {
+        let Some(piece) = pieces.next() else { break };
+        text.push('\'');
+        text.push_str(piece);
+    }
+    text.into()
+}
+
+/// A decimal with the column's scale; one with more digits is no default.
+fn scaled(text: &str, scale: usize) -> Option<String> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let digits = whole.strip_prefix('-').unwrap_or(whole);
+    if digits.is_empty() || !digits.bytes().chain(fraction.bytes()).all(|c| c.is_ascii_digit()) {
+        return None;
+    }
+    let (kept, cut) = fraction.split_at(fraction.len().min(scale));
+    if cut.bytes().any(|digit| digit != b'0') {
+        return None;
+    }
+    let point = if scale > 0 { "." } else { "" };
+    Some(format!("{whole}{point}{kept:0<scale$}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn defaults_are_debeziums() {
+        let numeric = ((6 << 16) | 2) + 4;
+        for (oid, modifier, default, expected) in [
+            (23, -1, "nextval('s'::regclass)", Some("0")),
+            (23, -1, "7", Some("7")),
+            (23, -1, "'-7'::integer", Some("-7")),
+            (23, -1, "(1 + 2)", None),
+            (16, -1, "true", Some("t")),
+            (25, -1, "'x'::text", Some("x")),
+            (25, -1, "'it''s'::text", Some("it's")),
+            (25, -1, "''::text", Some("")),
+            (25, -1, "''''::text", Some("'")),
+            (25, -1, "upper('x'::text)", Some("")),
+            (701, -1, "'Infinity'::double precision", Some("Infinity")),
+            (1700, numeric, "1.5", Some("1.50")),
+            (1700, -1, "1.5", None),
+            (790, -1, "'$1.00'::money", None),
+        ] {
+            let facts =
+                ColumnFacts { oid, modifier, default: Some(default.into()), ..Default::default() };
+            assert_eq!(default_text(&facts).as_deref(), expected, "{default}");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Maps PostgreSQL types to the change model's logical types. OIDs are those of `pg_type.dat`.
+
+use highwater_cdc::schema::LogicalType;
+use highwater_connector::Column;
+
+/// A column as the catalog describes it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ColumnFacts {
+    /// Its own type, as table descriptions name it.
+    pub(crate) type_id: String,
+    /// The OID of its type, or of the base type of its domain.
+    pub(crate) oid: u32,
+    /// The name of that type.
+    pub(crate) type_name: String,
+    /// The modifier of that type.
+    pub(crate) modifier: i32,
+    /// Whether it may be NULL.
+    pub(crate) optional: bool,
+    /// The expression of its default.
+    pub(crate) default: Option<String>,
+    /// The labels of an enum.
+    pub(crate) labels: Vec<String>,
+}
+
+/// text, varchar, bpchar, inet, cidr, macaddr, macaddr8 and the ranges.
+const TEXT_TYPES: [u32; 13] =
+    [25, 1043, 1042, 869, 650, 829, 774, 3904, 3906, 3908, 3910, 3912, 3926];
+
+impl ColumnFacts {
+    /// Returns the column's type under Debezium's value modes.
+    pub(crate) fn logical_type(&self) -> LogicalType {
+        use LogicalType as T;
+        let modifier = self.modifier;
+        let precision = usize::try_from(modifier).unwrap_or(6).min(6);
+        match self.oid {
+            16 => T::Boolean,
+            21 => T::Int16,
+            23 => T::Int32,
+            20 | 26 => T::Int64,
+            700 => T::Float32,
+            701 => T::Float64,
+            17 => T::Binary,
+            790 => T::Money,
+            1700 if modifier < 4 => T::VariableDecimal,
+            // The scale is a signed number of eleven bits (numeric.c).
+            1700 => T::Decimal {
+                precision: (modifier - 4) >> 16 & 0xFFFF,
+                scale: ((modifier - 4) & 0x7FF ^ 0x400) - 0x400,
+            },
+            1082 => T::Date,
+            1083 => T::Time { precision },
+            1114 => T::Timestamp { precision },
+            1266 => T::ZonedTime,
+            1184 => T::ZonedTimestamp { precision },
+            1186 => T::Interval,
+            1560 if modifier <= 1 => T::Bit,
+            1562 if modifier == 1 => T::Bit,
+            1560 | 1562 => T::Bits(if modifier < 0 { i32::MAX } else { modifier }),
+            2950 => T::Uuid,
+            114 | 3802 => T::Json,
+            142 => T::Xml,
+            _ if !self.labels.is_empty() => T::Enum(self.labels.clone()),
+            oid if TEXT_TYPES.contains(&oid) || self.type_name == "citext" => T::Text,
+            _ => T::Other,
+        }
+    }
+
+    /// Returns what a stored description says, for a column that the catalog no longer has with
+    /// that type. `current` is today's column of the same name.
+    pub(crate) fn described(column: &Column, current: Option<&Self>) -> Self {
+        let (oid, modifier) = column.type_id.split_once(':').unwrap_or_default();
+        Self {
+            type_id: column.type_id.clone(),
+            oid: oid.parse().unwrap_or(0),
+            type_name: column.source_type.clone(),
+            modifier: modifier.parse().unwrap_or(-1),
+            optional: current.map_or(column.nullable, |current| current.optional),
+            default: current.and_then(|current| current.default.clone()),
+            labels: Vec::new(),
+        }
+    }
+}
+
+/// Returns a column's type when values stay the source's text (rule R1).
+pub(crate) fn source_text_type(column: &Column) -> LogicalType {
+    use LogicalType as T;
+    match (&*column.json_type, ColumnFacts::described(column, None).logical_type()) {
+        ("boolean", _) => T::Boolean,
+        ("number", exact @ (T::Int16 | T::Int32 | T::Int64 | T::Float32)) => exact,
+        ("number", _) => T::Float64,
+        _ => T::Text,
+    }
+}
+
+/// Returns the JSON primitive of a built-in type's text, as table descriptions name it.
+pub(crate) const fn json_type(oid: u32) -> &'static str {
+    match oid {
+        16 => "boolean",
+        // int8, int2, int4, oid, float4, float8
+        20 | 21 | 23 | 26 | 700 | 701 => "number",
+        _ => "string",
+    }
+}
+
+/// Returns the same for a domain, by the name of its base type.
+pub(crate) fn domain_json_type(schema: &str, name: &str) -> &'static str {
+    match (schema, name) {
+        ("" | "pg_catalog", "bool") => "boolean",
+        ("" | "pg_catalog", "int2" | "int4" | "int8" | "oid" | "float4" | "float8") => "number",
+        _ => "string",
+    }
+}
+
+/// Returns the text by which table descriptions compare types.
+pub(crate) fn type_id(oid: u32, modifier: i32) -> String {
+    format!("{oid}:{modifier}")
+}
