@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Breaks the rules of the Oracle source, one at a time: a test must notice each (rule T3).
 
-Finds the rules in crates/oracle/src, which the macro `rule!` names with what they say when they are broken. A mutant
+Finds the rules in crates/oracle/src and crates/cdc/src, which the macro `rule!` names with what they say when they are broken. A mutant
 must fail by an assertion: many of the replay property, and those that it cannot see of a test of their own. A
 survivor fails.
 """
@@ -101,7 +101,7 @@ KILLERS = {
     "snapshot.layout": "oracle replay::snapshots::a_table_is_not_read_by_columns_that_it_has_no_more",
     "snapshot.limit": JOINED,
     "snapshot.moved": JOINED,
-    "snapshot.order": "lib snapshot::progress::tests::a_frontier_holds_in_its_own_order_alone",
+    "snapshot.order": "lib snapshot::tests::a_frontier_in_another_order_is_not_used",
     "snapshot.renamed": "oracle replay::snapshots::a_table_that_is_renamed_before_it_is_read_is_read_under_its_new_name",
     "snapshot.pending": "oracle replay::snapshots::a_table_that_joins_with_rows_is_read_and_an_empty_one_is_not",
     "spill.order": "lib transaction::tests::buffer_model::the_same_changes_survive_as_in_the_model",
@@ -145,7 +145,7 @@ KILLERS = {
 def rules():
     """(name, file:line) of every rule."""
     found = []
-    for path in sorted((ORACLE / "src").rglob("*.rs")):
+    for path in sorted([*(ORACLE / "src").rglob("*.rs"), *(ORACLE.parent / "cdc" / "src").rglob("*.rs")]):
         code = mutants.code_of(path)
         for rule in RULE.finditer(code):
             place = f"{path.relative_to(mutants.REPOSITORY)}:{code.count(chr(10), 0, rule.start()) + 1}"

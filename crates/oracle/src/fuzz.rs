@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use highwater_connector::{SourceOffset, TableDescription};
 
-use crate::engine::signal::Signal;
 use crate::position::Position;
 use crate::schema::{DdlClass, LayoutVersion, classify, refreshes_objects};
 use crate::settings::{Settings, definition, fingerprint};
@@ -13,6 +12,7 @@ use crate::statement::{
     Quoting, decode_line, read_ddl, read_lob, read_row, read_string_begin, read_string_write,
     read_xml_begin, read_xml_write,
 };
+use highwater_cdc::snapshot::Signal;
 
 /// A parser's name, and the function that gives it any bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));

@@ -6,8 +6,8 @@
 //! transaction buffer until their commit is seen; every record carries the position after which a
 //! restart must continue.
 
-#[macro_use]
-mod mutants;
+#[macro_use(rule)]
+extern crate highwater_cdc;
 
 mod connector;
 pub mod delivery;

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use highwater_connector::{Hw, Position, SourceRecord};
+use highwater_cdc::{Change, Op, Origin};
+use highwater_connector::{Position, SourceRecord};
 
-use super::envelope::{Op, Origin, TransactionText};
-use super::event::Encoded;
+use super::image::RowImage;
 use super::output::Delivery;
 use super::position_text;
-use super::shape::Shape;
+use super::source::{Source, Transaction};
 use crate::schema::Layouts;
 use crate::{OracleError, RedoPoint, TableName, TransactionKey};
 
@@ -57,45 +56,31 @@ impl Delivery {
         now_ms: i64,
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), OracleError> {
-        let op = match ddl.effect {
+        let op: Op<'_, RowImage<'_>> = match ddl.effect {
             DdlEffect::Truncated => Op::Truncate,
             DdlEffect::Defined if self.output.topics.are_per_table() => return Ok(()),
-            DdlEffect::Defined => Op::Ddl(ddl.sql),
+            DdlEffect::Defined => Op::Ddl { statement: ddl.sql, is_inferred: false },
         };
         let (lane, place) = position_text::place(&ddl.at, &ddl.transaction);
         let version = (ddl.table, ddl.version);
         let shape = self.shape(version, layouts, (&place, 0), || Arc::clone(position), out)?;
-        let RedoPoint { scn, thread, address } = ddl.at;
-        let transaction =
-            TransactionText::new(&ddl.transaction, scn, thread, ddl.time_us, ddl.user);
-        let origin = Origin { scn, address, row_id: None, orders: None };
-        let value = self.envelope.mark(&shape, op, &transaction, &origin, now_ms);
-        let hw = Hw {
-            generation: self.output.generation,
-            lane,
-            position: place,
-            index: 0,
-            part: 0,
-            commit_time_us: Some(ddl.time_us),
-            table_version: Some(shape.version),
-            xid: Some(ddl.transaction.xid.to_string()),
+        let xid = &ddl.transaction.xid.to_string();
+        let origin = Origin {
+            lane: lane.as_deref(),
+            position: &place,
             count: Some(1),
-            repeats_from_us: None,
+            xid: Some(xid),
+            time_us: ddl.time_us,
+            ..Origin::default()
         };
-        out.push(self.mark(&shape, value, hw, position));
+        let transaction = Some(Transaction { xid, commit: &ddl.at, user: ddl.user });
+        let (RedoPoint { scn, address, .. }, pdb) = (ddl.at, ddl.table.pdb.as_deref());
+        let source = Source { scn, address, transaction, row_id: None, pdb };
+        let now_us = now_ms.saturating_mul(1_000);
+        let change = Change { op, table: &shape.schema, row_id: None, origin, source, now_us };
+        self.records.records(&change, |_| Arc::clone(position), out)?;
+        // A DDL is a transaction of its own.
+        out.last_mut().into_iter().for_each(|record| record.boundary = true);
         Ok(())
-    }
-
-    /// A record without a row, after which a task may stop.
-    pub(super) fn mark(
-        &self,
-        shape: &Shape,
-        value: Bytes,
-        hw: Hw,
-        position: &Arc<dyn Position>,
-    ) -> SourceRecord {
-        let encoded = Encoded::bare(value);
-        let record = self.record(shape, encoded, hw, Vec::new(), Arc::clone(position));
-        SourceRecord { boundary: true, ..record }
     }
 }

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_connector::{ColumnStates, SourceOffset};
+use highwater_connector::SourceOffset;
 
-use super::envelope::Op;
 use super::event;
-use super::image::Row;
+use super::image::Statement;
 use super::output::Delivery;
 use crate::schema::Layouts;
-use crate::{Change, OracleError, Verb};
+use crate::{Change, OracleError};
 
 impl Delivery {
     /// The row before and after a change, as members of a JSON object, byte for byte as they stand in its
@@ -25,16 +24,9 @@ impl Delivery {
         let shape = self.shape(version, layouts, ("", 0), nowhere, &mut Vec::new())?;
         let read = event::read(&shape, change, self.output.quoting)?;
         let (before, after) = (&read.before, &read.after);
-        let row = Row { verb: change.verb, before, after, lobs: &change.lobs };
-        self.images.read(&shape, &row)?;
-        let op = match change.verb {
-            Verb::Insert => Op::Create,
-            Verb::Update => Op::Update,
-            Verb::Delete => Op::Delete,
-        };
-        let mut states = ColumnStates::default();
-        self.envelope.images(&shape, (op, &row, &self.images), &mut states)?;
-        self.envelope.json.raw("}");
-        Ok(self.envelope.json.finish())
+        let statement = Statement { verb: change.verb, before, after, lobs: &change.lobs };
+        let encoder = &mut self.records.encoder;
+        let op = event::operation((&shape, &statement), &mut self.images, &self.output, encoder)?;
+        encoder.rows(&shape.schema, &op)
     }
 }

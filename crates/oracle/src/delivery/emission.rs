@@ -2,21 +2,21 @@
 //! room than a change.
 
 use std::collections::HashMap;
-use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_connector::{ColumnStates, Hw, Position, RecordKind, SourceRecord, TableDescription};
+use highwater_cdc::Origin;
+use highwater_connector::{Position, SourceRecord};
 
-use super::envelope::TransactionText;
 use super::error;
-use super::event::{Encoded, Event, Made};
-use super::headers::{Header, TransactionHeaders};
+use super::event;
+use super::headers::TransactionHeaders;
+use super::image::Statement;
 use super::internal::dead_letter::{DeadLetter, has_excluded};
 use super::internal::ops::OpsEvent;
 use super::output::{Delivery, OnDecodeError};
 use super::position_text;
-use super::shape::Shape;
+use super::source::{Source, Transaction};
 use super::split::Split;
 use crate::schema::Layouts;
 use crate::{Change, Code, Committed, OracleError, TableName};
@@ -63,7 +63,6 @@ impl TableCounts {
 pub struct Emission {
     committed: Committed,
     positions: PositionAt,
-    text: TransactionText,
     headers: TransactionHeaders,
     lane: Option<String>,
     position: String,
@@ -121,21 +120,6 @@ impl Emission {
             "restart the connector: its redo is read again",
         )
     }
-
-    fn hw(&self, shape: &Shape, index: u64, part: u32, delivery: &Delivery) -> Hw {
-        Hw {
-            generation: delivery.output.generation,
-            lane: self.lane.clone(),
-            position: self.position.clone(),
-            index,
-            part,
-            commit_time_us: Some(self.committed.time_us),
-            table_version: Some(shape.version),
-            xid: Some(self.xid.clone()),
-            count: Some(self.committed.count),
-            repeats_from_us: None,
-        }
-    }
 }
 
 impl Delivery {
@@ -144,8 +128,7 @@ impl Delivery {
         let xid = committed.key.xid.to_string();
         let (lane, position) = position_text::place(&committed.commit, &committed.key);
         Emission {
-            text: TransactionText::of(&committed),
-            headers: TransactionHeaders::of(&mut self.envelope.json, &committed, &xid),
+            headers: TransactionHeaders::of(&mut self.headers, &committed, &xid),
             lane,
             position,
             xid,
@@ -174,8 +157,7 @@ impl Delivery {
         let in_table = emission.tables.count(&change.table);
         let index = emission.index;
         if index >= emission.skip {
-            let orders = (index + 1, in_table);
-            let made = self.change(emission, &change, layouts, (orders, now_ms), out);
+            let made = self.change(emission, &change, layouts, (in_table, now_ms), out);
             made.or_else(|error| self.refused(emission, &change, (error, layouts), now_ms, out))
                 .map_err(|error| error::at(error, &change.at, &emission.committed.key))?;
         }
@@ -189,47 +171,49 @@ impl Delivery {
         emission: &mut Emission,
         change: &Change,
         layouts: &Layouts,
-        (orders, now_ms): ((u64, u64), i64),
+        (in_table, now_ms): (u64, i64),
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), OracleError> {
         let index = emission.index;
         let at = (emission.position.as_str(), index);
         let version = (&change.table, change.table_version);
         let shape = self.shape(version, layouts, at, || (emission.positions)(index), out)?;
-        let transaction = &emission.text;
-        let event = self.event(change, Made { shape: &shape, transaction, orders, now_ms })?;
-        let is_split = emission.split.is_split();
-        let json = &mut self.envelope.json;
-        let headers = emission.headers.change(json, &shape, change.at.scn, index, is_split);
-        self.push(emission, &shape, event, headers, now_ms, out);
-        Ok(())
-    }
-
-    /// Adds the records of an event. It is safe with its last one; until then all come again.
-    fn push(
-        &self,
-        emission: &mut Emission,
-        shape: &Shape,
-        event: Event,
-        mut headers: Vec<Header>,
-        now_ms: i64,
-        out: &mut Vec<SourceRecord>,
-    ) {
-        let (from, index) = (out.len(), emission.index);
-        let last = event.iter().rposition(Option::is_some);
-        for (part, encoded) in event.into_iter().enumerate() {
-            let Some(encoded) = encoded else { continue };
-            let is_last = Some(part) == last;
-            let headers = if is_last { take(&mut headers) } else { headers.clone() };
-            let hw = emission.hw(shape, index, u32::try_from(part).unwrap_or(u32::MAX), self);
-            let position =
-                (emission.positions)(index + rule!("key_change.parts", u64::from(is_last) => 1));
-            out.push(self.record(shape, encoded, hw, headers, position));
+        let read = event::read(&shape, change, self.output.quoting)?;
+        let (before, after, row_id) = (&read.before, &read.after, read.row_id.as_deref());
+        let statement = Statement { verb: change.verb, before, after, lobs: &change.lobs };
+        let encoder = &mut self.records.encoder;
+        let op = event::operation((&shape, &statement), &mut self.images, &self.output, encoder)?;
+        let Committed { commit, time_us, user, count, .. } = &emission.committed;
+        let origin = Origin {
+            lane: emission.lane.as_deref(),
+            position: &emission.position,
+            index,
+            count: Some(*count),
+            xid: Some(&emission.xid),
+            time_us: *time_us,
+            table_order: Some(in_table),
+            ..Origin::default()
+        };
+        let transaction = Some(Transaction { xid: &emission.xid, commit, user: user.as_deref() });
+        let (scn, address, pdb) = (change.at.scn, change.at.address, shape.table.pdb.as_deref());
+        let source = Source { scn, address, transaction, row_id, pdb };
+        let (table, now_us) = (&shape.schema, now_ms.saturating_mul(1_000));
+        let change = highwater_cdc::Change { op, table, row_id, origin, source, now_us };
+        let position = |is_last| (emission.positions)(index + u64::from(is_last));
+        let from = out.len();
+        self.records.records(
+            &change,
+            |it| position(rule!("key_change.parts", it => it || true)),
+            out,
+        )?;
+        let (is_split, added) = (emission.split.is_split(), &mut out[from..]);
+        for record in &mut *added {
+            record.headers =
+                emission.headers.change(&mut self.headers, &shape, scn, index, is_split);
         }
-        let added = out.get(from..).unwrap_or_default();
-        let (records, bytes) = (added.len(), added.iter().map(size).sum());
-        let records = u64::try_from(records).unwrap_or(u64::MAX);
-        self.end(emission, (records, bytes), now_ms, out);
+        let added = (added.len() as u64, added.iter().map(size).sum());
+        self.end(emission, added, now_ms, out);
+        Ok(())
     }
 
     /// Says of the last record of a change whether one of the log's transactions may end with it.
@@ -278,55 +262,6 @@ impl Delivery {
         }
         self.end(emission, (2, 0), now_ms, out);
         Ok(())
-    }
-
-    pub(super) fn record(
-        &self,
-        shape: &Shape,
-        encoded: Encoded,
-        hw: Hw,
-        headers: Vec<Header>,
-        position: Arc<dyn Position>,
-    ) -> SourceRecord {
-        let Encoded { key, value, states, other_key } = encoded;
-        let is_by_key = self.output.topics.are_per_table() && key.is_some();
-        SourceRecord {
-            kind: RecordKind::Event,
-            topic: Arc::clone(&shape.topic),
-            // What has no key stays in one partition, so that its repetition meets it there.
-            partition: if is_by_key { None } else { Some(0) },
-            key,
-            value,
-            other_key,
-            headers,
-            hw: Some(hw),
-            states,
-            position,
-            boundary: false,
-        }
-    }
-
-    /// The record that stores a description.
-    pub(super) fn description(
-        &self,
-        description: &TableDescription,
-        position: Arc<dyn Position>,
-    ) -> SourceRecord {
-        // Strings and numbers always serialise into a vector.
-        let json = |result: serde_json::Result<Vec<u8>>| result.map(Bytes::from).ok();
-        SourceRecord {
-            kind: RecordKind::TableDescription,
-            topic: Arc::clone(&self.own_topics().schema),
-            partition: Some(0),
-            key: json(serde_json::to_vec(&description.key())),
-            value: json(serde_json::to_vec(description)),
-            other_key: None,
-            headers: Vec::new(),
-            hw: None,
-            states: ColumnStates::default(),
-            position,
-            boundary: false,
-        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Errors of rows that cannot be delivered: they name table and column, never a value.
 
-use super::shape::{Shape, ShapeColumn};
+use highwater_cdc::ValueError;
+
+use super::shape::Shape;
 use super::value::form::Misfit;
 use crate::statement::StatementError;
 use crate::{Code, OracleError, RedoPoint, TransactionKey, Verb};
@@ -30,7 +32,7 @@ pub(crate) fn no_row(shape: &Shape) -> OracleError {
 
 /// A column that the layout does not have, such as `COL 2` where the dictionary is of another time.
 pub(crate) fn unknown_column(shape: &Shape, column: &str) -> OracleError {
-    let (table, version) = (&shape.table, shape.version);
+    let (table, version) = (&shape.table, shape.schema.version());
     let column: String = column.chars().take(128).collect();
     if shape.is_exact {
         return decode(format!(
@@ -53,8 +55,12 @@ pub(crate) fn named_twice(shape: &Shape, column: &str) -> OracleError {
 }
 
 /// A value that is none of its column's type.
-pub(crate) fn misfit(shape: &Shape, column: &ShapeColumn, misfit: &Misfit) -> OracleError {
-    decode(format!("column {} of a row of {} cannot be read: {misfit}", column.name, shape.table))
+pub(crate) fn misfit(shape: &Shape, column: usize, misfit: &Misfit) -> OracleError {
+    decode(format!(
+        "column {} of a row of {} cannot be read: {misfit}",
+        shape.name(column),
+        shape.table
+    ))
 }
 
 /// A key that the redo does not have whole.
@@ -71,20 +77,25 @@ pub(crate) fn half_a_key(shape: &Shape) -> OracleError {
 }
 
 /// A large object above its limit.
-pub(crate) fn too_large(shape: &Shape, column: &ShapeColumn) -> OracleError {
+pub(crate) fn too_large(shape: &Shape, column: usize) -> OracleError {
     OracleError::new(
         Code::LobTooLarge,
         format!(
             "the large object in column {} of a row of {} is above cdc.lob.max.bytes",
-            column.name, shape.table
+            shape.name(column),
+            shape.table
         ),
         "raise cdc.lob.max.bytes, or set cdc.lob.oversize.action=placeholder",
     )
 }
 
 /// A large object whose redo is not understood.
-pub(crate) fn lob(shape: &Shape, column: &ShapeColumn, why: &str) -> OracleError {
-    decode(format!("the large object in column {} of a row of {}: {why}", column.name, shape.table))
+pub(crate) fn lob(shape: &Shape, column: usize, why: &str) -> OracleError {
+    decode(format!(
+        "the large object in column {} of a row of {}: {why}",
+        shape.name(column),
+        shape.table
+    ))
 }
 
 /// The same error with the place of its row.
@@ -96,6 +107,12 @@ pub(crate) fn at(error: OracleError, at: &RedoPoint, transaction: &TransactionKe
         error.what
     );
     OracleError { what, ..error }
+}
+
+impl From<ValueError> for OracleError {
+    fn from(error: ValueError) -> Self {
+        decode(error.to_string())
+    }
 }
 
 fn decode(what: String) -> OracleError {

@@ -1,14 +1,17 @@
 //! The row before and after a change: which column has its value where, and which has none.
 
+use highwater_cdc::{Cell, Row, Scratch};
+
 use super::error;
+use super::output::{Output, OversizedLob};
 use super::shape::Shape;
 use super::value::form::Form;
 use crate::statement::{Columns, Literal};
 use crate::{LobColumn, LobValue, OracleError, Verb};
 
-/// Where the value of a column stands.
+/// Where in a change a column's value is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Cell {
+pub(crate) enum Slot {
     /// Nowhere: the image lacks the column.
     Absent,
     /// In the WHERE clause, at this place.
@@ -37,7 +40,7 @@ pub enum LargeObjects {
 
 /// What a change says of a row: the parts of its statement, and its large objects.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Row<'a> {
+pub(crate) struct Statement<'a> {
     pub(crate) verb: Verb,
     /// Columns of the WHERE clause.
     pub(crate) before: &'a Columns<'a>,
@@ -46,25 +49,98 @@ pub(crate) struct Row<'a> {
     pub(crate) lobs: &'a [LobColumn],
 }
 
-/// A value to write.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Written<'a> {
-    Literal(&'a Literal<'a>),
-    Large(&'a LobValue),
+impl<'a> Statement<'a> {
+    fn literal(&self, slot: Slot) -> Option<&'a Literal<'a>> {
+        match slot {
+            Slot::Before(at) => self.before.get(at).map(|(_, literal)| literal),
+            Slot::After(at) => self.after.get(at).map(|(_, literal)| literal),
+            _ => None,
+        }
+    }
 }
 
-impl<'a> Row<'a> {
-    /// The value of a cell; `None` where there is none.
-    pub(crate) fn value(&self, cell: Cell) -> Option<Written<'a>> {
-        let literal = |columns: &'a Columns<'a>, at: usize| {
-            columns.get(at).map(|(_, literal)| Written::Literal(literal))
-        };
-        match cell {
-            Cell::Before(at) => literal(self.before, at),
-            Cell::After(at) => literal(self.after, at),
-            Cell::Large(at) => self.lobs.get(at).map(|lob| Written::Large(&lob.value)),
-            Cell::Absent | Cell::Unchanged | Cell::Unavailable => None,
+/// A row before or after a change, as the change model reads it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RowImage<'a> {
+    pub(crate) shape: &'a Shape,
+    pub(crate) statement: &'a Statement<'a>,
+    pub(crate) slots: &'a [Slot],
+    pub(crate) output: &'a Output,
+    /// Whether an incomplete key is an error. Otherwise the record has no key.
+    pub(crate) needs_key: bool,
+}
+
+impl RowImage<'_> {
+    fn column(&self, index: usize) -> (Slot, Form) {
+        let slot = self.slots.get(index).copied().unwrap_or(Slot::Absent);
+        (slot, self.shape.forms.get(index).copied().unwrap_or(Form::Unread))
+    }
+
+    #[inline]
+    fn literal<'s>(
+        &'s self,
+        index: usize,
+        scratch: &'s mut Scratch,
+    ) -> Result<Cell<'s>, OracleError> {
+        let (slot, form) = self.column(index);
+        let Some(literal) = self.statement.literal(slot) else { return Ok(Cell::Absent) };
+        form.cell(literal, scratch).map_err(|misfit| error::misfit(self.shape, index, &misfit))
+    }
+
+    fn large<'s>(
+        &'s self,
+        index: usize,
+        scratch: &'s mut Scratch,
+    ) -> Result<Cell<'s>, OracleError> {
+        let (slot, _) = self.column(index);
+        let lob = if let Slot::Large(at) = slot { self.statement.lobs.get(at) } else { None };
+        Ok(match (slot, lob.map(|lob| &lob.value)) {
+            (_, Some(LobValue::Undecodable(why))) => {
+                return Err(error::lob(self.shape, index, why));
+            }
+            // A consumer that keeps the old value must learn that it is outdated.
+            (Slot::After(_) | Slot::Large(_), _) if self.output.large == LargeObjects::LeftOut => {
+                Cell::Unavailable
+            }
+            _ if self.output.large == LargeObjects::LeftOut => Cell::Absent,
+            (Slot::Absent | Slot::Before(_) | Slot::After(_), _) => self.literal(index, scratch)?,
+            (Slot::Unchanged, _) => Cell::Unchanged,
+            (_, Some(LobValue::Null)) => Cell::Null,
+            (_, Some(LobValue::Text(text))) => Cell::Text(text),
+            (_, Some(LobValue::Bytes(bytes))) => Cell::Bytes(bytes),
+            (_, Some(LobValue::TooLarge)) if self.output.oversized == OversizedLob::Fail => {
+                return Err(error::too_large(self.shape, index));
+            }
+            _ => Cell::Unavailable,
+        })
+    }
+}
+
+impl Row for RowImage<'_> {
+    type Error = OracleError;
+
+    #[inline]
+    fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, OracleError> {
+        match self.column(index).1.is_large() {
+            true => self.large(index, scratch),
+            false => self.literal(index, scratch),
         }
+    }
+
+    fn key_cell<'s>(
+        &'s self,
+        index: usize,
+        scratch: &'s mut Scratch,
+    ) -> Result<Cell<'s>, OracleError> {
+        match self.literal(index, scratch)? {
+            Cell::Absent if self.needs_key => Err(error::half_a_key(self.shape)),
+            cell => Ok(cell),
+        }
+    }
+
+    #[inline]
+    fn repeats_before(&self, index: usize) -> bool {
+        matches!(self.slots.get(index), Some(Slot::Before(_)))
     }
 }
 
@@ -72,9 +148,9 @@ impl<'a> Row<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Images {
     /// The row as it was; all absent for an INSERT.
-    pub(crate) before: Vec<Cell>,
+    pub(crate) before: Vec<Slot>,
     /// The row as it is; all absent for a DELETE.
-    pub(crate) after: Vec<Cell>,
+    pub(crate) after: Vec<Slot>,
     /// Whether SET names a column of the key.
     pub(crate) sets_key: bool,
 }
@@ -85,20 +161,20 @@ impl Images {
     /// # Errors
     /// When it names a column that the shape does not have, or one twice, or a large object is too large
     /// or cannot be read.
-    pub(crate) fn read(&mut self, shape: &Shape, row: &Row<'_>) -> Result<(), OracleError> {
+    pub(crate) fn read(&mut self, shape: &Shape, row: &Statement<'_>) -> Result<(), OracleError> {
         for image in [&mut self.before, &mut self.after] {
             image.clear();
-            image.resize(shape.columns.len(), Cell::Absent);
+            image.resize(shape.forms.len(), Slot::Absent);
         }
-        find(shape, row.before, &mut self.before, Cell::Before)?;
-        find(shape, row.after, &mut self.after, Cell::After)?;
-        let mut set = shape.columns.iter().zip(&self.after);
-        self.sets_key = set.any(|(column, cell)| column.is_key && *cell != Cell::Absent);
+        find(shape, row.before, &mut self.before, Slot::Before)?;
+        find(shape, row.after, &mut self.after, Slot::After)?;
+        let is_set = |(at, _)| self.after.get(at).is_some_and(|slot| *slot != Slot::Absent);
+        self.sets_key = shape.schema.key_columns().any(is_set);
         for (at, lob) in row.lobs.iter().enumerate() {
             let place = shape.place(&lob.column, at);
             let place = place.ok_or_else(|| error::unknown_column(shape, &lob.column))?;
             if let Some(cell) = self.after.get_mut(place) {
-                *cell = Cell::Large(at);
+                *cell = Slot::Large(at);
             }
         }
         match row.verb {
@@ -112,20 +188,20 @@ impl Images {
     /// Fills the row as it is: what an UPDATE did not set is as it was.
     fn complete(&mut self, shape: &Shape, is_update: bool) {
         let cells = self.before.iter().zip(&mut self.after);
-        for (column, (before, after)) in shape.columns.iter().zip(cells) {
-            *after = match (*after, column.form) {
+        for (form, (before, after)) in shape.forms.iter().zip(cells) {
+            *after = match (*after, *form) {
                 // It was read from its table.
-                (read @ Cell::Large(_), Form::Xml) => read,
+                (read @ Slot::Large(_), Form::Xml) => read,
                 // Its parts stand in rows that are not put together.
-                (_, Form::Xml) => Cell::Unavailable,
-                (Cell::Absent, form) if form.is_large() && *before == Cell::Absent => {
+                (_, Form::Xml) => Slot::Unavailable,
+                (Slot::Absent, form) if form.is_large() && *before == Slot::Absent => {
                     if is_update {
-                        Cell::Unchanged
+                        Slot::Unchanged
                     } else {
-                        Cell::Unavailable
+                        Slot::Unavailable
                     }
                 }
-                (Cell::Absent, _) => *before,
+                (Slot::Absent, _) => *before,
                 (found, _) => found,
             };
         }
@@ -135,8 +211,8 @@ impl Images {
 fn find(
     shape: &Shape,
     columns: &Columns<'_>,
-    image: &mut [Cell],
-    cell: impl Fn(usize) -> Cell,
+    image: &mut [Slot],
+    cell: impl Fn(usize) -> Slot,
 ) -> Result<(), OracleError> {
     let mut expected = 0;
     for (at, (name, _)) in columns.iter().enumerate() {
@@ -144,7 +220,7 @@ fn find(
         let place = place.ok_or_else(|| error::unknown_column(shape, name))?;
         expected = place + 1;
         if let Some(found) = image.get_mut(place)
-            && std::mem::replace(found, cell(at)) != Cell::Absent
+            && std::mem::replace(found, cell(at)) != Slot::Absent
         {
             return Err(error::named_twice(shape, name));
         }

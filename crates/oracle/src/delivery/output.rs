@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_connector::{Generation, Position, SourceRecord, TableDescription};
+use highwater_cdc::encode::JsonEncoder;
+use highwater_cdc::route::{RecordFactory, Route, description_record, plain_record};
+use highwater_connector::{Generation, Json, Position, SourceRecord, TableDescription};
 
-use super::envelope::Envelope;
 use super::image::{Images, LargeObjects};
-use super::internal::record::own_record;
 use super::shape::Shape;
 use super::shapes::{Compiling, Shapes};
+use super::source::format;
 use super::split::SplitLimits;
 use super::topic_names::{OwnTopics, TopicNames};
 use crate::schema::Layouts;
@@ -66,7 +67,9 @@ pub struct Output {
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) output: Output,
-    pub(super) envelope: Envelope,
+    pub(super) records: RecordFactory,
+    /// Reused space for header values.
+    pub(super) headers: Json,
     pub(super) shapes: Shapes,
     pub(super) images: Images,
 }
@@ -74,9 +77,18 @@ pub struct Delivery {
 impl Delivery {
     /// A delivery beside the descriptions that earlier runs `stored`.
     pub fn new(output: Output, stored: &[TableDescription]) -> Self {
-        let envelope = Envelope::new(&output.server, output.large.clone(), output.oversized);
-        let shapes = Shapes::new(stored);
-        Self { output, envelope, shapes, images: Images::default() }
+        let placeholder = match &output.large {
+            LargeObjects::Shown { placeholder } => Some(placeholder.clone()),
+            LargeObjects::LeftOut => None,
+        };
+        let route = match output.topics.are_per_table() {
+            true => Route::PerTable { tombstones: output.has_tombstones },
+            false => Route::Trail,
+        };
+        let encoder = JsonEncoder::new(format(&output.server, placeholder));
+        let records = RecordFactory { encoder, route, generation: output.generation };
+        let (shapes, headers) = (Shapes::new(stored), Json::default());
+        Self { output, records, headers, shapes, images: Images::default() }
     }
 
     /// Topics of the engine's own records.
@@ -105,7 +117,9 @@ impl Delivery {
         let Output { database, topics, .. } = &mut self.output;
         let compiling = Compiling { layouts, topics, database, at };
         let (shape, fresh) = self.shapes.shape(table, version, compiling)?;
-        out.extend(fresh.map(|fresh| self.description(&fresh, position())));
+        out.extend(
+            fresh.map(|fresh| description_record(&self.own_topics().schema, &fresh, position())),
+        );
         Ok(shape)
     }
 
@@ -124,7 +138,7 @@ impl Delivery {
     /// The record of a chunk of the journal, or the one that removes it.
     pub fn journal(&self, record: JournalRecord, position: Arc<dyn Position>) -> SourceRecord {
         let journal = &self.own_topics().journal;
-        let own = own_record(journal, record.key.into(), Bytes::new(), position);
+        let own = plain_record(journal, record.key.into(), Bytes::new(), position);
         SourceRecord { value: record.value.map(Bytes::from), ..own }
     }
 

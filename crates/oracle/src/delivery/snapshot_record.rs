@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{Hw, Position, SourceRecord};
+use highwater_cdc::snapshot::SnapshotEdge;
+use highwater_cdc::{Change, Op, Origin, SnapshotMark};
+use highwater_connector::{Position, SourceRecord};
 
-use super::envelope::{Op, Origin, SnapshotMark, TransactionText};
-use super::event::Encoded;
 use super::headers;
-use super::image::Row;
-use super::key::key;
+use super::image::{RowImage, Statement};
 use super::output::Delivery;
 use super::shape::Shape;
+use super::source::Source;
 use super::value::form::Form;
 use super::value::temporal::DATE_MASK;
 use crate::schema::Layouts;
@@ -45,15 +45,6 @@ pub struct SnapshotRow<'a> {
     pub mark: SnapshotMark,
 }
 
-/// On which side of a table's rows a mark stands.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SnapshotEdge {
-    /// Before them; it voids those of an earlier one.
-    Begin,
-    /// Behind them.
-    End,
-}
-
 impl Delivery {
     /// Adds the record of a row of a snapshot to `out`. `index` counts the records of the snapshot.
     ///
@@ -69,19 +60,17 @@ impl Delivery {
     ) -> Result<(), OracleError> {
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
         let (after, lobs) = as_in_redo(&shape, row.columns, row.values, table.point);
-        let image = Row { verb: Verb::Insert, before: &Columns::new(), after: &after, lobs: &lobs };
-        self.images.read(&shape, &image)?;
-        let key = key(&mut self.envelope.json, &shape, &image, &self.images.after, row.row_id)?;
-        let transaction = TransactionText::snapshot(table.time_us, row.mark);
-        let origin = Origin { scn: table.point, address: None, row_id: row.row_id, orders: None };
-        let (op, now_ms) = (Op::Read, table.time_us.div_euclid(1_000));
-        let written = (op, &image, &self.images);
-        let value = self.envelope.row(&shape, written, &transaction, &origin, now_ms)?;
-        let headers = headers::snapshot(&mut self.envelope.json, &shape, table.point);
-        let hw = self.snapshot_hw(&shape, table, index);
-        let encoded = Encoded::new(key, value);
-        let record = self.record(&shape, encoded, hw, headers, Arc::clone(position));
-        out.push(SourceRecord { boundary: true, ..record });
+        let before = &Columns::new();
+        let statement = &Statement { verb: Verb::Insert, before, after: &after, lobs: &lobs };
+        self.images.read(&shape, statement)?;
+        let (slots, output) = (&self.images.after[..], &self.output);
+        let op = Op::Read(RowImage { shape: &shape, statement, slots, output, needs_key: false });
+        let place = place(table.point);
+        let change = table.change((&shape, op), (&place, index), row.mark, row.row_id);
+        self.records.records(&change, |_| Arc::clone(position), out)?;
+        if let Some(record) = out.last_mut() {
+            record.headers = headers::snapshot(&mut self.headers, &shape, table.point);
+        }
         Ok(())
     }
 
@@ -101,17 +90,13 @@ impl Delivery {
             return Ok(());
         }
         let shape = self.snapshot_shape(table, index, layouts, position, out)?;
-        let transaction = TransactionText::snapshot(table.time_us, SnapshotMark::True);
-        let origin = Origin { scn: table.point, address: None, row_id: None, orders: None };
+        let (point, place) = (table.point.to_string(), place(table.point));
         let op = match edge {
-            SnapshotEdge::Begin => Op::SnapshotBegin(table.point),
-            SnapshotEdge::End => Op::SnapshotEnd(table.point),
+            SnapshotEdge::Begin => Op::SnapshotBegin(&point),
+            SnapshotEdge::End => Op::SnapshotEnd(&point),
         };
-        let now_ms = table.time_us.div_euclid(1_000);
-        let value = self.envelope.mark(&shape, op, &transaction, &origin, now_ms);
-        let hw = self.snapshot_hw(&shape, table, index);
-        out.push(self.mark(&shape, value, hw, position));
-        Ok(())
+        let change = table.change((&shape, op), (&place, index), SnapshotMark::True, None);
+        self.records.records(&change, |_| Arc::clone(position), out)
     }
 
     fn snapshot_shape(
@@ -126,21 +111,20 @@ impl Delivery {
         let version = (table.table, table.version);
         self.shape(version, layouts, (&place, index), || Arc::clone(position), out)
     }
+}
 
-    /// Rows of a snapshot have no order (rule P5).
-    fn snapshot_hw(&self, shape: &Shape, table: &SnapshotTable<'_>, index: u64) -> Hw {
-        Hw {
-            generation: self.output.generation,
-            lane: None,
-            position: place(table.point),
-            index,
-            part: 0,
-            commit_time_us: Some(table.time_us),
-            table_version: Some(shape.version),
-            xid: None,
-            count: None,
-            repeats_from_us: None,
-        }
+impl<'a> SnapshotTable<'a> {
+    fn change(
+        &self,
+        (shape, op): (&'a Shape, Op<'a, RowImage<'a>>),
+        (position, index): (&'a str, u64),
+        mark: SnapshotMark,
+        row_id: Option<&'a str>,
+    ) -> Change<'a, RowImage<'a>, Source<'a>> {
+        let (time_us, snapshot, pdb) = (self.time_us, Some(mark), self.table.pdb.as_deref());
+        let origin = Origin { position, index, time_us, snapshot, ..Origin::default() };
+        let source = Source { scn: self.point, address: None, transaction: None, row_id, pdb };
+        Change { op, table: &shape.schema, row_id, origin, source, now_us: time_us }
     }
 }
 
@@ -154,8 +138,8 @@ fn as_in_redo<'a>(
     let (mut after, mut lobs) = (Columns::new(), Vec::new());
     let last = RedoPoint { thread: RedoThread(0), scn, address: None };
     for (nth, (column, value)) in columns.iter().zip(values).enumerate() {
-        let shaped = shape.place(&column.name, nth).and_then(|place| shape.columns.get(place));
-        match shaped.map_or(Form::Unread, |shaped| shaped.form) {
+        let shaped = shape.place(&column.name, nth).and_then(|place| shape.forms.get(place));
+        match shaped.copied().unwrap_or(Form::Unread) {
             form if form.is_large() => {
                 lobs.push(LobColumn { column: column.name.clone(), value: value.into(), last });
             }

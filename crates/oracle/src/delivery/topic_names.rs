@@ -1,18 +1,14 @@
 //! Which topic a record goes to: the trail, or the topic of its table, named by a template; and the topics
 //! of the engine's own records.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::route::{TopicRegistry, TopicRule};
 use highwater_connector::{Keeps, SideTopic, Writers, schema_topic};
 
 use super::template::Template;
 use crate::{Code, OracleError, TableName};
-
-/// Longest name that Kafka takes for a topic.
-const LONGEST: usize = 249;
 
 /// Where the records of tables go.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -70,19 +66,6 @@ impl OwnTopics {
             SideTopic { writers: Writers::Anybody, ..topic(&self.signals, days(7)) },
         ]
     }
-
-    fn all(&self) -> [&Arc<str>; 6] {
-        let Self { ops, heartbeat, dead_letters, journal, signals, schema } = self;
-        [ops, heartbeat, dead_letters, journal, signals, schema]
-    }
-}
-
-/// A table that has a topic.
-#[derive(Clone, Debug)]
-struct Owner {
-    table: Arc<TableName>,
-    /// What the template gave, before characters were replaced.
-    written: String,
 }
 
 /// Names the topics of one connector.
@@ -90,14 +73,15 @@ struct Owner {
 pub struct TopicNames {
     tables: TableTopics,
     own: OwnTopics,
-    /// Whose topic each is.
-    owners: HashMap<Arc<str>, Vec<Owner>>,
+    registry: TopicRegistry,
 }
 
 impl TopicNames {
     /// Names of a connector with these topics.
     pub fn new(tables: TableTopics, own: OwnTopics) -> Self {
-        Self { tables, own, owners: HashMap::new() }
+        let OwnTopics { ops, heartbeat, dead_letters, journal, signals, schema } = own.clone();
+        let reserved = vec![ops, heartbeat, dead_letters, journal, signals, schema];
+        Self { tables, own, registry: TopicRegistry::new(TopicRule::Template, reserved) }
     }
 
     /// Topics of the engine's own records.
@@ -120,66 +104,17 @@ impl TopicNames {
             TableTopics::Trail(trail) => return Ok(Arc::clone(trail)),
             TableTopics::PerTable(template) => template,
         };
-        let written = template.fill(table);
-        let topic: Arc<str> = Arc::from(sanitized(&written));
-        if topic.is_empty() || topic.len() > LONGEST || [".", ".."].contains(&&*topic) {
-            return Err(refused(format!(
-                "the topic of {table} would be {topic:?}, and Kafka takes names of 1 to {LONGEST} bytes"
-            )));
-        }
-        if self.own.all().contains(&&topic) {
-            let what =
-                format!("the topic of {table} would be {topic}, which is a topic of the engine");
-            return Err(refused(what));
-        }
-        match self.owners.entry(Arc::clone(&topic)) {
-            Entry::Vacant(free) => {
-                free.insert(vec![Owner { table: Arc::clone(table), written }]);
-            }
-            Entry::Occupied(mut taken) => own(taken.get_mut(), table, written)?,
-        }
-        Ok(topic)
+        self.registry.claim(&table.described(), &template.fill(table)).map_err(|error| {
+            let remedy = "set another cdc.topic.template, leave the table out with \
+                          cdc.tables.exclude, or rename it";
+            OracleError::new(Code::NameCollision, error.to_string(), remedy)
+        })
     }
 
     /// Gives up the topic of a table that is captured no more.
     pub fn release(&mut self, table: &TableName) {
-        self.owners.retain(|_, owners| {
-            owners.retain(|owner| *owner.table != *table);
-            !owners.is_empty()
-        });
+        self.registry.release(&table.described());
     }
-}
-
-fn own(
-    owners: &mut Vec<Owner>,
-    table: &Arc<TableName>,
-    written: String,
-) -> Result<(), OracleError> {
-    if let Some(other) = owners.iter().find(|owner| owner.written != written) {
-        return Err(refused(format!(
-            "the topics of {table} ({written}) and of {} ({}) come to one name, as Kafka does not take \
-             all of their characters",
-            other.table, other.written
-        )));
-    }
-    if !owners.iter().any(|owner| owner.table == *table) {
-        owners.push(Owner { table: Arc::clone(table), written });
-    }
-    Ok(())
-}
-
-/// What Kafka does not take becomes `_`.
-fn sanitized(name: &str) -> String {
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    name.chars().map(|c| if fits(c) { c } else { '_' }).collect()
-}
-
-fn refused(what: String) -> OracleError {
-    OracleError::new(
-        Code::NameCollision,
-        what,
-        "set another cdc.topic.template, leave the table out with cdc.tables.exclude, or rename it",
-    )
 }
 
 #[cfg(test)]

@@ -18,7 +18,6 @@ pub mod output;
 mod reselecting;
 mod restoring;
 mod side_topics;
-pub(crate) mod signal;
 mod signalling;
 mod snapshotting;
 mod telling;
@@ -136,6 +135,8 @@ pub struct Engine<O> {
     orphans: OrphanWatch,
     journal: Journal,
     snapshots: snapshotting::Snapshots,
+    /// The dictionary shows a DDL on this table that the redo must contain before this SCN.
+    awaited_ddl: Option<(Arc<TableName>, Scn)>,
     progress: Progress,
     /// What was stored last, as far as it is known.
     stored: Position,
@@ -220,7 +221,7 @@ impl<O: Outlet> Engine<O> {
             spilled_bytes: self.buffer.spilled_bytes(),
             is_lost: self.lost.is_some(),
             has_tables: !self.miner.objects().is_empty(),
-            snapshot: self.snapshots.delivered.explain(),
+            snapshot: self.snapshots.progress.explain(),
         }
     }
 
@@ -229,7 +230,7 @@ impl<O: Outlet> Engine<O> {
             return Ok(Step::Idle);
         }
         self.lagging.clear();
-        self.miner.limit(self.snapshots.limit());
+        self.miner.limit(self.snapshots.barrier().unwrap_or(Scn::MAX));
         let step = self.miner.step(&mut *self.session, &mut open_keys(&self.buffer, &self.lobs))?;
         let Step::Lagging { tables, .. } = step else { return Ok(step) };
         self.say_replay(&tables);
@@ -244,6 +245,8 @@ impl<O: Outlet> Engine<O> {
             self.flush_if_full()?;
         }
         self.miner.applied(step);
+        let (mined_to, open_transactions) = (self.miner.cursor().scn.0, self.buffer.len());
+        tracing::debug!(mined_to, open_transactions, "applied a step of redo");
         Ok(())
     }
 
@@ -267,6 +270,7 @@ impl<O: Outlet> Engine<O> {
         }
         let lost = *self.lost.get_or_insert_with(Instant::now);
         let pause = self.backoff.next(lost.elapsed(), jitter(lost), error)?;
+        tracing::warn!(ora = error.ora, ?pause, "the database cannot be reached; reconnecting");
         self.flush()?;
         self.outlet.wait(pause)?;
         match self.miner.reconnect(&mut *self.session) {

@@ -79,7 +79,8 @@ impl<O: Outlet> Engine<O> {
             withholding: Withholding::new(settings.columns.clone(), settings.output.quoting),
             orphans: OrphanWatch::new(settings.orphans, Instant::now()),
             journal,
-            snapshots: Snapshots::new(snapshot, &settings.snapshot),
+            snapshots: Snapshots::new(settings.snapshot.clone(), snapshot.0),
+            awaited_ddl: None,
             progress,
             stored: position,
             delivery: Delivery::new(settings.output.clone(), &start.tables),
@@ -136,7 +137,7 @@ fn begin(
         base.signal_offset = start.last_signal;
         base.snapshot = (settings.snapshot.mode != SnapshotMode::OnSignal).then(|| {
             let mut snapshot = Snapshot::default();
-            snapshot.begin(None, None);
+            snapshot.0.begin(None, None);
             snapshot.write()
         });
         return Ok(position);

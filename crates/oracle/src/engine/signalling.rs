@@ -2,8 +2,9 @@
 
 use std::ops::ControlFlow;
 
+use highwater_cdc::snapshot::{Refusal, Request, Signal};
+
 use super::output::Outlet;
-use super::signal::{Refusal, Request, Signal};
 use super::{Engine, Stopped};
 use crate::delivery::{OpsEvent, OpsKind};
 use crate::snapshot::SnapshotMode;
@@ -36,7 +37,8 @@ impl<O: Outlet> Engine<O> {
             Err(refusal) => Err(refusal),
         };
         self.progress.set_signal_offset(rule!("signal.once", Some(offset) => None));
-        let (outcome, message) = outcome.map_or_else(Refusal::told, |done| ("ok", done));
+        let (outcome, message) =
+            outcome.map_or_else(Refusal::outcome_and_message, |done| ("ok", done));
         let details = vec![
             ("id", id),
             ("signal", kind),
@@ -56,12 +58,12 @@ impl<O: Outlet> Engine<O> {
             Request::Snapshot { tables, predicate } => return self.ask_for(&tables, predicate),
             Request::RefreshTables => self.refresh_tables()?,
             Request::LogState => self.state(),
-            _ if !self.snapshots.delivered.is_running() => {
+            _ if !self.snapshots.progress.is_running() => {
                 return Ok(Err(Refusal::Rejected("no snapshot runs".to_owned())));
             }
             Request::Pause | Request::Resume => {
-                self.change_snapshot(|snapshot| snapshot.set_paused(request == Request::Pause));
-                self.snapshots.delivered.explain().unwrap_or_default()
+                self.change_snapshot(|it| it.progress.set_paused(request == Request::Pause));
+                self.snapshots.progress.explain().unwrap_or_default()
             }
             Request::Stop => {
                 self.end_snapshot("stopped");
@@ -78,7 +80,7 @@ impl<O: Outlet> Engine<O> {
             Err(refusal) => return Ok(Err(refusal)),
         };
         let names: Vec<String> = tables.iter().map(TableName::to_string).collect();
-        let is_running = self.snapshots.delivered.is_running();
+        let is_running = self.snapshots.progress.is_running();
         let when = if is_running { "follows the one that runs" } else { "begins" };
         let done = format!("A snapshot of {} {when}.", names.join(", "));
         let Some(predicate) = predicate else {
@@ -93,7 +95,7 @@ impl<O: Outlet> Engine<O> {
                 return Ok(Err(Refusal::Invalid(format!("data.predicate, on {table}: {fault}"))));
             }
         }
-        self.change_snapshot(|snapshot| snapshot.begin(Some(names), Some(predicate)));
+        self.change_snapshot(|it| it.progress.begin(Some(names), Some(predicate)));
         Ok(Ok(done))
     }
 

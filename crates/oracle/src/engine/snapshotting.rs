@@ -1,70 +1,44 @@
 //! Which chunk of a snapshot is read next, and what is done where it cannot be.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+
+use highwater_cdc::snapshot::{Pending, Progress, Retry, SnapshotEngine, SnapshotMode};
 
 use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, OnDecodeError};
 use crate::schema::LayoutVersion;
-use crate::snapshot::{Chunk, Pending, Snapshot, SnapshotMode, SnapshotSettings, order_of};
 use crate::transaction::lob::assembler::LobMode;
 use crate::{
     Code, ColumnLayout, ErrorClass, OracleError, Scn, SessionError, TableLayout, TableName,
-    TableRead, TableRows,
+    TableRead, TableRow, TableRows,
 };
-
-/// A chunk is not halved below so many rows.
-const FEWEST_ROWS: usize = 1_000;
 
 /// A table cannot be read as of an SCN for three seconds behind a DDL on it (ORA-01466).
 const BEHIND_DDL: Duration = Duration::from_millis(3_500);
 
-/// What the engine keeps of snapshots.
+/// What is needed to deliver a chunk's rows.
 #[derive(Debug)]
-pub(super) struct Snapshots {
-    /// As far as it was delivered.
-    pub(super) delivered: Snapshot,
-    /// Read, and waiting until the stream has come to their SCN.
-    pub(super) held: VecDeque<Chunk>,
-    /// Rows of a chunk of the table that is being read.
-    rows: usize,
-    /// In a row, of one chunk.
-    failures: u32,
-    /// The dictionary is ahead of the stream by a DDL on this table below this SCN.
-    awaited: Option<(Arc<TableName>, Scn)>,
+pub(super) struct ChunkLayout {
+    pub(super) table: Arc<TableName>,
+    pub(super) version: u32,
+    /// The columns that were read.
+    pub(super) columns: Vec<ColumnLayout>,
 }
 
-impl Snapshots {
-    pub(super) const fn new(delivered: Snapshot, settings: &SnapshotSettings) -> Self {
-        let rows = settings.chunk_rows;
-        Self { delivered, held: VecDeque::new(), rows, failures: 0, awaited: None }
-    }
-
-    /// First SCN that no step may read before a chunk is delivered.
-    pub(super) fn limit(&self) -> Scn {
-        rule!("snapshot.limit", self.held.front() => None::<&Chunk>).map_or(Scn::MAX, |it| it.until)
-    }
-
-    /// As far as it was read.
-    fn ahead(&self) -> Snapshot {
-        let mut ahead = self.delivered.clone();
-        self.held.iter().for_each(|chunk| chunk.pass(&mut ahead));
-        ahead
-    }
-}
+pub(super) type Chunk = highwater_cdc::snapshot::Chunk<Scn, ChunkLayout, TableRow>;
+pub(super) type Snapshots = SnapshotEngine<Scn, ChunkLayout, TableRow>;
 
 impl<O: Outlet> Engine<O> {
     /// Reads chunks, if any are wanted: one, or those of several tables that are small.
     pub(super) fn read_chunks(&mut self) -> Result<(), Stopped> {
         self.begin_pending();
-        if !self.wants_chunks() || self.lost.is_some() {
+        if !self.snapshots.is_active() || self.lost.is_some() {
             return Ok(());
         }
         let until = self.ask(|session| session.current_scn())?;
-        while self.snapshots.held.len() < self.settings.snapshot.held_chunks {
-            let ahead = self.snapshots.ahead();
+        while let Some(ahead) = self.snapshots.read_ahead() {
             let Some(version) = self.next_table(&ahead) else { break };
             if !self.read_chunk(&version, &ahead, until)? {
                 break;
@@ -73,23 +47,15 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    fn wants_chunks(&self) -> bool {
-        self.snapshots.delivered.is_running() && !self.snapshots.delivered.is_paused()
-    }
-
     /// Returns true while a snapshot makes progress: it is not paused, failing or waiting for a DDL.
     pub(super) fn is_reading_chunks(&self) -> bool {
-        self.wants_chunks() && self.snapshots.failures == 0 && self.snapshots.awaited.is_none()
+        self.snapshots.is_active() && !self.snapshots.is_failing() && self.awaited_ddl.is_none()
     }
 
     /// The table whose rows a snapshot wants next.
-    pub(super) fn next_table(&self, snapshot: &Snapshot) -> Option<Arc<LayoutVersion>> {
-        let first = &self.settings.snapshot.first_tables;
-        let rank = |version: &&Arc<LayoutVersion>| {
-            let name = version.table.to_string();
-            first.iter().position(|it| it.eq_ignore_ascii_case(&name)).unwrap_or(first.len())
-        };
-        self.captured().filter(|it| snapshot.wants(&it.table.to_string())).min_by_key(rank).cloned()
+    pub(super) fn next_table(&self, snapshot: &Progress) -> Option<Arc<LayoutVersion>> {
+        let tables = self.captured().map(|version| (version.table.to_string(), version));
+        self.snapshots.next_table(snapshot, tables).cloned()
     }
 
     /// The tables that are captured where the stream stands, by name.
@@ -101,7 +67,7 @@ impl<O: Outlet> Engine<O> {
     fn read_chunk(
         &mut self,
         version: &LayoutVersion,
-        ahead: &Snapshot,
+        ahead: &Progress,
         until: Scn,
     ) -> Result<bool, Stopped> {
         let table = &version.table;
@@ -127,11 +93,8 @@ impl<O: Outlet> Engine<O> {
         match self.fetch(version, (&layout, columns), ahead, until) {
             Ok(chunk) => {
                 let is_last = chunk.is_last;
-                (self.snapshots.failures, self.snapshots.awaited) = (0, None);
-                if is_last {
-                    self.snapshots.rows = self.settings.snapshot.chunk_rows;
-                }
-                self.snapshots.held.push_back(chunk);
+                self.awaited_ddl = None;
+                self.snapshots.hold(chunk);
                 Ok(is_last)
             }
             Err(error) => self.failed(table, &error).map(|()| false),
@@ -152,19 +115,21 @@ impl<O: Outlet> Engine<O> {
         &mut self,
         version: &LayoutVersion,
         (layout, columns): (&TableLayout, Vec<ColumnLayout>),
-        ahead: &Snapshot,
+        ahead: &Progress,
         until: Scn,
     ) -> Result<Chunk, SessionError> {
-        let (table, name) = (&version.table, version.table.to_string());
+        let table = &version.table;
         // A frontier stands in offsets, where no value of a column that is left out may.
         let mut order = order_of(layout);
         if order.iter().any(|column| !columns.contains(column)) {
             order.clear();
         }
-        let names: Vec<String> = order.iter().map(|column| column.name.clone()).collect();
-        let begun = ahead.frontier(&name, &names);
-        let frontier = begun.unwrap_or_default();
-        let condition = self.settings.snapshot.condition(&name, ahead.condition());
+        let names = (table.to_string(), order.iter().map(|column| column.name.clone()).collect());
+        let (version, shared) = (version.number, Arc::new(table.clone()));
+        let context = ChunkLayout { table: shared, version, columns: columns.clone() };
+        let mut chunk = self.snapshots.plan(ahead, names, until, context);
+        let (frontier, condition) =
+            (&chunk.after.clone().unwrap_or_default(), chunk.condition.clone());
         let read = TableRead {
             table,
             as_of: until.previous(),
@@ -172,52 +137,36 @@ impl<O: Outlet> Engine<O> {
             large_max_bytes: self.settings.lobs.max_bytes,
             rows: TableRows::Behind { order: &order, frontier, condition: condition.as_deref() },
         };
-        let mut chunk = Chunk {
-            table: Arc::new(table.clone()),
-            version: version.number,
-            until,
-            columns: columns.clone(),
-            order: names,
-            is_first: begun.is_none(),
-            is_last: true,
-            rows: Vec::new(),
-            bytes: 0,
-        };
-        let most = self.snapshots.rows;
-        self.session.table_rows(&read, &mut |row| chunk.take(row, most))?;
+        self.session.table_rows(&read, &mut |mut row| {
+            let (bytes, frontier) = (row.bytes(), std::mem::take(&mut row.frontier));
+            chunk.push(row, frontier, bytes)
+        })?;
         Ok(chunk)
     }
 
     /// The chunk is read again in a later turn, as of a later SCN.
     fn failed(&mut self, table: &TableName, error: &SessionError) -> Result<(), Stopped> {
-        use ErrorClass::{OutOfMemory, SnapshotTooOld, TableChanged, Timeout, Transient};
-        let snapshots = &mut self.snapshots;
-        let is_too_long = matches!(error.class, SnapshotTooOld | Timeout | OutOfMemory);
-        if is_too_long && snapshots.rows > FEWEST_ROWS {
-            snapshots.rows =
-                rule!("snapshot.halved", (snapshots.rows / 2).max(FEWEST_ROWS) => snapshots.rows);
-            return Ok(());
-        }
-        snapshots.failures += 1;
-        let is_spent = snapshots.failures > self.settings.snapshot.retries;
-        let has_predicate = snapshots.delivered.condition().is_some();
-        match error.class {
+        use ErrorClass::{OutOfMemory, SnapshotTooOld, TableChanged, Timeout, Transient, Unknown};
+        let has_predicate = self.snapshots.progress.condition().is_some();
+        let retry =
+            self.snapshots.fail(matches!(error.class, SnapshotTooOld | Timeout | OutOfMemory));
+        tracing::warn!(%table, class = ?error.class, ?retry, "a snapshot chunk could not be read");
+        match (retry, error.class) {
             // A predicate may fail on some rows only. Whoever may send a signal must not stop the capture by it.
-            ErrorClass::Unknown if is_spent && has_predicate => {
-                snapshots.failures = 0;
+            (Retry::Exhausted(_), Unknown) if has_predicate => {
                 self.skip_table(table, &format!("with the predicate it cannot be read: {error}"));
                 Ok(())
             }
-            _ if is_spent => Err(given_up(table, snapshots.rows, error).into()),
-            TableChanged => Ok(self.outlet.wait(BEHIND_DDL)?),
-            Transient => self.recover(error),
+            (Retry::Exhausted(rows), _) => Err(given_up(table, rows, error).into()),
+            (_, TableChanged) => Ok(self.outlet.wait(BEHIND_DDL)?),
+            (_, Transient) => self.recover(error),
             _ => Ok(()),
         }
     }
 
     /// The dictionary has a table otherwise than the stream knows it: whether the DDL may still come.
     fn awaits_ddl(&mut self, table: &TableName, until: Scn) -> bool {
-        let awaited = &mut self.snapshots.awaited;
+        let awaited = &mut self.awaited_ddl;
         awaited.take_if(|(other, _)| **other != *table);
         let (_, by) = awaited.get_or_insert_with(|| (Arc::new(table.clone()), until.next()));
         self.settings.snapshot.mode != SnapshotMode::Only && self.miner.cursor().scn <= *by
@@ -225,13 +174,8 @@ impl<O: Outlet> Engine<O> {
 
     /// A DDL on a table was read. One that alters it may have moved its rows.
     pub(super) fn snapshot_ddl(&mut self, table: &TableName, may_move_rows: bool) {
-        self.snapshots.awaited.take_if(|(awaited, _)| **awaited == *table);
-        if rule!("snapshot.moved", may_move_rows => false) && self.snapshots.delivered.is_running()
-        {
-            let held = &mut self.snapshots.held;
-            if held.iter().any(|chunk| *chunk.table == *table && chunk.order.is_empty()) {
-                held.clear();
-            }
+        self.awaited_ddl.take_if(|(awaited, _)| **awaited == *table);
+        if rule!("snapshot.moved", may_move_rows => false) && self.snapshots.progress.is_running() {
             self.change_snapshot(|snapshot| snapshot.forget_row_ids(&table.to_string()));
         }
     }
@@ -242,11 +186,8 @@ impl<O: Outlet> Engine<O> {
             return;
         }
         let (from, to) = (from.to_string(), to.to_string());
-        if self.snapshots.delivered.is_running() {
-            self.snapshots.held.clear();
-            self.change_snapshot(
-                |snapshot| rule!("snapshot.renamed", snapshot.rename(&from, &to) => ()),
-            );
+        if self.snapshots.progress.is_running() {
+            self.change_snapshot(|snapshots| snapshots.rename(&from, &to));
         }
         if self.pending().0.contains(&from) {
             self.add_pending([to]);
@@ -270,9 +211,9 @@ impl<O: Outlet> Engine<O> {
     }
 
     /// Positions from here on have the change.
-    pub(super) fn change_snapshot(&mut self, change: impl FnOnce(&mut Snapshot)) {
-        change(&mut self.snapshots.delivered);
-        self.progress.set_snapshot(Some(self.snapshots.delivered.write()));
+    pub(super) fn change_snapshot(&mut self, change: impl FnOnce(&mut Snapshots)) {
+        change(&mut self.snapshots);
+        self.progress.set_snapshot(Some(self.snapshots.progress.write()));
     }
 
     /// Lets tables wait for a snapshot of their own.
@@ -288,11 +229,23 @@ impl<O: Outlet> Engine<O> {
 
     pub(super) fn begin_pending(&mut self) {
         let Pending(tables) = self.pending();
-        if !tables.is_empty() && !self.snapshots.delivered.is_running() {
+        if !tables.is_empty() && !self.snapshots.progress.is_running() {
             self.progress.set_snapshot_pending(None);
-            self.change_snapshot(|it| it.begin(Some(tables.into_iter().collect()), None));
+            self.change_snapshot(|it| it.progress.begin(Some(tables.into_iter().collect()), None));
         }
     }
+}
+
+/// Returns the columns that order a table's chunks; none for ROWID order. A configured record key
+/// need not be unique, so using it could skip rows that share the frontier's key.
+fn order_of(layout: &TableLayout) -> Vec<ColumnLayout> {
+    let unique = layout.unique_indexes.iter().map(|index| &index.columns);
+    let column = |name: &String| {
+        let column = layout.columns.iter().find(|column| column.name == *name)?;
+        (!column.is_nullable && column.column_type().can_be_compared()).then(|| column.clone())
+    };
+    let keys = [&layout.primary_key].into_iter().chain(unique).filter(|key| !key.is_empty());
+    keys.filter_map(|key| key.iter().map(column).collect()).next().unwrap_or_default()
 }
 
 fn unexplained(table: &TableName) -> OracleError {

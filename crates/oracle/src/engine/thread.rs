@@ -54,7 +54,10 @@ impl EngineThread {
         let topics = SideTopics::new(store, Arc::clone(&settings));
         let starting = Starting { settings, sessions, start, topics, opening, gone, said };
         let name = format!("oracle-{}", starting.settings.records.prefix);
-        let work = thread::Builder::new().name(name).spawn(move || starting.run(queue))?;
+        // The task's span names the connector in every log line.
+        let span = tracing::Span::current();
+        let run = move || span.in_scope(|| starting.run(queue));
+        let work = thread::Builder::new().name(name).spawn(run)?;
         let received = VecDeque::new();
         Ok(Self { items, received, progress, stored, opened, go: Some(go), is_stopped, work })
     }

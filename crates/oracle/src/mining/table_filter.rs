@@ -1,34 +1,14 @@
 //! Which tables and columns are captured, by patterns.
 
-use regex::{Regex, RegexBuilder};
+use highwater_cdc::filter::{NameFilter, Patterns};
 
 use crate::TableName;
-
-/// Regular expressions, any of which may match a whole name.
-#[derive(Clone, Debug, Default)]
-struct Patterns(Vec<Regex>);
-
-impl Patterns {
-    fn new(patterns: &[String], is_case_sensitive: bool) -> Result<Self, regex::Error> {
-        let compile = |pattern: &String| {
-            RegexBuilder::new(&format!(r"\A(?:{pattern})\z"))
-                .case_insensitive(!is_case_sensitive)
-                .build()
-        };
-        patterns.iter().map(compile).collect::<Result<_, _>>().map(Self)
-    }
-
-    fn matches(&self, name: &str) -> bool {
-        self.0.iter().any(|pattern| pattern.is_match(name))
-    }
-}
 
 /// Which tables are captured. A pattern is a regular expression that has to match the whole of
 /// `PDB.OWNER.TABLE`, or of `OWNER.TABLE` in a database without containers.
 #[derive(Clone, Debug, Default)]
 pub struct TableFilter {
-    include: Patterns,
-    exclude: Patterns,
+    names: NameFilter,
     pdbs: Vec<String>,
 }
 
@@ -42,11 +22,7 @@ impl TableFilter {
         exclude: &[String],
         is_case_sensitive: bool,
     ) -> Result<Self, regex::Error> {
-        Ok(Self {
-            include: Patterns::new(include, is_case_sensitive)?,
-            exclude: Patterns::new(exclude, is_case_sensitive)?,
-            pdbs: Vec::new(),
-        })
+        Ok(Self { names: NameFilter::new(include, exclude, is_case_sensitive)?, pdbs: Vec::new() })
     }
 
     /// Of pluggable databases these alone (`cdc.database.pdbs`); all where none is named.
@@ -63,8 +39,8 @@ impl TableFilter {
         let is_within = self.pdbs.is_empty() || table.pdb.as_ref().is_none_or(is_named);
         is_within
             && !is_in_recycle_bin
-            && self.include.matches(&name)
-            && !self.exclude.matches(&name)
+            && !self.names.include.is_empty()
+            && self.names.accepts(&name)
     }
 }
 
@@ -86,7 +62,7 @@ impl ColumnFilter {
 
     /// Whether it leaves out nothing.
     pub const fn is_empty(&self) -> bool {
-        self.exclude.0.is_empty()
+        self.exclude.is_empty()
     }
 
     /// Whether a column is left out.

@@ -128,7 +128,7 @@ impl Resnapshot {
         if let (Some(block), true) = (&mut base.snapshot, tables == found.captured) {
             // One of all tables takes the place of one that runs.
             let mut running = Snapshot::read(Some(block))?;
-            running.end();
+            running.0.end();
             *block = running.write();
         }
         // The offset that passes the gap owes the tables itself: a signal may be refused, or expire.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cdc::snapshot::check_condition;
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
 
 use super::{DatabaseSettings, Target, size};
 use crate::BuildSettings;
-use crate::snapshot::{SnapshotMode, SnapshotSettings, check_condition};
+use crate::snapshot::{SnapshotMode, SnapshotSettings};
 
 const OVERRIDE: &str = "cdc.snapshot.select.override.";
 

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::route::plain_record;
 use highwater_connector::{Position, SourceRecord};
 
-use super::record::{Object, own_record};
+use super::record::Object;
 use crate::delivery::error::verb;
 use crate::delivery::output::Delivery;
 use crate::schema::Layouts;
@@ -147,6 +148,6 @@ impl Delivery {
             value = value.text(name, text);
         }
         let key = Object::default().text("server", self.server()).text("xid", &xid).close();
-        own_record(&self.own_topics().dead_letters, key, value.close(), position)
+        plain_record(&self.own_topics().dead_letters, key, value.close(), position)
     }
 }

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::route::plain_record;
 use highwater_connector::{Position, SourceRecord};
 
-use super::record::{Object, own_record, server_key};
+use super::record::{Object, server_key};
 use crate::Scn;
 use crate::delivery::output::Delivery;
 
@@ -50,6 +51,6 @@ impl Delivery {
                 },
             );
         let key = server_key(self.server());
-        own_record(&self.own_topics().heartbeat, key, value.close(), position)
+        plain_record(&self.own_topics().heartbeat, key, value.close(), position)
     }
 }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_cdc::route::plain_record;
 use highwater_connector::{Position, SourceRecord};
 
-use super::record::{Object, own_record, server_key};
+use super::record::{Object, cut, server_key};
 use crate::delivery::output::Delivery;
 use crate::{Change, Committed, OracleError, Scn};
 
@@ -107,6 +108,28 @@ impl OpsEvent {
         (server_key(server), value.close())
     }
 
+    /// Writes the event to the server's log. SQL and error texts stay in the ops topic, because they
+    /// can quote values or parts of the configuration.
+    fn log(&self, server: &str) {
+        use OpsKind as K;
+        let details =
+            self.details.iter().filter(|(name, _)| !["sql", "message", "action"].contains(name));
+        let details: Vec<_> =
+            details.map(|(name, text)| format!(" {name}={:?}", cut(text))).collect();
+        let (kind, details) = (self.kind.text(), details.concat());
+        let is_skipped = self.details.iter().any(|(name, _)| *name == "skipped");
+        match self.kind {
+            K::SnapshotChunkDone | K::DdlSeen => tracing::debug!(server, "{kind}:{details}"),
+            K::Stop
+            | K::UnsupportedRow
+            | K::DecodeErrorDlq
+            | K::TransactionDiscarded
+            | K::TransactionOrphanReleased => tracing::warn!(server, "{kind}:{details}"),
+            _ if is_skipped => tracing::warn!(server, "{kind}:{details}"),
+            _ => tracing::info!(server, "{kind}:{details}"),
+        }
+    }
+
     /// The task stops.
     pub fn stop(error: &OracleError) -> Self {
         let details = vec![
@@ -150,7 +173,8 @@ impl Delivery {
         position: Arc<dyn Position>,
         now_ms: i64,
     ) -> SourceRecord {
+        event.log(self.server());
         let (key, value) = event.encode(self.server(), resume, now_ms);
-        own_record(&self.own_topics().ops, key, value, position)
+        plain_record(&self.own_topics().ops, key, value, position)
     }
 }

@@ -1,34 +1,10 @@
 //! The engine's own records: JSON without schema, on topics of one partition, outside of transactions.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use highwater_connector::{ColumnStates, Json, Position, RecordKind, SourceRecord};
+use highwater_connector::Json;
 
 /// Longest text in such a record, in characters.
 pub(crate) const LONGEST_TEXT: usize = 2_000;
-
-/// A record of the engine.
-pub(crate) fn own_record(
-    topic: &Arc<str>,
-    key: Bytes,
-    value: Bytes,
-    position: Arc<dyn Position>,
-) -> SourceRecord {
-    SourceRecord {
-        kind: RecordKind::Event,
-        topic: Arc::clone(topic),
-        partition: Some(0),
-        key: Some(key),
-        value: Some(value),
-        other_key: None,
-        headers: Vec::new(),
-        hw: None,
-        states: ColumnStates::default(),
-        position,
-        boundary: true,
-    }
-}
 
 /// Writes the members of a JSON object, leaving out those that have no value.
 #[derive(Debug, Default)]
@@ -78,7 +54,7 @@ impl Object {
     }
 }
 
-fn cut(text: &str) -> &str {
+pub(super) fn cut(text: &str) -> &str {
     text.char_indices().nth(LONGEST_TEXT).map_or(text, |(end, _)| text.get(..end).unwrap_or(text))
 }
 

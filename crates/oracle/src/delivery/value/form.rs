@@ -1,9 +1,10 @@
 //! What the values of a column become: the source's text, or a JSON number where the type is one of whole
 //! or floating-point numbers.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use highwater_connector::Json;
+use std::borrow::Cow;
+
+use highwater_cdc::schema::LogicalType;
+use highwater_cdc::{Cell, Scratch};
 
 use super::number;
 use super::temporal::{self, DATE_MASK, TIMESTAMP_MASK, TIMESTAMP_TZ_MASK};
@@ -97,126 +98,88 @@ impl Form {
         matches!(self, Self::Clob | Self::Blob | Self::Xml)
     }
 
-    /// Writes a value.
+    /// Returns the column's type in the change model.
+    pub(crate) const fn logical_type(self) -> LogicalType {
+        match self {
+            Self::Integer => LogicalType::Int64,
+            Self::Decimal => LogicalType::VariableDecimal,
+            Self::Float => LogicalType::Float64,
+            Self::Date => LogicalType::Timestamp { precision: 0 },
+            Self::Timestamp => LogicalType::Timestamp { precision: 9 },
+            Self::ZonedTimestamp | Self::LocalTimestamp => {
+                LogicalType::ZonedTimestamp { precision: 9 }
+            }
+            Self::Raw | Self::Blob => LogicalType::Binary,
+            Self::Text | Self::Clob => LogicalType::Text,
+            Self::Xml => LogicalType::Xml,
+            Self::YearToMonth | Self::DayToSecond | Self::Unread => LogicalType::Other,
+        }
+    }
+
+    /// Returns a literal's value, in the one spelling that each value has.
     ///
     /// # Errors
-    /// When the literal is none of this type.
-    pub(crate) fn write(self, json: &mut Json, literal: &Literal<'_>) -> Result<(), Misfit> {
-        let written = match (self, literal) {
+    /// When the literal is not a value of this type.
+    #[inline]
+    pub(crate) fn cell<'a>(
+        self,
+        mut literal: &'a Literal<'_>,
+        scratch: &'a mut Scratch,
+    ) -> Result<Cell<'a>, Misfit> {
+        use Literal as L;
+        while let L::Json(value) = literal {
+            literal = value;
+        }
+        let out = &mut scratch.text;
+        // Some releases give a mask, which must then be the session's.
+        let is =
+            |mask: &Option<Cow<'_, str>>, expected| mask.as_deref().is_none_or(|it| it == expected);
+        let text = match (self, literal) {
             (Self::Unread, _) => return Err(Misfit::Unread),
-            (_, Literal::Null) => null(json),
-            (_, Literal::Json(value)) => return self.write(json, value),
-            (Self::Text, Literal::Text(text) | Literal::National(text)) => string(json, text),
-            (Self::Integer, Literal::Text(text)) => integer(json, text),
-            (Self::Decimal, Literal::Text(text)) => decimal(json, text),
-            (Self::Float, Literal::Text(text)) => number::float(json, text),
-            (Self::Raw | Self::Blob, Literal::Raw(hex)) => bytes(json, hex),
-            (Self::Blob, Literal::EmptyBlob) | (Self::Clob, Literal::EmptyClob) => string(json, ""),
-            (Self::Clob, Literal::Text(text) | Literal::National(text)) => string(json, text),
-            _ => return self.write_moment(json, literal),
-        };
-        written.ok_or(Misfit::Text)
-    }
-
-    fn write_moment(self, json: &mut Json, literal: &Literal<'_>) -> Result<(), Misfit> {
-        let written = match (self, literal) {
-            (Self::Date, Literal::Date { mask, .. }) if mask != DATE_MASK => {
+            (_, L::Null) => return Ok(Cell::Null),
+            (Self::Text | Self::Clob, L::Text(text) | L::National(text)) => Some(&**text),
+            (Self::Integer, L::Text(text)) => number::integer(text).map(|it| kept(it, out)),
+            (Self::Decimal, L::Text(text)) => number::decimal(text).map(|it| kept(it, out)),
+            (Self::Float, L::Text(text)) => number::float(text, out),
+            (Self::Raw | Self::Blob, L::Raw(hex)) => {
+                return bytes(hex, &mut scratch.bytes).map(Cell::Bytes).ok_or(Misfit::Text);
+            }
+            (Self::Blob, L::EmptyBlob) => return Ok(Cell::Bytes(&[])),
+            (Self::Clob, L::EmptyClob) => Some(""),
+            (Self::Date, L::Date { mask, .. }) if mask != DATE_MASK => {
                 return Err(Misfit::Mask(mask.chars().take(64).collect()));
             }
-            (Self::Date, Literal::Date { value, .. }) => temporal::date(json, value),
-            (Self::Timestamp, Literal::Timestamp { value, mask }) => {
-                masked(mask.as_deref(), TIMESTAMP_MASK)
-                    .and_then(|()| temporal::timestamp(json, value))
+            (Self::Date, L::Date { value, .. }) => temporal::date(value),
+            (Self::Timestamp, L::Timestamp { value, mask }) => {
+                temporal::timestamp(value).filter(|_| is(mask, TIMESTAMP_MASK))
             }
-            (Self::ZonedTimestamp, Literal::TimestampTz { value, mask }) => {
-                masked(mask.as_deref(), TIMESTAMP_TZ_MASK)
-                    .and_then(|()| temporal::zoned(json, value))
+            (Self::ZonedTimestamp, L::TimestampTz { value, mask }) => {
+                temporal::zoned(value, out).filter(|_| is(mask, TIMESTAMP_TZ_MASK))
             }
-            (Self::LocalTimestamp, Literal::TimestampTz { value, mask }) => {
-                masked(mask.as_deref(), TIMESTAMP_TZ_MASK)
-                    .and_then(|()| temporal::local(json, value))
+            (Self::LocalTimestamp, L::TimestampTz { value, mask }) => {
+                temporal::local(value, out).filter(|_| is(mask, TIMESTAMP_TZ_MASK))
             }
-            (Self::YearToMonth, Literal::YearToMonth(text)) => temporal::year_to_month(json, text),
-            (Self::DayToSecond, Literal::DayToSecond(text)) => temporal::day_to_second(json, text),
+            (Self::YearToMonth, L::YearToMonth(text)) => temporal::year_to_month(text, out),
+            (Self::DayToSecond, L::DayToSecond(text)) => temporal::day_to_second(text, out),
             (_, other) => return Err(Misfit::Kind(kind(other))),
         };
-        written.ok_or(Misfit::Text)
+        text.map(Cell::Text).ok_or(Misfit::Text)
     }
 }
 
-fn null(json: &mut Json) -> Option<()> {
-    json.raw("null");
-    Some(())
-}
-
-fn string(json: &mut Json, text: &str) -> Option<()> {
-    json.string(text);
-    Some(())
-}
-
-fn integer(json: &mut Json, text: &str) -> Option<()> {
-    json.raw(&number::integer(text)?);
-    Some(())
-}
-
-fn decimal(json: &mut Json, text: &str) -> Option<()> {
-    json.plain_string(&[&number::decimal(text)?]);
-    Some(())
-}
-
-fn bytes(json: &mut Json, hex: &str) -> Option<()> {
-    let (pairs, []) = hex.as_bytes().as_chunks::<2>() else { return None };
-    if pairs.len() > SHORT {
-        let bytes: Vec<u8> = pairs.iter().map(byte).collect::<Option<_>>()?;
-        base64(json, &bytes);
-        return Some(());
+fn kept<'a>(text: Cow<'a, str>, out: &'a mut String) -> &'a str {
+    match text {
+        Cow::Borrowed(text) => text,
+        Cow::Owned(text) => {
+            *out = text;
+            out
+        }
     }
-    let mut bytes = [0; SHORT];
-    for (place, pair) in bytes.iter_mut().zip(pairs) {
-        *place = byte(pair)?;
-    }
-    base64(json, bytes.get(..pairs.len())?);
-    Some(())
 }
 
-/// Bytes that are put together without the allocator, in one piece. A multiple of three, which base64
-/// writes without a rest.
-const SHORT: usize = 96;
-
-fn byte([high, low]: &[u8; 2]) -> Option<u8> {
-    let (high, low) = (DIGITS[usize::from(*high)], DIGITS[usize::from(*low)]);
-    (high | low < 16).then_some(high << 4 | low)
-}
-
-/// The values of hexadecimal digits, by their bytes: a table, since which digit comes cannot be foreseen.
-const DIGITS: [u8; 256] = {
-    let mut digits = [u8::MAX; 256];
-    let mut value = 0;
-    while value < 16 {
-        let digit = b"0123456789abcdef"[value as usize];
-        digits[digit as usize] = value;
-        digits[digit.to_ascii_uppercase() as usize] = value;
-        value += 1;
-    }
-    digits
-};
-
-/// Writes bytes.
-pub(crate) fn base64(json: &mut Json, bytes: &[u8]) {
-    json.raw("\"");
-    let mut text = [0; SHORT / 3 * 4];
-    for piece in bytes.chunks(SHORT) {
-        // A piece fits, and what it becomes is ASCII.
-        let written = STANDARD.encode_slice(piece, &mut text).unwrap_or_default();
-        let written = text.get(..written).map(str::from_utf8);
-        json.raw(written.and_then(Result::ok).unwrap_or_default());
-    }
-    json.raw("\"");
-}
-
-/// A mask is given by some releases, and is then the session's.
-fn masked(mask: Option<&str>, expected: &str) -> Option<()> {
-    mask.is_none_or(|mask| mask == expected).then_some(())
+fn bytes<'a>(hex: &str, out: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+    out.resize(hex.len() / 2, 0);
+    base16ct::mixed::decode(hex, out).ok()
 }
 
 /// What a literal is, in words of SQL.
@@ -241,9 +204,11 @@ const fn kind(literal: &Literal<'_>) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use std::borrow::Cow;
+    use highwater_cdc::encode::{Encoder, JsonEncoder};
+    use highwater_cdc::schema::{ColumnSchema, Key, TableSchema};
 
     use super::*;
+    use crate::delivery::source::format;
 
     fn column(type_name: &str, precision: Option<u32>, scale: Option<i32>) -> ColumnLayout {
         ColumnLayout {
@@ -285,9 +250,12 @@ mod tests {
     }
 
     fn written(form: Form, literal: &Literal<'_>) -> Result<String, Misfit> {
-        let mut json = Json::default();
-        form.write(&mut json, literal)?;
-        Ok(String::from_utf8(json.finish().to_vec()).unwrap())
+        let column = vec![ColumnSchema::new("C", form.logical_type(), true)];
+        let table = TableSchema::new(["D", "S", "T"], "t".into(), 1, column, Key::Columns(vec![0]));
+        let mut scratch = Scratch::default();
+        let row = [form.cell(literal, &mut scratch)?];
+        let key = JsonEncoder::new(format("t", None)).key(&table, &row[..], None).unwrap().unwrap();
+        Ok(String::from_utf8(key[r#"{"C":"#.len()..key.len() - 1].to_vec()).unwrap())
     }
 
     fn text(text: &str) -> Literal<'_> {

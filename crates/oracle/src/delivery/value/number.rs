@@ -3,8 +3,6 @@
 
 use std::borrow::Cow;
 
-use highwater_connector::Json;
-
 /// Greatest exponent that is written out; a NUMBER has up to 126.
 const LONGEST_EXPONENT: i32 = 200;
 
@@ -110,24 +108,22 @@ fn plain(written: &Written<'_>, exponent: isize) -> String {
     }
 }
 
-/// Writes a BINARY_FLOAT or BINARY_DOUBLE with the digits that the source gave; what is no number, under
-/// the name that other sources have for it. `None` when the text is neither.
-pub(crate) fn float(json: &mut Json, text: &str) -> Option<()> {
+/// Returns a BINARY_FLOAT or BINARY_DOUBLE as a JSON number with the source's digits, or the usual
+/// name of NaN or an infinity. Returns `None` for any other text.
+pub(crate) fn float<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     if let Some(name) = special(text) {
-        json.string(name);
-        return Some(());
+        return Some(name);
     }
     let written = Written::read(text)?;
     let whole = written.whole.trim_start_matches('0');
-    json.raw(written.sign());
-    json.raw(if whole.is_empty() { "0" } else { whole });
+    out.clear();
+    out.extend([written.sign(), if whole.is_empty() { "0" } else { whole }]);
     for (mark, digits) in [(".", written.fraction), ("E", written.exponent)] {
         if !digits.is_empty() {
-            json.raw(mark);
-            json.raw(digits);
+            out.extend([mark, digits]);
         }
     }
-    Some(())
+    Some(out)
 }
 
 /// No manual says how LogMiner spells these, so every spelling that Oracle's functions take is known.
@@ -204,9 +200,9 @@ mod tests {
     }
 
     fn written(text: &str) -> Option<String> {
-        let mut json = Json::default();
-        float(&mut json, text)?;
-        Some(String::from_utf8(json.finish().to_vec()).unwrap())
+        let mut json = highwater_connector::Json::default();
+        json.number(float(text, &mut String::new())?);
+        Some(json.into_text())
     }
 
     #[test]

@@ -1,8 +1,6 @@
 //! Dates, timestamps and intervals: their text is checked and written in one spelling a value, never
 //! converted. A DATE keeps its wall clock, as it has no zone.
 
-use highwater_connector::Json;
-
 /// `NLS_DATE_FORMAT` of every session. Another one loses the time of day, or the century.
 pub const DATE_MASK: &str = "YYYY-MM-DD HH24:MI:SS";
 /// `NLS_TIMESTAMP_FORMAT` of every session.
@@ -10,54 +8,52 @@ pub const TIMESTAMP_MASK: &str = "YYYY-MM-DD HH24:MI:SS.FF9";
 /// `NLS_TIMESTAMP_TZ_FORMAT` of every session.
 pub const TIMESTAMP_TZ_MASK: &str = "YYYY-MM-DD HH24:MI:SS.FF9 TZH:TZM";
 
-/// Writes a DATE: `2024-05-06 07:08:09`. `None` when the text is none.
-pub(crate) fn date(json: &mut Json, text: &str) -> Option<()> {
-    is_moment(text.as_bytes()).then(|| json.plain_string(&[text]))
+/// Checks a DATE: `2024-05-06 07:08:09`. Like the functions below, returns `None` for other text.
+pub(crate) fn date(text: &str) -> Option<&str> {
+    is_moment(text.as_bytes()).then_some(text)
 }
 
-/// Writes a TIMESTAMP, without zeros at its end: `2024-05-06 07:08:09.5`.
-pub(crate) fn timestamp(json: &mut Json, text: &str) -> Option<()> {
-    let (seconds, fraction) = split(text)?;
-    json.plain_string(&[seconds, fraction]);
-    Some(())
+/// Returns a TIMESTAMP without trailing zeros: `2024-05-06 07:08:09.5`.
+pub(crate) fn timestamp(text: &str) -> Option<&str> {
+    let (seconds, rest) = text.split_at_checked(SECONDS.len())?;
+    let (between, fraction) = fraction(rest)?;
+    let is_timestamp = between.is_empty() && is_moment(seconds.as_bytes());
+    text.get(..seconds.len() + fraction.len()).filter(|_| is_timestamp)
 }
 
-/// Writes a TIMESTAMP WITH TIME ZONE with the offset that is stored: `2024-05-06 07:08:09.5+02:00`.
-pub(crate) fn zoned(json: &mut Json, text: &str) -> Option<()> {
+/// Returns a TIMESTAMP WITH TIME ZONE with its stored offset: `2024-05-06 07:08:09.5+02:00`.
+pub(crate) fn zoned<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     let (local, offset) = text.rsplit_once(' ')?;
-    let is_offset = fits(offset, "+00:00") || fits(offset, "-00:00");
-    is_offset.then_some(())?;
-    let (seconds, fraction) = split(local)?;
-    json.plain_string(&[seconds, fraction, offset]);
-    Some(())
+    (fits(offset, "+00:00") || fits(offset, "-00:00")).then_some(())?;
+    Some(joined(&[timestamp(local)?, offset], out))
 }
 
-/// Writes a TIMESTAMP WITH LOCAL TIME ZONE, which sessions in UTC show in UTC: `2024-05-06 05:08:09+00:00`.
-pub(crate) fn local(json: &mut Json, text: &str) -> Option<()> {
-    let (seconds, fraction) = split(text)?;
-    json.plain_string(&[seconds, fraction, "+00:00"]);
-    Some(())
+/// Returns a TIMESTAMP WITH LOCAL TIME ZONE, which the sessions see in UTC: `2024-05-06 05:08:09+00:00`.
+pub(crate) fn local<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
+    Some(joined(&[timestamp(text)?, "+00:00"], out))
 }
 
-/// Writes an INTERVAL YEAR TO MONTH as SQL does: `-1-11`.
-pub(crate) fn year_to_month(json: &mut Json, text: &str) -> Option<()> {
+/// Returns an INTERVAL YEAR TO MONTH as SQL writes it: `-1-11`.
+pub(crate) fn year_to_month<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     let (sign, unsigned) = signed(text);
     let (years, months) = unsigned.split_once('-')?;
     let is_interval = is_count(years) && fits(months, "00");
-    is_interval.then_some(())?;
-    json.plain_string(&[sign, stripped(years), "-", months]);
-    Some(())
+    is_interval.then(|| joined(&[sign, stripped(years), "-", months], out))
 }
 
-/// Writes an INTERVAL DAY TO SECOND as SQL does: `-2 03:04:05.6`.
-pub(crate) fn day_to_second(json: &mut Json, text: &str) -> Option<()> {
+/// Returns an INTERVAL DAY TO SECOND as SQL writes it: `-2 03:04:05.6`.
+pub(crate) fn day_to_second<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     let (sign, unsigned) = signed(text);
     let (days, clock) = unsigned.split_once(' ')?;
     let (clock, fraction) = fraction(clock)?;
     let is_interval = is_count(days) && fits(clock, "00:00:00");
-    is_interval.then_some(())?;
-    json.plain_string(&[sign, stripped(days), " ", clock, fraction]);
-    Some(())
+    is_interval.then(|| joined(&[sign, stripped(days), " ", clock, fraction], out))
+}
+
+fn joined<'a>(parts: &[&str], out: &'a mut String) -> &'a str {
+    out.clear();
+    out.extend(parts.iter().copied());
+    out
 }
 
 /// Shape of a date with its time of day: a zero stands for any digit.
@@ -76,14 +72,6 @@ const fn fit(byte: u8, wanted: u8) -> bool {
 fn is_moment(text: &[u8]) -> bool {
     let Ok(text) = <&[u8; SECONDS.len()]>::try_from(text) else { return false };
     text.iter().zip(SECONDS).fold(true, |fits, (byte, wanted)| fits & fit(*byte, wanted))
-}
-
-/// A timestamp up to its seconds, and its fraction with its point; that is empty when it is zero.
-fn split(text: &str) -> Option<(&str, &str)> {
-    let (seconds, rest) = text.split_at_checked(SECONDS.len())?;
-    let (between, fraction) = fraction(rest)?;
-    let is_timestamp = between.is_empty() && is_moment(seconds.as_bytes());
-    is_timestamp.then_some((seconds, fraction))
 }
 
 /// What stands before a fraction, and the fraction with its point; empty when it is zero.
@@ -124,12 +112,18 @@ mod tests {
 
     use super::*;
 
-    type Write = fn(&mut Json, &str) -> Option<()>;
+    type Write = for<'a> fn(&'a str, &'a mut String) -> Option<&'a str>;
+
+    fn date<'a>(text: &'a str, _: &'a mut String) -> Option<&'a str> {
+        super::date(text)
+    }
+
+    fn timestamp<'a>(text: &'a str, _: &'a mut String) -> Option<&'a str> {
+        super::timestamp(text)
+    }
 
     fn written(write: Write, text: &str) -> Option<String> {
-        let mut json = Json::default();
-        write(&mut json, text)?;
-        Some(serde_json::from_slice(&json.finish()).unwrap())
+        write(text, &mut String::new()).map(str::to_owned)
     }
 
     #[test]

@@ -1,0 +1,93 @@
+//! Oracle's fields in the envelope's `source`.
+
+use highwater_cdc::encode::Format;
+use highwater_cdc::{FieldWriter, SourceFields};
+use highwater_connector::Type;
+
+use crate::{RedoAddress, RedoPoint, Scn};
+
+const FIELDS: &[(&str, Type)] = &[
+    ("txId", Type::String),
+    ("scn", Type::String),
+    ("commit_scn", Type::String),
+    ("rs_id", Type::String),
+    ("ssn", Type::Int64),
+    ("redo_thread", Type::Int64),
+    ("user_name", Type::String),
+    ("row_id", Type::String),
+    ("pdb", Type::String),
+];
+
+/// Returns the record format of the connector with this topic prefix.
+pub(super) fn format(server: &str, placeholder: Option<String>) -> Format {
+    let server = server.to_owned();
+    Format { connector: "oracle", server, source_fields: FIELDS, placeholder, modes: None }
+}
+
+/// The transaction of a change.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Transaction<'a> {
+    pub(super) xid: &'a str,
+    pub(super) commit: &'a RedoPoint,
+    pub(super) user: Option<&'a str>,
+}
+
+/// Where a change is in the redo. A snapshot row has only an SCN.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source<'a> {
+    pub(super) scn: Scn,
+    pub(super) address: Option<RedoAddress>,
+    pub(super) transaction: Option<Transaction<'a>>,
+    /// The row's ROWID, if it is a real one.
+    pub(super) row_id: Option<&'a str>,
+    pub(super) pdb: Option<&'a str>,
+}
+
+impl SourceFields for Source<'_> {
+    fn write(&self, out: &mut impl FieldWriter) {
+        let (transaction, mut digits) = (self.transaction, itoa::Buffer::new());
+        out.text("txId", transaction.map(|it| it.xid));
+        out.text("scn", Some(digits.format(self.scn.0)));
+        out.text("commit_scn", transaction.map(|it| digits.format(it.commit.scn.0)));
+        match self.address.map(|address| (address, short_rs_id(address))) {
+            Some((_, Some(text))) => out.text("rs_id", str::from_utf8(&text).ok()),
+            address => out.text("rs_id", address.map(|(it, _)| it.rs_id()).as_deref()),
+        }
+        out.integer("ssn", self.address.map(|address| address.ssn.into()));
+        out.integer("redo_thread", transaction.map(|it| it.commit.thread.0.into()));
+        out.text("user_name", transaction.and_then(|it| it.user));
+        out.text("row_id", self.row_id);
+        out.text("pdb", self.pdb);
+    }
+}
+
+/// Formats an address of the usual width as LogMiner does. `format!` would cost as much as the
+/// rest of the row.
+fn short_rs_id(address: RedoAddress) -> Option<[u8; 22]> {
+    let mut digits = *b"0x000000.00000000.0000";
+    let parts = [(2..8, address.sequence), (9..17, address.block), (18..22, address.byte.into())];
+    for (place, mut number) in parts {
+        for digit in digits.get_mut(place)?.iter_mut().rev() {
+            *digit = b"0123456789abcdef"[(number & 15) as usize];
+            number >>= 4;
+        }
+        (number == 0).then_some(())?;
+    }
+    Some(digits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_written_as_it_formats_itself() {
+        let address = |(sequence, block, byte)| RedoAddress { sequence, block, byte, ssn: 0 };
+        for usual in [(0, 0, 0), (7, 8, 16), (0xff_ffff, 0xffff_ffff, 0xffff)].map(address) {
+            assert_eq!(short_rs_id(usual).unwrap(), usual.rs_id().as_bytes());
+        }
+        for wide in [(0x100_0000, 1, 1), (1, 0x1_0000_0000, 1), (1, 1, 0x1_0000)].map(address) {
+            assert_eq!(short_rs_id(wide), None);
+        }
+    }
+}

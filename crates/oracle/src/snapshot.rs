@@ -1,0 +1,54 @@
+//! Snapshot state in Oracle's offset. The engine is [`highwater_cdc::snapshot`].
+
+use highwater_cdc::snapshot::Progress;
+pub use highwater_cdc::snapshot::{Pending, SnapshotMode, SnapshotSettings};
+
+use crate::{Code, OracleError};
+
+/// The progress of a snapshot: the offset's field `snapshot`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct Snapshot(pub(crate) Progress);
+
+impl Snapshot {
+    /// Reads the field, if the offset has it.
+    ///
+    /// # Errors
+    /// CDC-3002 when it has another version or is not valid.
+    pub fn read(block: Option<&str>) -> Result<Self, OracleError> {
+        Progress::read(block).map(Self).map_err(|fault| {
+            OracleError::new(
+                Code::Corruption,
+                format!("the field snapshot of the offset cannot be read: {fault}"),
+                "run the release that wrote it; or take the field out with highwater offsets set \
+                 --remove snapshot, and ask for the tables with highwater oracle resnapshot",
+            )
+        })
+    }
+
+    /// Returns the field as JSON text.
+    pub fn write(&self) -> String {
+        self.0.write()
+    }
+
+    /// Describes a running snapshot in one sentence.
+    pub fn explain(&self) -> Option<String> {
+        self.0.explain()
+    }
+
+    /// Returns true if there is more to read.
+    pub const fn is_running(&self) -> bool {
+        self.0.is_running()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frontier_in_another_order_is_not_used() {
+        let block = r#"{"v":1,"tables":{"A.B":{"by":["ID"],"frontier":["7"]}}}"#;
+        assert_eq!(Snapshot::read(Some(block)).unwrap().0.frontier("A.B", &[]), None);
+        assert_eq!(Snapshot::read(Some(r#"{"v":2}"#)).unwrap_err().code, Code::Corruption);
+    }
+}
