@@ -13,7 +13,7 @@ use highwater_connector::{
 
 use crate::mining::MiningError;
 use crate::position::{Position, check};
-use crate::session::factory::{self, Sessions};
+use crate::session_factory::{self, Sessions};
 use crate::settings::{
     INHERITED_CLASS, Settings, definition, fingerprint, own_topics, problems, routing,
 };
@@ -100,9 +100,9 @@ impl SourceConnector for OracleConnector {
         }
         let (settings, change) = (checked(config)?, change.clone());
         let sessions = Arc::clone(&self.sessions);
-        factory::aside(move || {
+        session_factory::aside(move || {
             let check = |session: &mut dyn Session| check(session, &settings.mining, &change);
-            Ok(factory::ask(&*sessions, &settings, check)?.1)
+            Ok(session_factory::ask(&*sessions, &settings, check)?.1)
         })
         .await
     }
@@ -114,7 +114,7 @@ impl SourceConnector for OracleConnector {
     ) -> Result<Vec<Finding>, ConnectorError> {
         let (settings, stored) = (checked(config)?, offset.map(Position::read).transpose()?);
         let sessions = Arc::clone(&self.sessions);
-        factory::aside(move || {
+        session_factory::aside(move || {
             let found = sessions.examine(&settings, stored.as_ref(), EXAMINATION);
             Ok(found.map_err(|error| OracleError::from(MiningError::from(error)))?)
         })
@@ -142,7 +142,7 @@ impl SourceConnector for OracleConnector {
     ) -> Result<Option<Outcome>, ConnectorError> {
         let (settings, order) = (checked(config)?, order.clone());
         let sessions = Arc::clone(&self.sessions);
-        factory::aside(move || orders::outcome(&*sessions, &settings, &order)).await
+        session_factory::aside(move || orders::outcome(&*sessions, &settings, &order)).await
     }
 
     fn problems(&self, config: &Config) -> Vec<Problem> {

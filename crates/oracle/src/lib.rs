@@ -5,6 +5,16 @@
 //! late, under its old SCN. A step of the log is read whole and then applied; rows wait in a
 //! transaction buffer until their commit is seen; every record carries the position after which a
 //! restart must continue.
+//!
+//! The modules, along the flow of data:
+//!
+//! - [`Session`]: all that the engine asks of a database. `highwater_oracle_driver` implements it.
+//! - [`mining`]: chooses logs and reads one step of redo. [`statement`] parses its SQL.
+//! - [`transaction`]: buffers open transactions. [`schema`] tracks table layouts through DDL.
+//! - [`delivery`]: hands committed changes to `highwater_cdc`, which makes the records.
+//! - [`position`], [`snapshot`]: the stored offset.
+//! - [`engine`] drives these, and `task` runs it on a thread for the worker.
+//! - `orders`, `reports`, [`translation`]: operator actions, and other products' configurations.
 
 #[macro_use(rule)]
 extern crate highwater_cdc;
@@ -22,6 +32,7 @@ pub mod position;
 mod reports;
 pub mod schema;
 mod session;
+mod session_factory;
 pub mod settings;
 pub mod snapshot;
 pub mod statement;
@@ -30,7 +41,6 @@ pub mod transaction;
 pub mod translation;
 
 pub use connector::OracleConnector;
-pub use engine::dictionary_builder::BuildSettings;
 pub use engine::output as outlet;
 pub use error::{Code, OracleError};
 pub use model::address::{AddressError, RedoAddress};
@@ -43,10 +53,11 @@ pub use model::row::{ClientSession, ObjectId, Operation, RedoRow};
 pub use model::scn::Scn;
 pub use model::transaction_key::{TransactionKey, TransactionKeyError, Xid};
 pub use reports::{RedoHour, RedoProfile};
-pub use session::factory::{Sessions, try_first_start};
 pub use session::table_read::{ColumnValue, TableRead, TableRow, TableRows};
 pub use session::{
     ArchiveDestination, Database, Dictionary, ErrorClass, Identity, LogPlace, LogQuery,
     MiningStart, OpenMode, OpenTransaction, RedoLog, Role, RowMark, RowQuery, Session,
     SessionError, TableObject, ThreadState,
 };
+pub use session_factory::{Sessions, try_first_start};
+pub use settings::BuildSettings;

@@ -8,11 +8,11 @@ use highwater_connector::{
 };
 
 use crate::catalog::Catalog;
+use crate::checks::offset_edit;
 use crate::monitor::doctor;
 use crate::monitor::drop_slot;
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debeziums;
-use crate::offset::edit;
 use crate::settings::{Settings, definition, fingerprint, routing};
 use crate::startup::{self, Connections, forms_unstated};
 use crate::task::PostgresTask;
@@ -104,7 +104,7 @@ impl SourceConnector for PostgresConnector {
         }
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
         let slot = catalog.slot(&settings.slot).await?;
-        Ok(edit::judge(&change, &settings.slot, slot.as_ref(), &server))
+        Ok(offset_edit::judge(&change, &settings.slot, slot.as_ref(), &server))
     }
 
     async fn examine(

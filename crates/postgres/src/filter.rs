@@ -40,6 +40,11 @@ impl Filter {
         !system && self.schemas.accepts(schema) && self.tables.accepts(&name.plain())
     }
 
+    /// Returns true if a table is captured by its own name, or as a partition of a captured table.
+    pub(crate) fn captures(&self, name: &TableName, ancestors: &[TableName]) -> bool {
+        self.matches(name) || ancestors.iter().any(|ancestor| self.matches(ancestor))
+    }
+
     /// Whether tables are captured by naming them.
     pub(crate) const fn includes(&self) -> bool {
         !self.tables.include.is_empty()

@@ -9,16 +9,16 @@ use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
 use highwater_cdc::{Cell, Op};
 use highwater_connector::SourceOffset;
 
+use crate::checks::timeline;
 use crate::client::auth::Authentication;
 use crate::client::frame::{Frame, FrameBuffer};
 use crate::client::replication_connection::{server_error, text_row};
 use crate::filter::Filter;
 use crate::offset::StoredOffset;
-use crate::replication::pgoutput::{Decoder, cut_row};
+use crate::pgoutput::{Decoder, cut_row};
 use crate::replication::wal_receiver::{Wal, copy_data, cut};
 use crate::settings::{Settings, definition};
 use crate::snapshot::copy_text;
-use crate::startup::timeline;
 use crate::table_name::TableName;
 
 /// A parser's name, and the function that gives it any bytes.

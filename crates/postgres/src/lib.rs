@@ -10,12 +10,12 @@
 //!
 //! - `settings`, `filter`: the configuration, under Debezium's names.
 //! - `client`, `catalog`: the replication connection, and queries on an ordinary one.
-//! - `startup`: checks the server and the slot, and decides how a task starts.
+//! - `checks`: decides without I/O whether a start is safe. `startup` acts on the decision.
 //! - `snapshot`: reads the tables as of the slot's start.
 //! - `replication`: receives the WAL stream, decodes [`pgoutput`] and counts events.
 //! - `schema`, `output`: tables and rows in the terms of `highwater_cdc`, which makes the records.
-//! - `offset`: the stored position, and edits to it.
-//! - `monitor`: retained WAL, publication changes, the doctor, and dropping a slot.
+//! - `offset`: the stored position.
+//! - `monitor`: periodic checks while streaming, the doctor, and dropping a slot.
 //! - [`PostgresConnector`]: what the worker sees of all this.
 //!
 //! ```
@@ -39,6 +39,7 @@
 //! ```
 
 mod catalog;
+mod checks;
 mod client;
 mod connector;
 mod error;
@@ -49,6 +50,8 @@ mod lsn;
 mod monitor;
 mod offset;
 mod output;
+pub mod pgoutput;
+mod publication;
 mod replication;
 mod schema;
 mod settings;
@@ -61,5 +64,4 @@ pub use client::byte_reader::DecodeError;
 pub use connector::PostgresConnector;
 pub use error::code;
 pub use lsn::{Lsn, LsnError};
-pub use replication::pgoutput;
 pub use table_name::{NameError, TableName};

@@ -53,7 +53,7 @@ impl SourceFields for Source<'_> {
             Some((_, Some(text))) => out.text("rs_id", str::from_utf8(&text).ok()),
             address => out.text("rs_id", address.map(|(it, _)| it.rs_id()).as_deref()),
         }
-        out.integer("ssn", self.address.map(|address| address.ssn.into()));
+        out.integer("ssn", self.address.map(|address| address.ssn));
         out.integer("redo_thread", transaction.map(|it| it.commit.thread.0.into()));
         out.text("user_name", transaction.and_then(|it| it.user));
         out.text("row_id", self.row_id);

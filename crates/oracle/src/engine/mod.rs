@@ -4,25 +4,22 @@
 //! applied, so a failure while reading leaves nothing half done; what is asked of the database while a
 //! step is applied is asked again until it answers.
 
-mod applying;
-mod defining;
-pub(crate) mod dictionary_builder;
-mod emitting;
-mod giving_up;
+mod abandon;
+mod commit;
+mod ddl;
+mod excluded_columns;
 mod heartbeat;
-mod joining;
-mod journaling;
+mod journal_restore;
+mod journal_writer;
+mod lob_reselect;
 mod lob_rows;
-mod opening;
+mod ops_events;
 pub mod output;
-mod reselecting;
-mod restoring;
-mod side_topics;
-mod signalling;
-mod snapshotting;
-mod telling;
-pub(crate) mod thread;
-mod withholding;
+mod rows;
+mod signals;
+mod snapshot_delivery;
+mod snapshot_reader;
+mod startup;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,8 +44,8 @@ use crate::transaction::orphans::{OrphanSettings, OrphanWatch};
 use crate::{OracleError, Scn, TableName, TransactionKey};
 use output::{Closed, Outlet};
 
-pub use opening::EngineStart;
-pub use restoring::JournalTopic;
+pub use journal_restore::JournalTopic;
+pub use startup::EngineStart;
 
 /// How an engine works.
 #[derive(Clone, Debug)]
@@ -131,10 +128,10 @@ pub struct Engine<O> {
     layouts: Layouts,
     buffer: Buffer,
     lobs: LobAssembler,
-    withholding: withholding::Withholding,
+    withholding: excluded_columns::Withholding,
     orphans: OrphanWatch,
     journal: Journal,
-    snapshots: snapshotting::Snapshots,
+    snapshots: snapshot_reader::Snapshots,
     /// The dictionary shows a DDL on this table that the redo must contain before this SCN.
     awaited_ddl: Option<(Arc<TableName>, Scn)>,
     progress: Progress,

@@ -1,3 +1,5 @@
+//! Plain data that the other folders share: SCNs, redo addresses, rows, changes and table layouts.
+
 pub(crate) mod address;
 pub(crate) mod change;
 pub(crate) mod committed;

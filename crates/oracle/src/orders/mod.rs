@@ -8,7 +8,7 @@ mod signal;
 use highwater_connector::{ConnectorError, ErrorKind, Order, Outcome};
 use serde::de::DeserializeOwned;
 
-use crate::session::factory::Sessions;
+use crate::session_factory::Sessions;
 use crate::settings::Settings;
 
 /// The outcome of an order; none where there is no order of its name. Asks the database, and waits for it.

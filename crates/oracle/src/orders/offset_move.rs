@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{has_reason, invalid, refused};
 use crate::delivery::{OpsEvent, OpsKind};
 use crate::position::{self, Position, Released};
-use crate::session::factory::{self, Sessions};
+use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 use crate::{Scn, TransactionKey};
 
@@ -42,7 +42,7 @@ impl OffsetMove {
         has_reason(&self.reason)?;
         let stored = Position::read(offset.ok_or_else(no_offset)?)?;
         let change = self.change(&stored)?;
-        let (_, verdict) = factory::ask(sessions, settings, |session| {
+        let (_, verdict) = session_factory::ask(sessions, settings, |session| {
             position::check(session, &settings.mining, &change)
         })?;
         self.judged(settings, &stored, verdict)

@@ -14,7 +14,7 @@ use crate::mining::logs::survey::survey;
 use crate::mining::logs::topology::Topology;
 use crate::mining::{MiningError, MiningSettings};
 use crate::position::{Available, Position, judge};
-use crate::session::factory::{self, Sessions};
+use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 use crate::snapshot::{Pending, Snapshot};
 use crate::{Code, OpenTransaction, Scn, Session};
@@ -108,7 +108,7 @@ impl Resnapshot {
         has_reason(&self.reason)?;
         let stored = offset.map(Position::read).transpose()?;
         let ask = |session: &mut dyn Session| Found::ask(session, settings, stored.as_ref());
-        let (_, found) = factory::ask(sessions, settings, ask)?;
+        let (_, found) = session_factory::ask(sessions, settings, ask)?;
         self.decide(settings, stored, &found)
     }
 

@@ -14,7 +14,7 @@ use crate::OracleError;
 use crate::mining::MiningError;
 use crate::mining::logs::topology::Topology;
 use crate::position::Position;
-use crate::session::factory::{self, Sessions};
+use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 use journal::Inspection;
 pub use redo_profile::{RedoHour, RedoProfile};
@@ -34,7 +34,7 @@ pub(crate) async fn report(
     topics: &dyn SideTopics,
 ) -> Result<Option<Value>, ConnectorError> {
     if name == "redo-profile" {
-        return Ok(Some(factory::aside(move || profile(&*sessions, &settings)).await?));
+        return Ok(Some(session_factory::aside(move || profile(&*sessions, &settings)).await?));
     }
     if !["journal", "transactions"].contains(&name) {
         return Ok(None);
@@ -44,14 +44,14 @@ pub(crate) async fn report(
     if name == "journal" {
         return Ok(Some(journal.report(&settings.topics.journal)));
     }
-    let open = factory::aside(move || {
-        Ok(factory::ask(&*sessions, &settings, |session| session.open_transactions())?.1)
+    let open = session_factory::aside(move || {
+        Ok(session_factory::ask(&*sessions, &settings, |session| session.open_transactions())?.1)
     });
     Ok(Some(transactions::report(stored.as_ref(), &journal, open.await)))
 }
 
 fn profile(sessions: &dyn Sessions, settings: &Settings) -> Result<Value, OracleError> {
-    let (_, topology) = factory::ask(sessions, settings, |session| {
+    let (_, topology) = session_factory::ask(sessions, settings, |session| {
         Topology::probe(session, &settings.mining, None)
     })?;
     let profile =

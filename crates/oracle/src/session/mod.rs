@@ -1,7 +1,6 @@
 //! What the engine asks of a database. No driver is seen beyond this trait; it is synchronous, as an
 //! engine has a thread of its own.
 
-pub(crate) mod factory;
 pub(crate) mod table_read;
 
 use std::ops::ControlFlow;

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use highwater_connector::{Config, Problem, Routing};
 
+use crate::Scn;
 use crate::delivery::{BatchLimits, OwnTopics};
 use crate::mining::{CaptureMode, MiningMode, MiningSettings};
 use crate::schema::{KeyRules, MissingKey};
@@ -27,7 +28,7 @@ use crate::transaction::buffer::BufferSettings;
 use crate::transaction::journal::JournalSettings;
 use crate::transaction::lob::assembler::{LobMode, LobSettings};
 use crate::transaction::orphans::OrphanSettings;
-use crate::{BuildSettings, Scn};
+pub use snapshot::BuildSettings;
 
 pub use database::{DatabaseSettings, Target};
 pub use fingerprint::fingerprint;

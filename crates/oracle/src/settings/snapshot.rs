@@ -1,13 +1,24 @@
 //! The keys of snapshots and of dictionary builds, and what they mean.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use highwater_cdc::snapshot::check_condition;
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
 
 use super::{DatabaseSettings, Target, size};
-use crate::BuildSettings;
 use crate::snapshot::{SnapshotMode, SnapshotSettings};
+
+/// When and where dictionaries are built.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BuildSettings {
+    /// From one to the next.
+    pub interval: Duration,
+    /// Of the first one, in seconds since midnight by the database's clock.
+    pub time_of_day_s: i64,
+    /// The primary database.
+    pub database: DatabaseSettings,
+}
 
 const OVERRIDE: &str = "cdc.snapshot.select.override.";
 

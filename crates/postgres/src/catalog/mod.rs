@@ -12,18 +12,19 @@ use tokio_postgres::config::{SslMode, SslNegotiation};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, CopyOutStream, Row};
 
+use crate::checks::preflight::Room;
+use crate::checks::preflight::{Capacity, Table, row_security};
+use crate::checks::retained_wal::Holding;
+use crate::checks::start_decision::Slot;
 use crate::client::replication_connection::{NEVER_IDLE, PINNED, Session, silent};
 use crate::client::transport::{Established, Transport};
 use crate::error::{code, from_query};
 use crate::lsn::Lsn;
-use crate::monitor::doctor::Room;
-use crate::monitor::retained_wal::Holding;
-use crate::replication::pgoutput::{Relation, ReplicaIdentity};
+use crate::pgoutput::{Relation, ReplicaIdentity};
+use crate::publication::{Publication, Published};
 use crate::schema::column_type::{ColumnFacts, json_type, type_id};
 use crate::schema::table_schema::TableFacts;
 use crate::settings::Login;
-use crate::startup::preflight::{Capacity, Publication, Published, Table, row_security};
-use crate::startup::start_decision::Slot;
 use crate::table_name::TableName;
 use relation::RelationFacts;
 

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use highwater_cdc::schema::ObservedColumns;
 use highwater_connector::Column;
 
-use crate::filter::Filter;
 use crate::lsn::Lsn;
-use crate::replication::pgoutput::{Relation, RelationColumn, ReplicaIdentity};
+use crate::pgoutput::{Relation, RelationColumn, ReplicaIdentity};
 use crate::schema::column_type::{json_type, type_id};
 use crate::schema::table_schema::{Table, TableFacts};
 use crate::table_name::TableName;
@@ -26,11 +25,6 @@ pub(crate) struct RelationFacts {
     pub(crate) table: TableFacts,
     /// Names of its columns' types, by OID and modifier.
     pub(crate) type_names: HashMap<(u32, i32), String>,
-}
-
-/// Whether a table is captured: by its own name, or as a partition of one that is.
-pub(crate) fn captured(filter: &Filter, name: &TableName, ancestors: &[TableName]) -> bool {
-    filter.matches(name) || ancestors.iter().any(|ancestor| filter.matches(ancestor))
 }
 
 /// One table of the stream.

@@ -1,3 +1,5 @@
+//! The replication connection: transport, TLS, authentication and framing. Uses only the settings.
+
 pub(crate) mod auth;
 pub(crate) mod byte_reader;
 mod channel_binding;

@@ -3,21 +3,12 @@
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Hold, Severity, SourceOffset};
 
-use super::retained_wal::Holding;
 use crate::catalog::Catalog;
+use crate::checks::preflight::{self, Found, Plan, Room};
+use crate::checks::retained_wal::Holding;
+use crate::checks::start_decision::Slot;
 use crate::error::code;
 use crate::settings::Settings;
-use crate::startup::preflight::{self, Found, Plan};
-use crate::startup::start_decision::Slot;
-
-/// How many readers of slots the server has room for.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Room {
-    /// `max_wal_senders`.
-    pub(crate) senders: i64,
-    /// Those in use.
-    pub(crate) senders_used: i64,
-}
 
 /// Looks at the database of a connector with these settings.
 ///

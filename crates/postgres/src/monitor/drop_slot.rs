@@ -2,9 +2,9 @@
 
 use highwater_connector::{ConnectorError, ErrorKind};
 
+use crate::checks::start_decision::{Server, Slot};
 use crate::error::{code, drop_statement};
 use crate::offset::StoredOffset;
-use crate::startup::start_decision::{Server, Slot};
 
 /// Whether a slot is the one that `stored` speaks of and can be dropped.
 ///

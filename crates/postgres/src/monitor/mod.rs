@@ -6,9 +6,6 @@
 
 pub(crate) mod doctor;
 pub(crate) mod drop_slot;
-pub(crate) mod publication_change;
-pub(crate) mod publication_tables;
-pub(crate) mod retained_wal;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,9 +16,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::catalog::Catalog;
+use crate::checks::publication_change::Capture;
+use crate::checks::retained_wal::{Holding, Place};
 use crate::settings::Settings;
-use publication_change::Capture;
-use retained_wal::{Holding, Place};
 
 /// What was seen last.
 #[derive(Clone, Debug, Default)]
@@ -117,7 +114,12 @@ async fn look(
     // All tables are read only to tell one that was taken out from one that was dropped.
     let complete = capture.tables.iter().all(|table| published.contains(&table.oid));
     let tables = if complete { Vec::new() } else { catalog.tables().await? };
-    let trouble = publication_change::trouble(settings, capture, publication.as_ref(), &tables);
+    let trouble = crate::checks::publication_change::trouble(
+        settings,
+        capture,
+        publication.as_ref(),
+        &tables,
+    );
     Ok((holding, trouble))
 }
 

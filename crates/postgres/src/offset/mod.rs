@@ -15,8 +15,8 @@
 //! Any other field is kept and written back.
 
 pub(crate) mod debezium;
-pub(crate) mod edit;
 mod explain;
+pub(crate) mod publication_tables;
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ use highwater_connector::{Position, SourceOffset};
 use serde_json::{Map, Value};
 
 use crate::lsn::Lsn;
-use crate::monitor::publication_tables::Membership;
 use crate::table_name::TableName;
+use publication_tables::Membership;
 
 /// How far the connector has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -16,7 +16,7 @@ use highwater_connector::{
 
 use crate::error::code;
 use crate::lsn::Lsn;
-use crate::replication::pgoutput::Relation;
+use crate::pgoutput::Relation;
 use crate::schema::table_schema::{Table, TableFacts};
 use crate::settings::{RECORD_LIMIT, Settings};
 use crate::table_name::TableName;

@@ -2,7 +2,7 @@
 
 use highwater_cdc::{Cell, Op, Row, Scratch, ValueError};
 
-use crate::replication::pgoutput::{self, OldTuple, Tuple};
+use crate::pgoutput::{self, OldTuple, Tuple};
 use crate::schema::table_schema::Table;
 
 /// Why a row cannot be delivered.

@@ -12,14 +12,14 @@ use bytes::Bytes;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::{ConnectorError, ErrorKind, Position, SourceItem, SourceRecord};
 
-use super::pgoutput::{self, Message, PgTime, Relation, Tuple};
-use crate::catalog::relation::{Known, RelationFacts, captured};
+use crate::catalog::relation::{Known, RelationFacts};
 use crate::error::{code, unreadable};
 use crate::filter::Filter;
 use crate::lsn::Lsn;
 use crate::offset::{Partial, PgPosition, Positions, Reached, StoredOffset};
 use crate::output::row::{self, Image, RowError};
 use crate::output::{Output, too_large};
+use crate::pgoutput::{self, Message, PgTime, Relation, Tuple};
 use crate::schema::column_type::domain_json_type;
 use crate::schema::ddl;
 use crate::schema::table_schema::Table;
@@ -128,7 +128,7 @@ impl EventBuilder {
         let name = TableName::new(relation.schema.as_str(), relation.table.as_str());
         // A table that is gone is captured if it was.
         let known = !facts.exists && self.output.history.knows(&name.to_string());
-        let captured = captured(&self.filter, &name, &facts.ancestors) || known;
+        let captured = self.filter.captures(&name, &facts.ancestors) || known;
         let point = self.points.get(&name).copied().unwrap_or_default();
         let oid = relation.oid;
         let known = Known { relation, name, facts, captured, point, table: None };

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
 use super::event_builder::EventBuilder;
-use super::pgoutput::{Decoder, Message, Relation};
 use super::wal_receiver::{Reader, Wal};
 use crate::catalog::Catalog;
 use crate::catalog::relation::RelationFacts;
+use crate::checks::retained_wal::bytes;
 use crate::client::replication_connection::Session;
 use crate::error::connection;
 use crate::lsn::Lsn;
 use crate::monitor::Watch;
-use crate::monitor::retained_wal::bytes;
 use crate::offset::{Reached, State, StoredOffset};
 use crate::output::Output;
+use crate::pgoutput::{Decoder, Message, Relation};
 use crate::settings::Settings;
 use crate::table_name::{literal, quoted};
 

@@ -12,13 +12,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::pgoutput::PgTime;
 use crate::client::byte_reader::Cursor;
 use crate::client::frame::Frame;
 use crate::client::replication_connection::{Session, server_error};
 use crate::error::{begin_again, code, connection, sqlstate, unreadable};
 use crate::lsn::Lsn;
 use crate::output::now_us;
+use crate::pgoutput::PgTime;
 use crate::settings::Settings;
 
 /// Batches that wait for the task at most: while one does, the next grows with what is read.

@@ -10,7 +10,7 @@ use highwater_connector::{Column, ConnectorError, ErrorKind, TableDescription};
 use super::column_default::default_text;
 use super::column_type::{ColumnFacts, source_text_type};
 use crate::error::code;
-use crate::replication::pgoutput::{Relation, ReplicaIdentity};
+use crate::pgoutput::{Relation, ReplicaIdentity};
 use crate::table_name::TableName;
 
 /// What Debezium's value modes need from the catalog.

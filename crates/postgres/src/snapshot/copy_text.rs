@@ -4,7 +4,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
-use crate::replication::pgoutput::{Cell, Tuple};
+use crate::pgoutput::{Cell, Tuple};
 
 /// A row that does not fit its table.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_connector::Fact;
 
-use crate::monitor::retained_wal::{duration, grouped};
+use crate::checks::retained_wal::{duration, grouped};
 
 /// Where a snapshot stands.
 #[derive(Clone, PartialEq, Debug, Default)]

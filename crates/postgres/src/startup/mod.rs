@@ -4,10 +4,6 @@
 //! can never be read (the publication is looked up as of the log's time, case P23), and a slot
 //! that is made before its intent is stored belongs to nobody after a crash (rule P3).
 
-pub(crate) mod preflight;
-pub(crate) mod start_decision;
-pub(crate) mod timeline;
-
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,22 +14,22 @@ use highwater_connector::{
 use tokio::time::timeout;
 
 use crate::catalog::Catalog;
-use crate::catalog::relation::captured;
+use crate::checks::preflight::{Capacity, Found, Plan, Table};
+use crate::checks::publication_change::{self, Capture};
+use crate::checks::start_decision::{Action, Server, Situation, Slot, decide};
 use crate::client::replication_connection::{QueryError, Session, TextRow};
 use crate::error::{begin_again, code, drop_statement, sqlstate, unreadable};
 use crate::lsn::Lsn;
 use crate::monitor::Watch;
-use crate::monitor::publication_change::{self, Capture};
-use crate::monitor::publication_tables::{Gap, Membership};
 use crate::offset::debezium::is_debeziums;
+use crate::offset::publication_tables::{Gap, Membership};
 use crate::offset::{State, StoredOffset};
 use crate::output::Output;
+use crate::publication::{Publication, Published};
 use crate::replication::stream::{Behind, Stream};
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::{Exported, Snapshot, progress_of};
 use crate::table_name::{TableName, quoted};
-use preflight::{Capacity, Found, Plan, Publication, Published, Table};
-use start_decision::{Action, Server, Situation, Slot, decide};
 
 /// How often and how long a slot is waited for that somebody reads: our own walsender of a
 /// moment ago, mostly.
@@ -80,7 +76,7 @@ pub(crate) async fn open(
     let stored = start.offset.as_ref().map(|offset| read(offset, settings)).transpose()?;
     let Connections { session, catalog, server } = Connections::open(settings).await?;
     let capacity = catalog.capacity().await?;
-    preflight::check_primary(&capacity)?;
+    crate::checks::preflight::check_primary(&capacity)?;
     let slot = released(&catalog, &settings.slot).await?;
     let mut action = decide(&Situation {
         slot_name: &settings.slot,
@@ -345,8 +341,8 @@ async fn publish(
     };
     let publication = found.as_ref();
     let state = Found { capacity, tables: &tables, publication, new_slots, first };
-    let plan = preflight::check(settings, &state)?;
-    for warning in preflight::identity::warnings(settings, &state) {
+    let plan = crate::checks::preflight::check(settings, &state)?;
+    for warning in crate::checks::preflight::identity::warnings(settings, &state) {
         tracing::warn!(code = %warning.code, remedy = warning.remedy, "{}", warning.what);
     }
     if let (Some(publication), Action::Resume(offset)) = (publication, &mut *action) {
@@ -405,7 +401,7 @@ fn missed(
     let described = |table: &&Table| {
         let published = offset.publication.as_ref().is_some_and(|before| before.has(&table.name));
         (published || known.contains(table.name.to_string().as_str()))
-            && captured(&settings.filter, &table.name, &names_above(table, tables))
+            && settings.filter.captures(&table.name, &names_above(table, tables))
     };
     let described = tables.iter().filter(described);
     let mut taken = publication_change::taken_out(described, publication, tables);
@@ -477,7 +473,7 @@ fn captured_names(
     publication
         .tables
         .iter()
-        .filter(|table| captured(&settings.filter, &table.name, &above(table)))
+        .filter(|table| settings.filter.captures(&table.name, &above(table)))
         .map(|table| table.name.clone())
         .collect()
 }
@@ -498,11 +494,11 @@ async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
 async fn history(
     session: &mut Session,
     timeline: u32,
-) -> Result<Vec<timeline::Switch>, ConnectorError> {
+) -> Result<Vec<crate::checks::timeline::Switch>, ConnectorError> {
     match session.query(&format!("TIMELINE_HISTORY {timeline}")).await {
         Ok(rows) => {
             let file = rows.into_iter().next().and_then(|row| row.into_iter().nth(1)).flatten();
-            Ok(timeline::parse(&file.unwrap_or_default()))
+            Ok(crate::checks::timeline::parse(&file.unwrap_or_default()))
         }
         // The file is gone: a position on another timeline is then refused.
         Err(QueryError::Refused(error)) if error.sqlstate == sqlstate::UNDEFINED_FILE => {

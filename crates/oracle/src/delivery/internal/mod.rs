@@ -1,4 +1,6 @@
+//! Records for operators: events, heartbeats and dead letters.
+
 pub(crate) mod dead_letter;
 pub(crate) mod heartbeat;
 pub(crate) mod ops;
-pub(crate) mod record;
+mod record;

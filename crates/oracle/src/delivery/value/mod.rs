@@ -1,3 +1,5 @@
+//! Checks LogMiner's literals, and gives each value one spelling.
+
 pub(crate) mod form;
 mod number;
 pub(crate) mod temporal;

@@ -181,7 +181,7 @@ mod tests {
 
         #[test]
         fn no_text_makes_it_panic(text in "[-+0-9.: ]{0,30}|.{0,24}") {
-            for write in [date, timestamp, zoned, local, year_to_month, day_to_second] {
+            for write in [date as Write, timestamp, zoned, local, year_to_month, day_to_second] {
                 let _ = written(write, &text);
             }
         }

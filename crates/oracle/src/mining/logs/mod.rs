@@ -1,3 +1,5 @@
+//! Decides which redo logs a step reads, and up to which SCN.
+
 pub mod inventory;
 pub mod plan;
 pub mod safe_end;

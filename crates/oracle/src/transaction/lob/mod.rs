@@ -1,3 +1,5 @@
+//! Assembles large objects from their pieces in the redo, and attaches them to row changes.
+
 pub mod assembler;
 mod change;
 mod content;

@@ -1,3 +1,5 @@
+//! Stores a transaction's changes as checksummed frames, in memory and then on disk.
+
 mod bytes;
 pub(crate) mod file;
 pub mod frame;

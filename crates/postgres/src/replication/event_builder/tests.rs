@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::offset::{State, TableProgress};
-use crate::replication::pgoutput::{Cell, OldTuple, RelationColumn, ReplicaIdentity};
+use crate::pgoutput::{Cell, OldTuple, RelationColumn, ReplicaIdentity};
 use crate::settings::Settings;
 
 fn offset(lsn: u64) -> StoredOffset {

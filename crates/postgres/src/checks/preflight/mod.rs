@@ -10,9 +10,9 @@ use std::collections::HashSet;
 
 use highwater_connector::{ConnectorError, ErrorKind};
 
-use crate::catalog::relation::captured;
 use crate::error::{begin_again, code};
-use crate::replication::pgoutput::ReplicaIdentity;
+use crate::pgoutput::ReplicaIdentity;
+use crate::publication::{Publication, Published};
 use crate::settings::{Autocreate, Settings, SnapshotMode};
 use crate::table_name::{TableName, quoted};
 
@@ -27,6 +27,15 @@ pub(crate) struct Capacity {
     pub(crate) slots_used: i64,
     /// Whether it is a standby.
     pub(crate) in_recovery: bool,
+}
+
+/// How many readers of slots the server has room for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Room {
+    /// `max_wal_senders`.
+    pub(crate) senders: i64,
+    /// Those in use.
+    pub(crate) senders_used: i64,
 }
 
 /// A table that can be published.
@@ -54,48 +63,6 @@ pub(crate) struct Table {
     pub(crate) hides_rows: bool,
     /// OIDs of the partitioned tables above it.
     pub(crate) ancestors: Vec<u32>,
-}
-
-/// A publication.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Publication {
-    /// `oid:xmin` of its row in the catalog.
-    pub(crate) row: String,
-    /// Whether it is for all tables.
-    pub(crate) all_tables: bool,
-    /// Whether it publishes INSERT.
-    pub(crate) insert: bool,
-    /// Whether it publishes UPDATE.
-    pub(crate) update: bool,
-    /// Whether it publishes DELETE.
-    pub(crate) delete: bool,
-    /// Whether it publishes TRUNCATE.
-    pub(crate) truncate: bool,
-    /// Whether partitions appear under the name of the partitioned table.
-    pub(crate) via_root: bool,
-    /// Whether it publishes stored generated columns (PostgreSQL 18 and later).
-    pub(crate) generated: bool,
-    /// OIDs of the tables that it names, partitioned ones among them.
-    pub(crate) members: Vec<u32>,
-    /// Its tables, as they appear in the stream.
-    pub(crate) tables: Vec<Published>,
-}
-
-/// A table of a publication.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Published {
-    /// Its OID.
-    pub(crate) oid: u32,
-    /// Its name.
-    pub(crate) name: TableName,
-    /// Columns that are published, where the server says so.
-    pub(crate) columns: Option<Vec<String>>,
-    /// Row filter, as an SQL expression.
-    pub(crate) filter: Option<String>,
-    /// Whether it is a partitioned table.
-    pub(crate) partitioned: bool,
-    /// `oid:xmin` of the rows of the catalog that make it published.
-    pub(crate) rows: Vec<String>,
 }
 
 /// What a start finds.
@@ -457,7 +424,7 @@ fn captured_in(settings: &Settings, name: &TableName, table: &Table, tables: &[T
         .filter(|other| table.ancestors.contains(&other.oid))
         .map(|other| other.name.clone())
         .collect();
-    captured(&settings.filter, name, &above)
+    settings.filter.captures(name, &above)
 }
 
 fn check_readable(

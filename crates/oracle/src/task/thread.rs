@@ -10,10 +10,10 @@ use highwater_connector::{Position, SourceItem, SourceOffset, SourceRecord, Star
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::dictionary_builder::DictionaryBuilder;
-use super::output::{Closed, Outlet};
 use super::side_topics::SideTopics;
+use crate::engine::output::{Closed, Outlet};
 use crate::engine::{BATCH, Engine, EngineProgress, EngineStart, Stopped, Turn};
-use crate::session::factory::{self, Sessions};
+use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 
 /// The shortest pause after a step that reached the end of the redo.
@@ -203,7 +203,8 @@ impl Settings {
         topics: &SideTopics,
         outlet: O,
     ) -> Result<Engine<O>, Stopped> {
-        let (session, database) = factory::ask(sessions, self, |session| session.database())?;
+        let (session, database) =
+            session_factory::ask(sessions, self, |session| session.database())?;
         let settings = self.engine(&database, start.generation)?;
         let Start { offset, tables, .. } = start;
         let start = EngineStart { offset, tables, last_signal: topics.last_signal()? };

@@ -6,10 +6,11 @@
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
-use super::publication_tables::{Gap, Membership};
+use super::preflight::{Table, filtered, missing_operations};
 use crate::error::{begin_again, code};
+use crate::offset::publication_tables::{Gap, Membership};
+use crate::publication::{Publication, Published};
 use crate::settings::Settings;
-use crate::startup::preflight::{Publication, Published, Table, filtered, missing_operations};
 use crate::table_name::{TableName, quoted};
 
 /// The capture as it began.

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use crate::startup::preflight::Publication;
+use crate::publication::Publication;
 use crate::table_name::TableName;
 
 /// The rows of the catalog that make the captured tables published.

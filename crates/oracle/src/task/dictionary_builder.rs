@@ -5,24 +5,13 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::settings::{DatabaseSettings, QuerySettings, Settings};
+use crate::settings::{BuildSettings, QuerySettings, Settings};
 use crate::{ErrorClass, LogPlace, LogQuery, OracleError, Scn, Session, SessionError, Sessions};
 
 const DAY_S: i64 = 86_400;
 
 /// After a build that failed.
 const AGAIN: Duration = Duration::from_secs(600);
-
-/// When and where dictionaries are built.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BuildSettings {
-    /// From one to the next.
-    pub interval: Duration,
-    /// Of the first one, in seconds since midnight by the database's clock.
-    pub time_of_day_s: i64,
-    /// The primary database.
-    pub database: DatabaseSettings,
-}
 
 /// Builds until it is dropped; one that is under way then ends by itself.
 pub(crate) struct DictionaryBuilder {

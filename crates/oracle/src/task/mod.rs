@@ -1,4 +1,8 @@
-//! The task: takes what the engine's thread delivers.
+//! The source task: runs the engine on its own thread and hands its records to the worker.
+
+mod dictionary_builder;
+mod side_topics;
+mod thread;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +14,11 @@ use highwater_connector::{
 use tokio::time::timeout;
 
 use crate::OracleError;
-use crate::engine::thread::EngineThread;
 use crate::engine::{EngineProgress, Stopped};
-use crate::session::factory::Sessions;
+use crate::session_factory::Sessions;
 use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
+use thread::EngineThread;
 
 /// Bound of one poll; the contract is 200 ms.
 const POLL: Duration = Duration::from_millis(150);

@@ -7,7 +7,7 @@ use highwater_connector::SourceOffset;
 
 use super::heartbeat::now_ms;
 use super::output::Outlet;
-use super::snapshotting::{Chunk, Snapshots};
+use super::snapshot_reader::{Chunk, Snapshots};
 use super::{Engine, RecordPosition, Stopped};
 use crate::TableName;
 use crate::delivery::{OpsEvent, OpsKind, SnapshotRow, SnapshotTable};

@@ -2,11 +2,11 @@
 
 use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
 
-use super::debezium::{self, is_debeziums};
+use super::start_decision::{Server, Slot, same_history, usable};
 use crate::error::begin_again;
 use crate::lsn::Lsn;
+use crate::offset::debezium::{self, is_debeziums};
 use crate::offset::{self, State, StoredOffset};
-use crate::startup::start_decision::{Server, Slot, same_history, usable};
 
 /// A refusal: what, and the remedy.
 type Refusal = (String, String);

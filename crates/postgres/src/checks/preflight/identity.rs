@@ -8,9 +8,9 @@ use std::collections::{BTreeSet, HashMap};
 use highwater_connector::{ConnectorError, Finding, Severity};
 
 use super::{Found, Plan, Table, list, refusal};
+use crate::checks::publication_change::accept_change;
 use crate::error::code;
-use crate::monitor::publication_change::accept_change;
-use crate::replication::pgoutput::ReplicaIdentity;
+use crate::pgoutput::ReplicaIdentity;
 use crate::settings::Settings;
 use crate::table_name::quoted;
 

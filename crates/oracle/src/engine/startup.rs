@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use highwater_connector::{SourceOffset, TableDescription};
 
+use super::excluded_columns::Withholding;
+use super::journal_restore::{JournalTopic, Restored, restore};
 use super::output::Outlet;
-use super::restoring::{JournalTopic, Restored, restore};
-use super::snapshotting::Snapshots;
-use super::withholding::Withholding;
+use super::snapshot_reader::Snapshots;
 use super::{BATCH, Engine, EngineSettings, RecordPosition, Stopped};
 use crate::delivery::{Delivery, HeartbeatReason};
 use crate::mining::first_start::FirstStart;
