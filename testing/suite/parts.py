@@ -37,7 +37,7 @@ def documentation(result: Result) -> None:
     if has_book:
         result.test([TESTING / "docs" / "book.sh"])
     result.test(script("docs/links.py", *([] if has_book else ["--sources"])))
-    for step in (script("docs/codes.py"), script("docs/promises.py"), unit_tests("docs")):
+    for step in (script("docs/codes.py"), script("docs/promises.py"), script("docs/invariants.py"), unit_tests("docs")):
         result.test(step)
 
 
