@@ -78,7 +78,9 @@ impl Format {
 
     /// Converts a column's default, if it has one that can be represented.
     pub(super) fn default<'a>(&self, column: &'a ColumnSchema) -> Option<Datum<'a>> {
-        self.value(column, Cell::Text(column.default.as_deref()?)).ok()?
+        let default = self.value(column, Cell::Text(column.default.as_deref()?)).ok()?;
+        // Connect cannot use a struct as a default (KAFKA-12694).
+        default.filter(|datum| !matches!(datum, Datum::VariableDecimal(..)))
     }
 
     /// Returns `text` where the column can hold it, and otherwise null or the type's zero.
