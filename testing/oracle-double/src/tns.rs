@@ -7,38 +7,20 @@
 //! `logon`, and then a `session` with its cursors, which asks the [`Backend`] what SQL means.
 
 mod backend;
-mod binds;
-mod column;
-mod completion;
-mod connect;
+mod call;
 mod conversation;
-mod cursor;
+pub(crate) mod datatype;
 mod double;
-mod execution;
 mod fault;
-mod link;
+mod handshake;
 mod listening;
-mod logon;
-mod message;
-mod negotiation;
-mod number;
-mod packet;
-mod piggyback;
 #[cfg(test)]
 mod properties;
-mod reader;
-mod request;
-pub(crate) mod rowid;
-mod session;
-mod time;
-mod type_code;
-mod value;
-mod verifier;
-mod writer;
+mod wire;
 
 pub use backend::{Backend, Ora, Reply, Rows, Statements};
-pub use column::{Column, ColumnType};
+pub use datatype::column::{Column, ColumnType};
+pub use datatype::value::Value;
 pub use double::Double;
 pub use fault::Fault;
 pub use listening::{Listening, Profile};
-pub use value::Value;

@@ -4,7 +4,6 @@
 //! release; a plain port, one with TLS, one that redirects), and serves until its input ends.
 
 mod script;
-mod wallet;
 
 use std::error::Error;
 use std::io::{self, Write};
@@ -15,7 +14,9 @@ use highwater_oracle_double::{Double, Listening, Profile};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = std::env::args().nth(1).ok_or("usage: scripted_oracle FOLDER")?;
-    let tls = wallet::make(folder.as_ref())?;
+    let certificate = highwater_testkit::Certificate::self_signed(&["localhost"]);
+    std::fs::write(format!("{folder}/ewallet.pem"), &certificate.cert)?;
+    let tls = certificate.server_config();
     let start = |listening| Double::start(listening, Arc::new(script::Script::default()));
     let mut doubles = Vec::new();
     for (release, profile) in [(19, Profile::V19), (23, Profile::V23)] {

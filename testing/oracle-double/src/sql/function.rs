@@ -2,7 +2,7 @@
 //! capture session give, and so converted to and fro by doing nothing.
 
 use super::relation::Environment;
-use crate::tns::rowid;
+use crate::tns::datatype::rowid;
 use crate::{Ora, Value};
 
 pub(super) fn call(

@@ -3,12 +3,12 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::{Column, Value};
+use crate::tns::{Column, Value};
 
 /// A database.
 pub trait Backend: Send + Sync {
     /// Begins a session, once the password was right. Service and user are spelled as in
-    /// [`Listening`](super::Listening), whatever the client's case.
+    /// [`Listening`](crate::tns::Listening), whatever the client's case.
     fn open(&self, service: &str, user: &str) -> Result<Box<dyn Statements>, Ora>;
 }
 

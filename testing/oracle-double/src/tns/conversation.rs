@@ -2,37 +2,39 @@
 
 use std::io::{self, ErrorKind};
 
-use super::connect::{self, Connect};
-use super::double::Server;
-use super::fault::Answer;
-use super::link::Link;
-use super::logon::{self, Credentials};
-use super::message::{self, FieldVersion};
-use super::packet::Framing;
-use super::reader::{Reader, malformed};
-use super::request::{Context, Request};
-use super::session::{Failure, Session};
-use super::verifier::Verifier;
-use super::writer::Writer;
-use super::{Fault, Ora, Profile, completion, negotiation};
+use crate::tns::call::request::{Context, Request};
+use crate::tns::call::session::{Failure, Session};
+use crate::tns::double::Server;
+use crate::tns::fault::Answer;
+use crate::tns::handshake::connect::{self, Connect};
+use crate::tns::handshake::logon::{self, Credentials};
+use crate::tns::handshake::negotiation;
+use crate::tns::handshake::verifier::Verifier;
+use crate::tns::wire::completion;
+use crate::tns::wire::link::Link;
+use crate::tns::wire::message::{self, FieldVersion};
+use crate::tns::wire::packet::Framing;
+use crate::tns::wire::reader::{Reader, malformed};
+use crate::tns::wire::writer::Writer;
+use crate::tns::{Fault, Ora, Profile};
 
 const NOT_LOGGED_ON: u32 = 1012;
 const CANCELLED: u32 = 1013;
 const MALFORMED: u32 = 3137;
 
-pub(super) struct Conversation<'a> {
+pub(crate) struct Conversation<'a> {
     server: &'a Server,
     link: Link,
     service: &'a str,
     marks_ends: bool,
     version: FieldVersion,
     verifier: Verifier,
-    pub(super) session: Option<Session>,
+    pub(crate) session: Option<Session>,
 }
 
 impl<'a> Conversation<'a> {
     /// Answers the connect; there is a conversation if it was accepted.
-    pub(super) fn begin(server: &'a Server, mut link: Link) -> io::Result<Option<Self>> {
+    pub(crate) fn begin(server: &'a Server, mut link: Link) -> io::Result<Option<Self>> {
         let (listening, connect) = (&server.listening, Connect::read(&mut link)?);
         let fault = server.plan.lock().draw();
         let (packets, service) =
@@ -57,7 +59,7 @@ impl<'a> Conversation<'a> {
     }
 
     /// Goes on until the connection ends. A client is told what it was that could not be read.
-    pub(super) fn hold(mut self) -> io::Result<()> {
+    pub(crate) fn hold(mut self) -> io::Result<()> {
         let end = loop {
             if let Err(end) = self.exchange() {
                 break end;

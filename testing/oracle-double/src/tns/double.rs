@@ -10,10 +10,10 @@ use std::thread::{self, JoinHandle};
 
 use parking_lot::Mutex;
 
-use super::conversation::Conversation;
-use super::fault::Plan;
-use super::link::Link;
-use super::{Backend, Fault, Listening};
+use crate::tns::conversation::Conversation;
+use crate::tns::fault::Plan;
+use crate::tns::wire::link::Link;
+use crate::tns::{Backend, Fault, Listening};
 
 /// One more is closed at once.
 const MOST_CONNECTIONS: usize = 256;
@@ -73,16 +73,16 @@ impl Drop for Double {
 }
 
 /// What the threads of a double share.
-pub(super) struct Server {
-    pub(super) listening: Listening,
-    pub(super) backend: Arc<dyn Backend>,
-    pub(super) plan: Mutex<Plan>,
+pub(crate) struct Server {
+    pub(crate) listening: Listening,
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) plan: Mutex<Plan>,
     connections: Mutex<HashMap<usize, Connection>>,
     stopping: AtomicBool,
 }
 
 impl Server {
-    pub(super) fn new(listening: Listening, backend: Arc<dyn Backend>) -> Self {
+    pub(crate) fn new(listening: Listening, backend: Arc<dyn Backend>) -> Self {
         let (plan, connections, stopping) = Default::default();
         Self { listening, backend, plan, connections, stopping }
     }

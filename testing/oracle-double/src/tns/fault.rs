@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
 
-use super::link::{Link, cut};
-use super::message;
-use super::packet::{DATA, DATA_HEADER, HEADER, KIND};
+use crate::tns::wire::link::{Link, cut};
+use crate::tns::wire::message;
+use crate::tns::wire::packet::{DATA, DATA_HEADER, HEADER, KIND};
 
 /// What befalls an answer. The request has been carried out by then, unless it is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,32 +28,32 @@ pub enum Fault {
 
 /// Counts the answers of all connections, and knows what is to befall which.
 #[derive(Default)]
-pub(super) struct Plan {
-    pub(super) answers: u64,
-    pub(super) faults: HashMap<u64, Fault>,
+pub(crate) struct Plan {
+    pub(crate) answers: u64,
+    pub(crate) faults: HashMap<u64, Fault>,
 }
 
 impl Plan {
     /// Gives an answer its number.
-    pub(super) fn draw(&mut self) -> Option<Fault> {
+    pub(crate) fn draw(&mut self) -> Option<Fault> {
         self.answers += 1;
         self.faults.remove(&(self.answers - 1))
     }
 }
 
 /// What goes to a client.
-pub(super) struct Answer {
+pub(crate) struct Answer {
     /// Whether markers are exchanged first.
-    pub(super) resets: bool,
-    pub(super) packets: Vec<u8>,
+    pub(crate) resets: bool,
+    pub(crate) packets: Vec<u8>,
 }
 
 impl Answer {
-    pub(super) fn plain(packets: Vec<u8>) -> Self {
+    pub(crate) fn plain(packets: Vec<u8>) -> Self {
         Self { resets: false, packets }
     }
 
-    pub(super) fn deliver(mut self, fault: Option<Fault>, link: &mut Link) -> io::Result<()> {
+    pub(crate) fn deliver(mut self, fault: Option<Fault>, link: &mut Link) -> io::Result<()> {
         let length = self.packets.len();
         match fault {
             Some(Fault::Cut) => return Err(cut()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::ServerConfig;
 
-use super::message::FieldVersion;
+use crate::tns::wire::message::FieldVersion;
 
 /// The release whose manners the double has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,14 +18,14 @@ pub enum Profile {
 }
 
 impl Profile {
-    pub(super) fn packet_version(self) -> u16 {
+    pub(crate) fn packet_version(self) -> u16 {
         match self {
             Self::V19 => 318,
             Self::V23 => 319,
         }
     }
 
-    pub(super) fn field_version(self) -> FieldVersion {
+    pub(crate) fn field_version(self) -> FieldVersion {
         match self {
             Self::V19 => FieldVersion::V19,
             Self::V23 => FieldVersion::V23,
@@ -33,7 +33,7 @@ impl Profile {
     }
 
     /// 19.22 or 23.6, as a logon reports it.
-    pub(super) fn release(self) -> u32 {
+    pub(crate) fn release(self) -> u32 {
         u32::from_be_bytes(match self {
             Self::V19 => [19, 22, 0, 0],
             Self::V23 => [23, 6, 0, 0],

@@ -11,14 +11,15 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::conversation::Conversation;
-use super::double::Server;
-use super::link::Link;
-use super::packet::{CONNECT, Framing};
-use super::reader::Reader;
-use super::session::Session;
-use super::writer::Writer;
-use super::{Backend, Column, ColumnType, Listening, Ora, Reply, Statements, Value, number};
+use crate::tns::call::session::Session;
+use crate::tns::conversation::Conversation;
+use crate::tns::datatype::number;
+use crate::tns::double::Server;
+use crate::tns::wire::link::Link;
+use crate::tns::wire::packet::{CONNECT, Framing};
+use crate::tns::wire::reader::Reader;
+use crate::tns::wire::writer::Writer;
+use crate::tns::{Backend, Column, ColumnType, Listening, Ora, Reply, Statements, Value};
 
 /// Decimal text as a bind has it.
 const NUMBER: &str = r"0|-?([1-9][0-9]{0,18}(\.[0-9]{0,18}[1-9])?|0\.0{0,80}[0-9]{0,37}[1-9]|[1-9][0-9]{0,37}0{0,80})";

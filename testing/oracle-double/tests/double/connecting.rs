@@ -5,11 +5,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use highwater_oracle_double::{Double, Listening};
+use highwater_testkit::Certificate;
 use oracledb::ErrorKind;
 use tokio_rustls::rustls::crypto::ring;
 
 use crate::script::Script;
-use crate::{address, config, connect, failure, one, ora, profiles, start, wallet};
+use crate::{address, config, connect, failure, one, ora, profiles, start};
 
 #[test]
 fn each_profile_has_its_release_and_its_logon() {
@@ -62,8 +63,10 @@ fn a_redirect_is_followed() {
 fn tls_serves_a_client_that_trusts_it() {
     ring::default_provider().install_default().unwrap();
     let folder = tempfile::tempdir().unwrap();
+    let certificate = Certificate::self_signed(&["localhost"]);
+    std::fs::write(folder.path().join("ewallet.pem"), &certificate.cert).unwrap();
     for usual in profiles() {
-        let double = start(Listening { tls: Some(wallet::make(folder.path()).unwrap()), ..usual });
+        let double = start(Listening { tls: Some(certificate.server_config()), ..usual });
         let stranger = config(&format!("tcps://localhost:{}/ORCL?retry_delay=0", double.port()));
         let trusting = stranger.clone().set_wallet_location(folder.path().to_str().unwrap());
         let connection = oracledb::connect(trusting).unwrap();

@@ -7,8 +7,6 @@ mod failing;
 mod querying;
 #[path = "../../examples/scripted_oracle/script.rs"]
 mod script;
-#[path = "../../examples/scripted_oracle/wallet.rs"]
-mod wallet;
 
 use std::sync::Arc;
 

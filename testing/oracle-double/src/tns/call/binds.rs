@@ -2,13 +2,13 @@
 
 use std::io;
 
-use super::column::NATIONAL;
-use super::message::{self, FieldVersion};
-use super::reader::Field::{Byte, Counted, Integer};
-use super::reader::{Reader, malformed};
-use super::type_code as code;
-use super::writer::Writer;
-use super::{ColumnType, Value};
+use crate::tns::datatype::column::NATIONAL;
+use crate::tns::datatype::type_code as code;
+use crate::tns::wire::message::{self, FieldVersion};
+use crate::tns::wire::reader::Field::{Byte, Counted, Integer};
+use crate::tns::wire::reader::{Reader, malformed};
+use crate::tns::wire::writer::Writer;
+use crate::tns::{ColumnType, Value};
 
 /// A variable that is larger counts as LONG.
 const LONGEST_STRING: u64 = 32767;
@@ -16,14 +16,14 @@ const DIRECTION_IN: u8 = 0x20;
 
 /// A variable of the client: a bind, or a define, into which a column is fetched.
 #[derive(Clone, Copy)]
-pub(super) struct Variable {
+pub(crate) struct Variable {
     code: u8,
     size: u64,
     national: bool,
 }
 
 impl Variable {
-    pub(super) fn read(input: &mut Reader, version: FieldVersion) -> io::Result<Self> {
+    pub(crate) fn read(input: &mut Reader, version: FieldVersion) -> io::Result<Self> {
         let [code, _flags, _precision, _scale] = input.array()?;
         let size = input.integer()?;
         // The length of an array, flags, an object's type and version, the character set.
@@ -36,7 +36,7 @@ impl Variable {
     }
 
     /// Whether it takes the content of a LOB, not a locator.
-    pub(super) fn is_inline(&self) -> bool {
+    pub(crate) fn is_inline(&self) -> bool {
         matches!(self.code, code::LONG | code::LONG_RAW)
     }
 
@@ -65,14 +65,14 @@ impl Variable {
 
 /// The binds of a statement. A client describes them once and then sends only values.
 #[derive(Clone, Default)]
-pub(super) struct Binds {
-    pub(super) variables: Vec<Variable>,
-    pub(super) of_plsql: bool,
+pub(crate) struct Binds {
+    pub(crate) variables: Vec<Variable>,
+    pub(crate) of_plsql: bool,
 }
 
 impl Binds {
     /// The values, in the order of the variables. In SQL the long ones are sent last.
-    pub(super) fn values(&self, input: &mut Reader) -> io::Result<Vec<Value>> {
+    pub(crate) fn values(&self, input: &mut Reader) -> io::Result<Vec<Value>> {
         input.skip_if(!self.variables.is_empty(), &[Byte])?;
         let mut sent: Vec<_> = self.variables.iter().enumerate().collect();
         sent.sort_by_key(|(_, variable)| !self.of_plsql && variable.size > LONGEST_STRING);
@@ -84,7 +84,7 @@ impl Binds {
     }
 
     /// Tells the client that its block changes none of them.
-    pub(super) fn write_directions(&self, out: &mut Writer) {
+    pub(crate) fn write_directions(&self, out: &mut Writer) {
         let count = self.variables.len();
         // Flags before the number; iterations, a length, a bit vector and a ROWID behind it.
         out.byte(message::BIND_DIRECTIONS).zeros(1).count(count % 256).count(count / 256).zeros(4);

@@ -4,7 +4,9 @@ use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-use super::{ColumnType, number, time};
+use crate::tns::ColumnType;
+use crate::tns::datatype::number;
+use crate::tns::datatype::time;
 
 const SIGN: u8 = 0x80;
 
@@ -36,7 +38,7 @@ pub enum Value {
 
 impl Value {
     /// The bytes of the value, if it fits the type.
-    pub(super) fn encode(&self, kind: ColumnType) -> Option<Vec<u8>> {
+    pub(crate) fn encode(&self, kind: ColumnType) -> Option<Vec<u8>> {
         use ColumnType as Type;
         Some(match (self, kind) {
             (Self::Null, _) => Vec::new(),
@@ -56,7 +58,7 @@ impl Value {
     }
 
     /// The value of these bytes, if they are one of the type.
-    pub(super) fn decode(bytes: &[u8], kind: ColumnType) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8], kind: ColumnType) -> Option<Self> {
         use ColumnType as Type;
         Some(match kind {
             _ if bytes.is_empty() => Self::Null,

@@ -1,14 +1,14 @@
 //! Columns, their types, and the message that describes them.
 
-use super::message::{self, FieldVersion};
-use super::negotiation::{AL16UTF16, AL32UTF8};
-use super::type_code as code;
-use super::writer::Writer;
+use crate::tns::datatype::type_code as code;
+use crate::tns::handshake::negotiation::{AL16UTF16, AL32UTF8};
+use crate::tns::wire::message::{self, FieldVersion};
+use crate::tns::wire::writer::Writer;
 
 /// The form of text in the database's character set.
 const ORDINARY: u8 = 1;
 /// The form of text in the national character set.
-pub(super) const NATIONAL: u8 = 2;
+pub(crate) const NATIONAL: u8 = 2;
 /// The scale of a NUMBER that was declared without one.
 const FLOATING: i8 = -127;
 const NANOSECONDS: i8 = 9;
@@ -61,7 +61,7 @@ pub enum ColumnType {
 }
 
 impl ColumnType {
-    pub(super) fn is_lob(self) -> bool {
+    pub(crate) fn is_lob(self) -> bool {
         matches!(self, Self::Clob | Self::NationalClob | Self::Blob)
     }
 
@@ -102,7 +102,7 @@ impl ColumnType {
     }
 }
 
-pub(super) fn describe(columns: &[Column], version: FieldVersion, out: &mut Writer) {
+pub(crate) fn describe(columns: &[Column], version: FieldVersion, out: &mut Writer) {
     // A hash of the statement and the size of a row come first.
     out.byte(message::DESCRIPTION).zeros(2).count(columns.len());
     out.zeros(usize::from(!columns.is_empty()));

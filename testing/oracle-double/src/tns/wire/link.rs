@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use super::packet::{Framing, MARKER, Packet};
+use crate::tns::wire::packet::{Framing, MARKER, Packet};
 
 const BREAK: [u8; 3] = [1, 0, 1];
 const RESET: [u8; 3] = [1, 0, 2];
@@ -19,13 +19,13 @@ trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 /// Ends a conversation on purpose.
-pub(super) fn cut() -> io::Error {
+pub(crate) fn cut() -> io::Error {
     ErrorKind::ConnectionAborted.into()
 }
 
 /// Reading from it gives the payload of data packets, one after the other.
-pub(super) struct Link {
-    pub(super) framing: Framing,
+pub(crate) struct Link {
+    pub(crate) framing: Framing,
     socket: TcpStream,
     stream: BufReader<Box<dyn Stream>>,
     unread: VecDeque<u8>,
@@ -34,7 +34,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(
+    pub(crate) fn new(
         socket: TcpStream,
         tls: Option<Arc<ServerConfig>>,
         alive: Receiver<()>,
@@ -49,17 +49,17 @@ impl Link {
         Ok(Self { framing: Framing::Connecting, socket, stream, unread, alive })
     }
 
-    pub(super) fn receive(&mut self) -> io::Result<Packet> {
+    pub(crate) fn receive(&mut self) -> io::Result<Packet> {
         self.framing.read(&mut self.stream)
     }
 
-    pub(super) fn send(&mut self, packets: &[u8]) -> io::Result<()> {
+    pub(crate) fn send(&mut self, packets: &[u8]) -> io::Result<()> {
         self.stream.get_mut().write_all(packets)?;
         self.stream.get_mut().flush()
     }
 
     /// Waits for the client: true if a request begins, false if a marker came.
-    pub(super) fn await_request(&mut self) -> io::Result<bool> {
+    pub(crate) fn await_request(&mut self) -> io::Result<bool> {
         let packet = self.receive()?;
         if packet.kind != MARKER {
             self.unread.extend(packet.payload()?);
@@ -67,12 +67,12 @@ impl Link {
         Ok(packet.kind != MARKER)
     }
 
-    pub(super) fn has_unread(&self) -> bool {
+    pub(crate) fn has_unread(&self) -> bool {
         !self.unread.is_empty()
     }
 
     /// Breaks off the call, and drops what the client sends until both sides have reset.
-    pub(super) fn reset(&mut self) -> io::Result<()> {
+    pub(crate) fn reset(&mut self) -> io::Result<()> {
         // Python's driver sends its reset only after this, even if the break was its own.
         self.send(&self.framing.packet(MARKER, 0, &BREAK))?;
         while !self.receive().map(|packet| packet.kind == MARKER && packet.body == RESET)? {}
@@ -80,7 +80,7 @@ impl Link {
     }
 
     /// Waits, unless the client does something; during a call that is to break it or to leave.
-    pub(super) fn stirs_within(&mut self, wait: Duration) -> io::Result<bool> {
+    pub(crate) fn stirs_within(&mut self, wait: Duration) -> io::Result<bool> {
         let (began, mut stirred) = (Instant::now(), false);
         while !stirred
             && let Some(left) = wait.checked_sub(began.elapsed()).filter(|left| !left.is_zero())
@@ -92,7 +92,7 @@ impl Link {
     }
 
     /// Waits, deaf to the client.
-    pub(super) fn freeze(&self, wait: Duration) {
+    pub(crate) fn freeze(&self, wait: Duration) {
         // Nothing is ever sent: a cut ends the wait, and the next write fails.
         let _ = self.alive.recv_timeout(wait);
     }

@@ -3,46 +3,46 @@
 /// The longest string whose length is one byte.
 const LONGEST_SHORT: usize = 252;
 /// In place of a length: chunks follow.
-pub(super) const CHUNKED: u8 = 254;
+pub(crate) const CHUNKED: u8 = 254;
 const CHUNK: usize = 32767;
 
 /// Messages being written.
 #[derive(Default)]
-pub(super) struct Writer(pub(super) Vec<u8>);
+pub(crate) struct Writer(pub(crate) Vec<u8>);
 
 impl Writer {
-    pub(super) fn byte(&mut self, byte: u8) -> &mut Self {
+    pub(crate) fn byte(&mut self, byte: u8) -> &mut Self {
         self.raw(&[byte])
     }
 
-    pub(super) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
     /// Empty fields: a byte, an integer and a string are all one zero then.
-    pub(super) fn zeros(&mut self, fields: usize) -> &mut Self {
+    pub(crate) fn zeros(&mut self, fields: usize) -> &mut Self {
         self.0.resize(self.0.len() + fields, 0);
         self
     }
 
-    pub(super) fn word(&mut self, word: u16) -> &mut Self {
+    pub(crate) fn word(&mut self, word: u16) -> &mut Self {
         self.raw(&word.to_be_bytes())
     }
 
     /// An integer of as many bytes as it needs, behind their number.
-    pub(super) fn integer(&mut self, integer: impl Into<u64>) -> &mut Self {
+    pub(crate) fn integer(&mut self, integer: impl Into<u64>) -> &mut Self {
         let bytes = integer.into().to_be_bytes();
         let needed = &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..];
         self.byte(needed.len() as u8).raw(needed)
     }
 
-    pub(super) fn count(&mut self, count: usize) -> &mut Self {
+    pub(crate) fn count(&mut self, count: usize) -> &mut Self {
         self.integer(count as u64)
     }
 
     /// Bytes behind their length. None at all stand for NULL.
-    pub(super) fn string(&mut self, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn string(&mut self, bytes: &[u8]) -> &mut Self {
         if bytes.len() <= LONGEST_SHORT {
             return self.byte(bytes.len() as u8).raw(bytes);
         }
@@ -54,7 +54,7 @@ impl Writer {
     }
 
     /// A length, and unless that is zero a string, which has its length again.
-    pub(super) fn counted(&mut self, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn counted(&mut self, bytes: &[u8]) -> &mut Self {
         self.count(bytes.len());
         if bytes.is_empty() { self } else { self.string(bytes) }
     }

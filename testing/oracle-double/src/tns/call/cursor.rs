@@ -1,37 +1,39 @@
 //! A statement that a client holds open, and the rows that it has yet to fetch.
 
-use super::binds::{Binds, Variable};
-use super::writer::Writer;
-use super::{Column, ColumnType, Ora, Rows, Value, message, rowid};
+use crate::tns::call::binds::{Binds, Variable};
+use crate::tns::datatype::rowid;
+use crate::tns::wire::message;
+use crate::tns::wire::writer::Writer;
+use crate::tns::{Column, ColumnType, Ora, Rows, Value};
 
 /// The most bytes of one answer. A fetch cannot be cut short: clients take that for the last one.
 const LONGEST_ANSWER: usize = 256 << 20;
 const INTERNAL_ERROR: u32 = 600;
 const OUT_OF_SEQUENCE: u32 = 1002;
-pub(super) const UNIMPLEMENTED: u32 = 3001;
+pub(crate) const UNIMPLEMENTED: u32 = 3001;
 const OUT_OF_MEMORY: u32 = 4030;
 
 /// Each value of a row as it is sent.
 type Cells = Vec<Vec<u8>>;
 
 #[derive(Default)]
-pub(super) struct Cursor {
-    pub(super) sql: String,
-    pub(super) binds: Binds,
-    pub(super) columns: Vec<Column>,
-    pub(super) defines: Vec<Variable>,
-    pub(super) rows: Option<Rows>,
+pub(crate) struct Cursor {
+    pub(crate) sql: String,
+    pub(crate) binds: Binds,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) defines: Vec<Variable>,
+    pub(crate) rows: Option<Rows>,
     /// The row sent last, of which the next repeats nothing.
     previous: Option<Cells>,
 }
 
 impl Cursor {
-    pub(super) fn new(sql: String) -> Self {
+    pub(crate) fn new(sql: String) -> Self {
         Self { sql, ..Self::default() }
     }
 
     /// Takes the result of an execution; says whether the client has to be told of its columns.
-    pub(super) fn open(&mut self, columns: Vec<Column>, rows: Rows) -> bool {
+    pub(crate) fn open(&mut self, columns: Vec<Column>, rows: Rows) -> bool {
         let changed = self.columns != columns;
         if changed {
             self.defines.clear();
@@ -41,13 +43,13 @@ impl Cursor {
     }
 
     /// Whether there is a LOB that the client has not asked to have inline.
-    pub(super) fn needs_locators(&self) -> bool {
+    pub(crate) fn needs_locators(&self) -> bool {
         let inline = |at| self.defines.get(at).is_some_and(Variable::is_inline);
         self.columns.iter().enumerate().any(|(at, column)| column.kind.is_lob() && !inline(at))
     }
 
     /// Writes up to `count` rows; says whether it came to their end.
-    pub(super) fn fetch(&mut self, count: u64, out: &mut Writer) -> Result<bool, Ora> {
+    pub(crate) fn fetch(&mut self, count: u64, out: &mut Writer) -> Result<bool, Ora> {
         if self.needs_locators() {
             return Err(Ora::new(UNIMPLEMENTED, "unimplemented feature: LOB locators"));
         }

@@ -5,12 +5,14 @@ use std::io;
 
 use base16ct::upper::encode_string as hex;
 
-use super::reader::Field::{Byte, Integer};
-use super::reader::{Reader, text};
-use super::session::MOST_CURSORS;
-use super::verifier::{ROUNDS, Verifier};
-use super::writer::Writer;
-use super::{Listening, Ora, Profile, completion, message};
+use crate::tns::call::session::MOST_CURSORS;
+use crate::tns::handshake::verifier::{ROUNDS, Verifier};
+use crate::tns::wire::completion;
+use crate::tns::wire::message;
+use crate::tns::wire::reader::Field::{Byte, Integer};
+use crate::tns::wire::reader::{Reader, text};
+use crate::tns::wire::writer::Writer;
+use crate::tns::{Listening, Ora, Profile};
 
 const VERIFIER_11G: u32 = 0x1b25;
 const VERIFIER_12C: u32 = 0x4815;
@@ -19,13 +21,13 @@ const SALT: &str = "AUTH_VFR_DATA";
 const INVALID_CREDENTIALS: u32 = 1017;
 
 /// What a client sends in either call.
-pub(super) struct Credentials {
+pub(crate) struct Credentials {
     user: String,
     values: HashMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Credentials {
-    pub(super) fn read(input: &mut Reader) -> io::Result<Self> {
+    pub(crate) fn read(input: &mut Reader) -> io::Result<Self> {
         let (user_length, _mode, keys) = (input.pointer()?, input.integer()?, input.pointer()?);
         // Where the answer is to go.
         input.skip(&[Byte, Byte])?;
@@ -34,7 +36,7 @@ impl Credentials {
     }
 
     /// The server's proof, if user and password are right.
-    pub(super) fn check(&self, verifier: &Verifier, account: &Listening) -> Result<Vec<u8>, Ora> {
+    pub(crate) fn check(&self, verifier: &Verifier, account: &Listening) -> Result<Vec<u8>, Ora> {
         let sent = self.bytes("AUTH_SESSKEY").zip(self.bytes("AUTH_PASSWORD"));
         sent.and_then(|(key, password)| verifier.check(&key, &password, &account.password))
             .filter(|_| self.user.eq_ignore_ascii_case(&account.user) && !account.only_11g_verifier)
@@ -52,7 +54,7 @@ fn key_and_value(input: &mut Reader) -> io::Result<(Vec<u8>, Vec<u8>)> {
 }
 
 /// The answer to the first call; a user who does not exist gets it, too.
-pub(super) fn write_challenge(verifier: &Verifier, only_11g: bool, out: &mut Writer) {
+pub(crate) fn write_challenge(verifier: &Verifier, only_11g: bool, out: &mut Writer) {
     let mut values =
         vec![("AUTH_SESSKEY", hex(&verifier.challenge())), (SALT, hex(&verifier.salt))];
     if !only_11g {
@@ -64,7 +66,7 @@ pub(super) fn write_challenge(verifier: &Verifier, only_11g: bool, out: &mut Wri
 }
 
 /// The answer to the second call.
-pub(super) fn write_welcome(proof: &[u8], profile: Profile, service: &str, out: &mut Writer) {
+pub(crate) fn write_welcome(proof: &[u8], profile: Profile, service: &str, out: &mut Writer) {
     let values = [
         ("AUTH_VERSION_NO", profile.release().to_string()),
         ("AUTH_SESSION_ID", "1".to_owned()),

@@ -11,7 +11,7 @@ const COMPLEMENT: u8 = 101;
 const TERMINATOR: u8 = 102;
 
 /// The bytes of decimal text, which may have an exponent; none if NUMBER cannot hold it.
-pub(super) fn encode(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn encode(text: &str) -> Option<Vec<u8>> {
     let magnitude = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (digits, point) = scientific(magnitude)?;
     if digits.is_empty() {
@@ -54,7 +54,7 @@ fn negative(head: u8, pairs: &[u8]) -> Vec<u8> {
 }
 
 /// Decimal text without an exponent and without a needless zero, but for the one in `0.5`.
-pub(super) fn decode(bytes: &[u8]) -> Option<String> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
     let (&head, rest) = bytes.split_first()?;
     if head >= ZERO {
         return magnitude(head, rest.iter().map(|byte| byte.wrapping_sub(1)));

@@ -1,16 +1,16 @@
 //! The messages that end an answer.
 
-use super::Ora;
-use super::message::{self, FieldVersion};
-use super::writer::Writer;
+use crate::tns::Ora;
+use crate::tns::wire::message::{self, FieldVersion};
+use crate::tns::wire::writer::Writer;
 
 /// Ends a call that has no cursor and went well. No transaction is ever open.
-pub(super) fn write_status(out: &mut Writer) {
+pub(crate) fn write_status(out: &mut Writer) {
     out.byte(message::STATUS).zeros(2);
 }
 
 /// Ends any call, with an error or without.
-pub(super) fn write(cursor: u64, error: Option<&Ora>, version: FieldVersion, out: &mut Writer) {
+pub(crate) fn write(cursor: u64, error: Option<&Ora>, version: FieldVersion, out: &mut Writer) {
     /// The error's position, the kind of statement, flags, a ROWID, counters, errors of arrays.
     const UNUSED: usize = 21;
     let number = error.map_or(0, |error| error.number);

@@ -3,7 +3,7 @@
 
 use std::io::{self, ErrorKind, Read, Take};
 
-use super::writer::CHUNKED;
+use crate::tns::wire::writer::CHUNKED;
 
 /// The most bytes of one request.
 const LONGEST_REQUEST: u64 = 16 << 20;
@@ -11,13 +11,13 @@ const LONGEST_REQUEST: u64 = 16 << 20;
 const NULL: u8 = 255;
 
 /// What a client must not have sent.
-pub(super) fn malformed(what: impl Into<String>) -> io::Error {
+pub(crate) fn malformed(what: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, what.into())
 }
 
 /// A field that is read only to get past it.
 #[derive(Clone, Copy)]
-pub(super) enum Field {
+pub(crate) enum Field {
     Byte,
     Integer,
     /// Whether something is given, and its length or number.
@@ -26,27 +26,27 @@ pub(super) enum Field {
 }
 
 /// One request being read.
-pub(super) struct Reader<'a>(Take<&'a mut dyn Read>);
+pub(crate) struct Reader<'a>(Take<&'a mut dyn Read>);
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(source: &'a mut dyn Read) -> Self {
+    pub(crate) fn new(source: &'a mut dyn Read) -> Self {
         Self(Read::take(source, LONGEST_REQUEST))
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+    pub(crate) fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
         self.0.read_exact(&mut bytes).map(|()| bytes)
     }
 
-    pub(super) fn byte(&mut self) -> io::Result<u8> {
+    pub(crate) fn byte(&mut self) -> io::Result<u8> {
         self.array().map(|[byte]| byte)
     }
 
-    pub(super) fn word(&mut self) -> io::Result<u16> {
+    pub(crate) fn word(&mut self) -> io::Result<u16> {
         self.array().map(u16::from_be_bytes)
     }
 
-    pub(super) fn raw(&mut self, length: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn raw(&mut self, length: u64) -> io::Result<Vec<u8>> {
         if length > self.0.limit() {
             return Err(malformed(format!("a request of more than {LONGEST_REQUEST} bytes")));
         }
@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
         self.0.read_exact(&mut bytes).map(|()| bytes)
     }
 
-    pub(super) fn integer(&mut self) -> io::Result<u64> {
+    pub(crate) fn integer(&mut self) -> io::Result<u64> {
         let mut bytes = [0; size_of::<u64>()];
         let unused = bytes.len().checked_sub(self.byte()?.into());
         let unused = unused.ok_or_else(|| malformed("an integer that is negative or too long"))?;
@@ -62,12 +62,12 @@ impl<'a> Reader<'a> {
     }
 
     /// The length or number of what a pointer stands for.
-    pub(super) fn pointer(&mut self) -> io::Result<u64> {
+    pub(crate) fn pointer(&mut self) -> io::Result<u64> {
         self.byte()?;
         self.integer()
     }
 
-    pub(super) fn string(&mut self) -> io::Result<Vec<u8>> {
+    pub(crate) fn string(&mut self) -> io::Result<Vec<u8>> {
         match self.byte()? {
             NULL => Ok(Vec::new()),
             CHUNKED => self.chunks(),
@@ -84,17 +84,17 @@ impl<'a> Reader<'a> {
     }
 
     /// The string whose length came earlier; one of no length is not sent.
-    pub(super) fn announced(&mut self, length: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn announced(&mut self, length: u64) -> io::Result<Vec<u8>> {
         if length == 0 { Ok(Vec::new()) } else { self.string() }
     }
 
-    pub(super) fn counted(&mut self) -> io::Result<Vec<u8>> {
+    pub(crate) fn counted(&mut self) -> io::Result<Vec<u8>> {
         let length = self.integer()?;
         self.announced(length)
     }
 
     /// As many items as a client says. Each takes a byte at least, which bounds them.
-    pub(super) fn list<T>(
+    pub(crate) fn list<T>(
         &mut self,
         count: u64,
         mut item: impl FnMut(&mut Self) -> io::Result<T>,
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
         (0..count).map(|_| item(self)).collect()
     }
 
-    pub(super) fn skip(&mut self, fields: &[Field]) -> io::Result<()> {
+    pub(crate) fn skip(&mut self, fields: &[Field]) -> io::Result<()> {
         fields.iter().try_for_each(|field| match field {
             Field::Byte => self.byte().map(drop),
             Field::Integer => self.integer().map(drop),
@@ -112,12 +112,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips fields that only some versions or calls have.
-    pub(super) fn skip_if(&mut self, present: bool, fields: &[Field]) -> io::Result<()> {
+    pub(crate) fn skip_if(&mut self, present: bool, fields: &[Field]) -> io::Result<()> {
         if present { self.skip(fields) } else { Ok(()) }
     }
 }
 
 /// Text as clients send it.
-pub(super) fn text(bytes: Vec<u8>) -> io::Result<String> {
+pub(crate) fn text(bytes: Vec<u8>) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|_| malformed("text that is not UTF-8"))
 }

@@ -2,11 +2,11 @@
 
 use std::io;
 
-use super::Value;
-use super::binds::{Binds, Variable};
-use super::message::FieldVersion;
-use super::reader::Field::{Byte, Integer, Pointer};
-use super::reader::{Reader, malformed, text};
+use crate::tns::Value;
+use crate::tns::call::binds::{Binds, Variable};
+use crate::tns::wire::message::FieldVersion;
+use crate::tns::wire::reader::Field::{Byte, Integer, Pointer};
+use crate::tns::wire::reader::{Reader, malformed, text};
 
 const EXECUTE: u64 = 0x20;
 const FETCH: u64 = 0x40;
@@ -17,17 +17,17 @@ const IS_QUERY: usize = 7;
 
 /// What a client wants of a cursor; the steps are taken in the order of the fields.
 #[derive(Default)]
-pub(super) struct Execution {
+pub(crate) struct Execution {
     /// Zero asks for a new one.
-    pub(super) cursor: u64,
+    pub(crate) cursor: u64,
     /// A statement to parse.
-    pub(super) sql: Option<String>,
-    pub(super) binds: Option<Binds>,
+    pub(crate) sql: Option<String>,
+    pub(crate) binds: Option<Binds>,
     /// The statement is run if there are values, be it none.
-    pub(super) values: Option<Vec<Value>>,
-    pub(super) defines: Vec<Variable>,
+    pub(crate) values: Option<Vec<Value>>,
+    pub(crate) defines: Vec<Variable>,
     /// How many rows to fetch.
-    pub(super) rows: u64,
+    pub(crate) rows: u64,
 }
 
 /// The fixed part of a full call, which says how much of everything follows.
@@ -65,7 +65,7 @@ impl Head {
 }
 
 impl Execution {
-    pub(super) fn read(input: &mut Reader, version: FieldVersion) -> io::Result<Self> {
+    pub(crate) fn read(input: &mut Reader, version: FieldVersion) -> io::Result<Self> {
         let head = Head::read(input, version)?;
         let asks = |option| head.options & option != 0;
         let sql = Some(text(input.announced(head.sql_length)?)?).filter(|sql| !sql.is_empty());
@@ -82,7 +82,7 @@ impl Execution {
     }
 
     /// What follows the cursor when its statement is run again, with a first fetch or without.
-    pub(super) fn read_again(
+    pub(crate) fn read_again(
         input: &mut Reader,
         cursor: u64,
         binds: &Binds,
@@ -95,7 +95,7 @@ impl Execution {
         Ok(Self { cursor, values: Some(binds.values(input)?), rows, ..Self::default() })
     }
 
-    pub(super) fn read_fetch(input: &mut Reader) -> io::Result<Self> {
+    pub(crate) fn read_fetch(input: &mut Reader) -> io::Result<Self> {
         Ok(Self { cursor: input.integer()?, rows: input.integer()?, ..Self::default() })
     }
 }

@@ -3,23 +3,25 @@
 use std::collections::HashMap;
 use std::io;
 
-use super::binds::Binds;
-use super::cursor::{Cursor, UNIMPLEMENTED};
-use super::execution::Execution;
-use super::link::{Link, cut};
-use super::message::FieldVersion;
-use super::writer::Writer;
-use super::{Ora, Reply, Statements, Value, column, completion};
+use crate::tns::call::binds::Binds;
+use crate::tns::call::cursor::{Cursor, UNIMPLEMENTED};
+use crate::tns::call::execution::Execution;
+use crate::tns::datatype::column;
+use crate::tns::wire::completion;
+use crate::tns::wire::link::{Link, cut};
+use crate::tns::wire::message::FieldVersion;
+use crate::tns::wire::writer::Writer;
+use crate::tns::{Ora, Reply, Statements, Value};
 
 /// Oracle's default of `open_cursors`.
-pub(super) const MOST_CURSORS: u64 = 300;
+pub(crate) const MOST_CURSORS: u64 = 300;
 const TOO_MANY_CURSORS: u32 = 1000;
 const INVALID_CURSOR: u32 = 1001;
 const NO_DATA_FOUND: u32 = 1403;
 
 /// Why a call did not get the answer that it was made for.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     #[error(transparent)]
     Ora(#[from] Ora),
     #[error("user requested cancel of current operation")]
@@ -28,26 +30,26 @@ pub(super) enum Failure {
     Link(#[from] io::Error),
 }
 
-pub(super) struct Session {
+pub(crate) struct Session {
     statements: Box<dyn Statements>,
     cursors: HashMap<u64, Cursor>,
     version: FieldVersion,
 }
 
 impl Session {
-    pub(super) fn new(statements: Box<dyn Statements>, version: FieldVersion) -> Self {
+    pub(crate) fn new(statements: Box<dyn Statements>, version: FieldVersion) -> Self {
         Self { statements, cursors: HashMap::new(), version }
     }
 
-    pub(super) fn binds(&self, cursor: u64) -> Option<Binds> {
+    pub(crate) fn binds(&self, cursor: u64) -> Option<Binds> {
         self.cursors.get(&cursor).map(|cursor| cursor.binds.clone())
     }
 
-    pub(super) fn close(&mut self, cursors: &[u64]) {
+    pub(crate) fn close(&mut self, cursors: &[u64]) {
         cursors.iter().for_each(|cursor| drop(self.cursors.remove(cursor)));
     }
 
-    pub(super) fn execute(
+    pub(crate) fn execute(
         &mut self,
         mut call: Execution,
         link: &mut Link,

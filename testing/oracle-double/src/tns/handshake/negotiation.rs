@@ -2,13 +2,13 @@
 
 use std::io;
 
-use super::Profile;
-use super::message::{self, FieldVersion};
-use super::reader::{Reader, malformed};
-use super::writer::Writer;
+use crate::tns::Profile;
+use crate::tns::wire::message::{self, FieldVersion};
+use crate::tns::wire::reader::{Reader, malformed};
+use crate::tns::wire::writer::Writer;
 
-pub(super) const AL32UTF8: u16 = 873;
-pub(super) const AL16UTF16: u16 = 2000;
+pub(crate) const AL32UTF8: u16 = 873;
+pub(crate) const AL16UTF16: u16 = 2000;
 const PROTOCOL_VERSION: u8 = 6;
 const BANNER: &[u8] = b"x86_64/Linux 2.4.xx\0";
 /// The block that tells how the server's machine lays out numbers; it ends with the national
@@ -24,13 +24,13 @@ const STRINGS: usize = 6;
 const STRINGS_OF_32K: u8 = 0x04;
 
 /// The client's versions and its name, each ended by a zero.
-pub(super) fn skip_protocol(input: &mut Reader) -> io::Result<()> {
+pub(crate) fn skip_protocol(input: &mut Reader) -> io::Result<()> {
     while input.byte()? != 0 {}
     while input.byte()? != 0 {}
     Ok(())
 }
 
-pub(super) fn write_protocol(profile: Profile, out: &mut Writer) {
+pub(crate) fn write_protocol(profile: Profile, out: &mut Writer) {
     out.byte(message::PROTOCOL).raw(&[PROTOCOL_VERSION, 0]).raw(BANNER);
     // Flags, and an empty list of conversions.
     out.raw(&AL32UTF8.to_le_bytes()).zeros(1).word(0);
@@ -47,7 +47,7 @@ fn write_capabilities(profile: Profile, out: &mut Writer) {
 }
 
 /// Returns the highest version that the client has.
-pub(super) fn read_data_types(input: &mut Reader) -> io::Result<FieldVersion> {
+pub(crate) fn read_data_types(input: &mut Reader) -> io::Result<FieldVersion> {
     let _character_sets_and_flags = input.array::<5>()?;
     let (compiled, running) = (input.string()?, input.string()?);
     skip_time_zone(&running, input)?;
@@ -74,6 +74,6 @@ fn skip_conversions(input: &mut Reader) -> io::Result<()> {
 }
 
 /// No type needs converting.
-pub(super) fn write_data_types(out: &mut Writer) {
+pub(crate) fn write_data_types(out: &mut Writer) {
     out.byte(message::DATA_TYPES).word(0);
 }

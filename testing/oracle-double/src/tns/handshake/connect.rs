@@ -3,11 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 
-use super::link::Link;
-use super::packet::{self, Framing, HEADER};
-use super::reader::{Reader, malformed, text};
-use super::writer::Writer;
-use super::{Listening, Profile};
+use crate::tns::wire::link::Link;
+use crate::tns::wire::packet::{self, Framing, HEADER};
+use crate::tns::wire::reader::{Reader, malformed, text};
+use crate::tns::wire::writer::Writer;
+use crate::tns::{Listening, Profile};
 
 /// The first version with lengths of four bytes, that of 12c.
 const OLDEST_VERSION: u16 = 315;
@@ -31,14 +31,14 @@ const REFUSED_BY_LISTENER: [u8; 2] = [0x22, 0];
 const WITH_DESCRIPTOR: u8 = 0x02;
 
 /// A client's first packet.
-pub(super) struct Connect {
+pub(crate) struct Connect {
     version: u16,
     unit: u16,
     descriptor: String,
 }
 
 impl Connect {
-    pub(super) fn read(link: &mut Link) -> io::Result<Self> {
+    pub(crate) fn read(link: &mut Link) -> io::Result<Self> {
         let packet = link.receive()?;
         let mut body = &packet.body[..];
         let mut input = Reader::new(&mut body);
@@ -59,7 +59,7 @@ impl Connect {
     }
 
     /// The service that it names, or the number of the refusal.
-    pub(super) fn service<'a>(&self, services: &'a [String]) -> Result<&'a String, u32> {
+    pub(crate) fn service<'a>(&self, services: &'a [String]) -> Result<&'a String, u32> {
         let (name, refusal) = match self.parameter("SID") {
             Some(sid) => (sid, UNKNOWN_SID),
             None => (self.parameter("SERVICE_NAME").unwrap_or_default(), UNKNOWN_SERVICE),
@@ -73,16 +73,16 @@ impl Connect {
     }
 
     /// The session data unit that both can do.
-    pub(super) fn unit(&self, listening: &Listening) -> u16 {
+    pub(crate) fn unit(&self, listening: &Listening) -> u16 {
         self.unit.min(listening.largest_packet).max(SMALLEST_UNIT)
     }
 
     /// Whether both know the fast logon and the mark at the end of an answer.
-    pub(super) fn is_modern(&self, profile: Profile) -> bool {
+    pub(crate) fn is_modern(&self, profile: Profile) -> bool {
         self.version.min(profile.packet_version()) >= Profile::V23.packet_version()
     }
 
-    pub(super) fn accept(&self, listening: &Listening) -> Vec<u8> {
+    pub(crate) fn accept(&self, listening: &Listening) -> Vec<u8> {
         let (profile, unit) = (listening.profile, self.unit(listening));
         let required = listening.native_encryption;
         let services = if required { NATIVE_SERVICES_REQUIRED } else { NO_NATIVE_SERVICES };
@@ -96,7 +96,7 @@ impl Connect {
         Framing::Connecting.packet(packet::ACCEPT, 0, &out.0)
     }
 
-    pub(super) fn redirect(&self, to: SocketAddr, tls: bool) -> Vec<u8> {
+    pub(crate) fn redirect(&self, to: SocketAddr, tls: bool) -> Vec<u8> {
         let (protocol, host, port) = (if tls { "tcps" } else { "tcp" }, to.ip(), to.port());
         let address = format!("(ADDRESS=(PROTOCOL={protocol})(HOST={host})(PORT={port}))");
         let data = format!("{address}\0{}", self.descriptor);
@@ -106,7 +106,7 @@ impl Connect {
     }
 }
 
-pub(super) fn refuse(number: u32) -> Vec<u8> {
+pub(crate) fn refuse(number: u32) -> Vec<u8> {
     let stack = format!("(ERROR_STACK=(ERROR=(CODE={number})(EMFI=4)))");
     let reason = format!("(DESCRIPTION=(TMP=)(VSNNUM=0)(ERR={number}){stack})");
     let mut out = Writer::default();

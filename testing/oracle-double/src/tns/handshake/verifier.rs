@@ -7,7 +7,7 @@ use pbkdf2::pbkdf2_hmac;
 use sha2::{Digest, Sha512};
 
 /// Oracle takes 4096 for the verifier; tests log on thousands of times.
-pub(super) const ROUNDS: u32 = 3;
+pub(crate) const ROUNDS: u32 = 3;
 const BLOCK: usize = 16;
 const KEY: usize = 32;
 const PEPPER: &[u8] = b"AUTH_PBKDF2_SPEEDY_KEY";
@@ -16,15 +16,15 @@ const PROOF: &[u8] = b"SERVER_TO_CLIENT";
 type Key = [u8; KEY];
 
 /// The secrets of one logon. Each side sends half of a key, encrypted with the password's hash.
-pub(super) struct Verifier {
-    pub(super) salt: [u8; BLOCK],
-    pub(super) key_salt: [u8; BLOCK],
+pub(crate) struct Verifier {
+    pub(crate) salt: [u8; BLOCK],
+    pub(crate) key_salt: [u8; BLOCK],
     hash: Key,
     our_half: Key,
 }
 
 impl Verifier {
-    pub(super) fn new(password: &str) -> Self {
+    pub(crate) fn new(password: &str) -> Self {
         let salt: [u8; BLOCK] = rand::random();
         let mut stretched = [0; 2 * KEY];
         pbkdf2_hmac::<Sha512>(
@@ -38,12 +38,12 @@ impl Verifier {
         Self { salt, key_salt: rand::random(), hash, our_half: rand::random() }
     }
 
-    pub(super) fn challenge(&self) -> Vec<u8> {
+    pub(crate) fn challenge(&self) -> Vec<u8> {
         encrypt(&self.hash, &self.our_half)
     }
 
     /// If the client sent this password: the proof that the server knows it, too.
-    pub(super) fn check(&self, their_half: &[u8], sent: &[u8], password: &str) -> Option<Vec<u8>> {
+    pub(crate) fn check(&self, their_half: &[u8], sent: &[u8], password: &str) -> Option<Vec<u8>> {
         let key = self.key(their_half)?;
         let mut sent = sent.to_vec();
         let salted = decryptor(&key).decrypt_padded::<Pkcs7>(&mut sent).ok()?;

@@ -14,14 +14,14 @@ const MINUTE: i32 = 60;
 const HOUR: i32 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR as i64;
 
-pub(super) fn date(time: DateTime) -> Vec<u8> {
+pub(crate) fn date(time: DateTime) -> Vec<u8> {
     let year = [time.year() / 100, time.year() % 100].map(|part| (part + YEAR_BIAS) as u8);
     let rest = [time.month(), time.day(), time.hour() + 1, time.minute() + 1, time.second() + 1];
     year.into_iter().chain(rest.map(i8::cast_unsigned)).collect()
 }
 
 /// A whole second is sent as a date.
-pub(super) fn timestamp(time: DateTime) -> Vec<u8> {
+pub(crate) fn timestamp(time: DateTime) -> Vec<u8> {
     if time.subsec_nanosecond() == 0 { date(time) } else { with_fraction(time) }
 }
 
@@ -30,18 +30,18 @@ fn with_fraction(time: DateTime) -> Vec<u8> {
 }
 
 /// The time in UTC, then the offset.
-pub(super) fn zoned(local: DateTime, offset: Offset) -> Option<Vec<u8>> {
+pub(crate) fn zoned(local: DateTime, offset: Offset) -> Option<Vec<u8>> {
     let seconds = offset.seconds();
     let utc = local.checked_sub(SignedDuration::from_secs(seconds.into())).ok()?;
     let hours = u8::try_from(seconds / HOUR + ZONE_HOUR_BIAS).ok()?;
     Some([with_fraction(utc), vec![hours, part((seconds % HOUR / MINUTE).into())]].concat())
 }
 
-pub(super) fn months(months: i32) -> Vec<u8> {
+pub(crate) fn months(months: i32) -> Vec<u8> {
     [&wide(months / 12)[..], &[part((months % 12).into())]].concat()
 }
 
-pub(super) fn duration(duration: SignedDuration) -> Option<Vec<u8>> {
+pub(crate) fn duration(duration: SignedDuration) -> Option<Vec<u8>> {
     let days = i32::try_from(duration.as_secs() / DAY).ok()?;
     let clock = [duration.as_hours() % 24, duration.as_mins() % 60, duration.as_secs() % 60];
     Some([&wide(days)[..], &clock.map(part), &wide(duration.subsec_nanos())].concat())
@@ -56,7 +56,7 @@ fn wide(part: i32) -> [u8; 4] {
 }
 
 /// Reads a date or a timestamp.
-pub(super) fn read_time(bytes: &[u8]) -> Option<DateTime> {
+pub(crate) fn read_time(bytes: &[u8]) -> Option<DateTime> {
     let (&[century, year, month, day, hour, minute, second], rest) = bytes.split_first_chunk()?;
     let nanoseconds = if rest.is_empty() { 0 } else { i32::from_be_bytes(rest.try_into().ok()?) };
     let year = (i16::from(century) - YEAR_BIAS) * 100 + i16::from(year) - YEAR_BIAS;
@@ -64,19 +64,19 @@ pub(super) fn read_time(bytes: &[u8]) -> Option<DateTime> {
     DateTime::new(year, month as i8, day as i8, hour, minute, second, nanoseconds).ok()
 }
 
-pub(super) fn read_zoned(bytes: &[u8]) -> Option<(DateTime, Offset)> {
+pub(crate) fn read_zoned(bytes: &[u8]) -> Option<(DateTime, Offset)> {
     let (utc, &[hours, minutes]) = bytes.split_last_chunk()?;
     let seconds = (i32::from(hours) - ZONE_HOUR_BIAS) * HOUR + read_part(minutes) * MINUTE;
     let local = read_time(utc)?.checked_add(SignedDuration::from_secs(seconds.into())).ok()?;
     Some((local, Offset::from_seconds(seconds).ok()?))
 }
 
-pub(super) fn read_months(bytes: &[u8]) -> Option<i32> {
+pub(crate) fn read_months(bytes: &[u8]) -> Option<i32> {
     let (&months, years) = bytes.split_last()?;
     read_wide(years)?.checked_mul(12)?.checked_add(read_part(months))
 }
 
-pub(super) fn read_duration(bytes: &[u8]) -> Option<SignedDuration> {
+pub(crate) fn read_duration(bytes: &[u8]) -> Option<SignedDuration> {
     let (days, rest) = bytes.split_first_chunk::<4>()?;
     let (&[hours, minutes, seconds], nanoseconds) = rest.split_first_chunk()?;
     let clock = read_part(hours) * HOUR + read_part(minutes) * MINUTE + read_part(seconds);

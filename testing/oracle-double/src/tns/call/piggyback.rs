@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::reader::Field::{Byte, Counted, Integer, Pointer};
-use super::reader::{Reader, malformed};
+use crate::tns::wire::reader::Field::{Byte, Counted, Integer, Pointer};
+use crate::tns::wire::reader::{Reader, malformed};
 
 const CLOSE_CURSORS: u8 = 105;
 const SET_TRACING: u8 = 135;
@@ -11,7 +11,7 @@ const SET_SCHEMA: u8 = 152;
 const SET_KEYS: u8 = 154;
 
 /// Reads one; returns the cursors that it closes, for nothing else matters to the double.
-pub(super) fn read(function: u8, input: &mut Reader) -> io::Result<Vec<u64>> {
+pub(crate) fn read(function: u8, input: &mut Reader) -> io::Result<Vec<u64>> {
     match function {
         CLOSE_CURSORS => return input.pointer().and_then(|n| input.list(n, Reader::integer)),
         SET_TRACING => skip_tracing(input)?,

@@ -2,13 +2,14 @@
 
 use std::io;
 
-use super::binds::Binds;
-use super::execution::Execution;
-use super::logon::Credentials;
-use super::message::{self, FieldVersion};
-use super::reader::Field::Integer;
-use super::reader::{Reader, malformed};
-use super::{negotiation, piggyback};
+use crate::tns::call::binds::Binds;
+use crate::tns::call::execution::Execution;
+use crate::tns::call::piggyback;
+use crate::tns::handshake::logon::Credentials;
+use crate::tns::handshake::negotiation;
+use crate::tns::wire::message::{self, FieldVersion};
+use crate::tns::wire::reader::Field::Integer;
+use crate::tns::wire::reader::{Reader, malformed};
 
 const EXECUTE_AGAIN: u8 = 4;
 const FETCH: u8 = 5;
@@ -21,7 +22,7 @@ const AUTHENTICATE: u8 = 115;
 const ASK_CHALLENGE: u8 = 118;
 const PING: u8 = 147;
 
-pub(super) enum Request {
+pub(crate) enum Request {
     Protocol,
     DataTypes(FieldVersion),
     Challenge,
@@ -37,15 +38,15 @@ pub(super) enum Request {
 }
 
 /// What it takes to read a request.
-pub(super) struct Context<'a> {
-    pub(super) version: FieldVersion,
+pub(crate) struct Context<'a> {
+    pub(crate) version: FieldVersion,
     /// The binds of an open cursor.
-    pub(super) binds: &'a dyn Fn(u64) -> Option<Binds>,
+    pub(crate) binds: &'a dyn Fn(u64) -> Option<Binds>,
 }
 
 impl Context<'_> {
     /// A request, and the cursors that are closed before it.
-    pub(super) fn read(&self, input: &mut Reader) -> io::Result<(Request, Vec<u64>)> {
+    pub(crate) fn read(&self, input: &mut Reader) -> io::Result<(Request, Vec<u64>)> {
         let mut closed = Vec::new();
         loop {
             match input.byte()? {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::writer::Writer;
+use crate::tns::wire::writer::Writer;
 
 const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 const OBJECT: Range<usize> = 0..6;
@@ -13,7 +13,7 @@ const SLOT: Range<usize> = 15..18;
 const LENGTH: u8 = 14;
 
 /// Writes the text of a ROWID, if it is one.
-pub(super) fn write(text: &str, out: &mut Writer) -> Option<()> {
+pub(crate) fn write(text: &str, out: &mut Writer) -> Option<()> {
     let text = Some(text.as_bytes()).filter(|text| text.len() == SLOT.end)?;
     let (object, file): (u32, u16) = (number(&text[OBJECT])?, number(&text[FILE])?);
     let (block, slot): (u32, u16) = (number(&text[BLOCK])?, number(&text[SLOT])?);

@@ -1,0 +1,8 @@
+//! Column types and the encoding of their values.
+
+pub(crate) mod column;
+pub(crate) mod number;
+pub(crate) mod rowid;
+mod time;
+pub(crate) mod type_code;
+pub(crate) mod value;
