@@ -4,20 +4,19 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use highwater_broker::{Broker, BrokerConfig, Coordinator, CoordinatorConfig};
+use highwater_broker::BrokerConfig;
 use highwater_connector::{Generation, HW_HEADER, Hw};
 use highwater_kafka::{
     Admin, NewTopic, OutgoingRecord, Reader, TransactionSettings, Writer, WriterSettings,
     at_least_once,
 };
-use highwater_log::{Log, LogConfig, LogError, RealFileSystem};
 use highwater_streams::{Streams, StreamsConfig};
+use highwater_test_broker::TestBroker;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,8 +36,7 @@ struct Server {
 }
 
 struct Running {
-    broker: Broker,
-    log: Log,
+    embedded: TestBroker,
     streams: Streams,
     http: SocketAddr,
     serving: tokio::task::JoinHandle<()>,
@@ -71,11 +69,9 @@ impl Server {
     }
 
     async fn up(&mut self) {
-        let log = open(self.dir.path()).await;
-        let config = BrokerConfig::new(self.listen);
-        let coordinator = Coordinator::start(&log, CoordinatorConfig::default());
-        let broker = Broker::start(config, log.clone(), coordinator).await.unwrap();
-        self.listen = broker.local_addr();
+        let embedded =
+            TestBroker::start(self.dir.path(), BrokerConfig::new(self.listen).into()).await;
+        self.listen = embedded.broker.local_addr();
         let bootstrap = self.listen.to_string();
         let mut config = StreamsConfig::new(&bootstrap);
         config.limits.hold_ahead = Duration::from_millis(100);
@@ -86,7 +82,7 @@ impl Server {
         let serving =
             tokio::spawn(async move { axum::serve(listener, router).await.unwrap_or_default() });
         let writer = at_least_once(&WriterSettings::new(&bootstrap)).unwrap();
-        self.running = Some(Running { broker, log, streams, http, serving, writer });
+        self.running = Some(Running { embedded, streams, http, serving, writer });
     }
 
     async fn down(&mut self) {
@@ -94,7 +90,7 @@ impl Server {
         running.streams.shutdown().await;
         running.serving.abort();
         drop(running.writer);
-        running.broker.shutdown().await;
+        running.embedded.kill().await;
     }
 
     fn running(&mut self) -> &mut Running {
@@ -159,17 +155,6 @@ fn is_whole(answer: &[u8]) -> bool {
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return false };
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     body.len() >= length.and_then(|length| length.parse().ok()).unwrap_or(0)
-}
-
-/// The last tasks of a broker may hold the log for a moment after it was stopped.
-async fn open(dir: &Path) -> Log {
-    for _ in 0..500 {
-        match Log::open(Arc::new(RealFileSystem), dir, LogConfig::default()) {
-            Err(LogError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
-            opened => return opened.unwrap(),
-        }
-    }
-    panic!("the log is still held after 5 s");
 }
 
 /// A one-row transaction.
@@ -270,7 +255,7 @@ async fn a_purged_position_is_gone_and_the_one_before_the_start_is_not() {
     let mut server = Server::start().await;
     server.write(1..=10).await;
     let (_, positions) = server.connect("").await.rows(10).await;
-    let partition = server.running().log.partition(TRAIL, 0).unwrap();
+    let partition = server.running().embedded.log.partition(TRAIL, 0).unwrap();
     partition.delete_records(4).unwrap();
     assert_eq!(server.refused(&positions[2]).await, (410, "position_gone".to_owned()));
     let (ids, _) = server.connect(&format!("?begin={}", positions[3])).await.rows(6).await;
@@ -291,7 +276,7 @@ async fn a_cut_or_remade_trail_is_another_history() {
     let mut client = server.connect("").await;
     let (_, positions) = client.rows(10).await;
     let changed = (409, "history_changed".to_owned());
-    let log = server.running().log.clone();
+    let log = server.running().embedded.log.clone();
     log.partition(TRAIL, 0).unwrap().truncate(6).unwrap();
     assert_eq!(server.refused(&positions[9]).await, changed);
     server.make_writer();

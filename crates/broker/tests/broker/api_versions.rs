@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use highwater_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Message};
 use tokio::io::AsyncWriteExt;
 
-use crate::server::Server;
+use crate::support::server::Server;
 
 fn named(name: &str, version: &str) -> ApiVersionsRequest {
     ApiVersionsRequest {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use highwater_broker::{BrokerConfig, BrokerError, Endpoint, Reach};
 use highwater_protocol::{FetchRequest, FetchResponse, MetadataRequest};
 
-use crate::client::{SOON, fetch};
-use crate::server::Server;
+use crate::support::client::{SOON, fetch};
+use crate::support::server::Server;
 
 #[tokio::test]
 async fn a_taken_port_is_named() {
@@ -62,7 +62,7 @@ async fn a_shutdown_is_bounded() {
     .await;
     server.topic_with("t", 1, &[("max.message.bytes", "40000000")]);
     let mut client = server.client().await;
-    client.produce(9, "t", crate::client::large(30_000_000)).await;
+    client.produce(9, "t", crate::support::client::large(30_000_000)).await;
     // An answer larger than the sockets' buffers, which nobody reads.
     client.send(11, &fetch("t", 0)).await;
     client.begun(&server).await;

@@ -3,8 +3,8 @@
 use highwater_protocol::MetadataRequest;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-use crate::client::fetch;
-use crate::server::Server;
+use crate::support::client::fetch;
+use crate::support::server::Server;
 
 /// The recorder is this thread's alone, and so is the runtime with the broker in it.
 #[tokio::test]

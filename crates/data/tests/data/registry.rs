@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_data::{Converter, DataError, Role, Schema, SchemaAndValue, Struct, Type, Value};
+use highwater_testkit::Certificate;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
 /// Answers in order, the last one for ever: status and body, or silence.
 #[derive(Clone)]
@@ -224,21 +223,13 @@ async fn the_second_address_is_asked_when_the_first_is_gone() {
 
 #[tokio::test]
 async fn a_registry_over_tls_must_have_a_certificate_of_a_trusted_authority() {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
-    let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key)
-        .unwrap();
-    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let made = Certificate::self_signed(&["localhost"]);
+    let acceptor = TlsAcceptor::from(made.server_config());
     let registry = Played::start(vec![Answer::Say(200, r#"{"id":1}"#)], Some(acceptor)).await;
     let folder = tempfile::tempdir().unwrap();
     let SchemaAndValue { schema, value } = row();
-    let other = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-    for (pem, trusted) in [(made.cert.pem(), true), (other.cert.pem(), false)] {
+    let other = Certificate::self_signed(&["localhost"]);
+    for (pem, trusted) in [(made.cert, true), (other.cert, false)] {
         let file = folder.path().join("ca.pem");
         std::fs::write(&file, pem).unwrap();
         let url = format!("https://localhost:{}", registry.port);

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use highwater_kafka::{Pem, PemPlace, Tls};
+use highwater_testkit::Authority;
 use serde_json::{Value, json};
 
 use crate::process::cluster::{Group, Server, highwater};
-use crate::process::https::{Authority, ask};
+use crate::process::https::ask;
 
 /// After how long something does not come any more.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -40,11 +41,12 @@ impl Bench {
     fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let dir = folder.path();
-        let (ours, others) = (Authority::new(dir, "ca.pem"), Authority::new(dir, "other-ca.pem"));
-        ours.host(dir, "host", &["localhost"]);
-        others.host(dir, "other-host", &["localhost"]);
+        let (ours, others) =
+            (Authority::in_file(dir, "ca.pem"), Authority::in_file(dir, "other-ca.pem"));
+        ours.server(&["localhost"]).write(dir, "host");
+        others.server(&["localhost"]).write(dir, "other-host");
         for name in ["worker", "ops", "guest"] {
-            ours.user(dir, name);
+            ours.client(name).write(dir, name);
         }
         let users = dir.join("users.toml");
         user(&users, &["add", "root", "--role", "admin", "--no-password"]);
@@ -70,7 +72,7 @@ impl Bench {
             "kafka.bootstrap = '{}'\nhttp.listen = '127.0.0.1:{port}'\n\
              access.users_file = {}\nhttp.tls.cert = {}\nhttp.tls.key = {}\n\
              http.tls.client_auth = 'required'\nhttp.tls.client_ca = {}\n\
-             http.tls.principal_rules = 'RULE:CN=([a-z]+),O=shop/$1/'\n[worker]\n\
+             http.tls.principal_rules = 'RULE:CN=([a-z]+),O=test/$1/'\n[worker]\n\
              advertised_url = 'https://localhost:{port}'\nheartbeat_interval_ms = 300\n\
              allowed_paths = [{:?}]\nforward_users = ['worker']\n",
             self.group.bootstrap,

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::{Duration, Instant};
 
-use rcgen::KeyPair;
+use highwater_testkit::{Authority, Certificate};
 
-use crate::process::https::Authority;
 use crate::process::{Server, highwater, text};
 
 /// How long something may take on a busy machine.
@@ -87,7 +86,9 @@ fn add(users: &Path, name: &str, more: &[&str]) {
 }
 
 fn certificates(folder: &Path) {
-    Authority::new(folder, "ca.pem").host(folder, "server", &["localhost", "127.0.0.1"]);
+    Authority::in_file(folder, "ca.pem")
+        .server(&["localhost", "127.0.0.1"])
+        .write(folder, "server");
 }
 
 #[test]
@@ -136,8 +137,7 @@ fn users_or_certificates_that_cannot_be_read_start_nothing() {
     certificates(folder.path());
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     std::fs::write(folder.path().join("users.toml"), "s3cret").unwrap();
-    std::fs::write(folder.path().join("other.pem"), KeyPair::generate().unwrap().serialize_pem())
-        .unwrap();
+    std::fs::write(folder.path().join("other.pem"), Certificate::self_signed(&[]).key).unwrap();
     let refused = |more: &[&str]| {
         let data = path("data");
         let mut command = highwater(&["server", "--kafka-listen", "127.0.0.1:0"]);

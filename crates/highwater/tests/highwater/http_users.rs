@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use highwater_kafka::{Pem, PemPlace, Tls};
+use highwater_testkit::Authority;
 use serde_json::{Value, json};
 
 use crate::process::https;
-use crate::process::https::Authority;
 use crate::process::{Server, highwater, text};
 
 const ROLES: [&str; 3] = ["view", "operate", "admin"];
@@ -72,9 +72,9 @@ struct Guarded {
 impl Guarded {
     fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::new(folder.path(), "ca.pem");
-        authority.host(folder.path(), "host", &["localhost"]);
-        authority.user(folder.path(), "operate");
+        let authority = Authority::in_file(folder.path(), "ca.pem");
+        authority.server(&["localhost"]).write(folder.path(), "host");
+        authority.client("operate").write(folder.path(), "operate");
         let users = folder.path().join("users.toml");
         for role in ROLES {
             user(&users, &["add", role, "--role", role, "--password-env", "PASSWORD"], role);
@@ -91,7 +91,7 @@ impl Guarded {
             "data_dir = {}\nkafka.listen = '127.0.0.1:0'\nhttp.listen = '0.0.0.0:{port}'\n\
              worker.allowed_paths = [{:?}]\nhttp.advertise = 'localhost:{port}'\naccess.users_file = {}\n\
              http.tls.cert = {}\nhttp.tls.key = {}\nhttp.tls.client_auth = 'optional'\n\
-             http.tls.client_ca = {}\nhttp.tls.principal_rules = 'RULE:CN=([a-z]+),O=shop/$1/'\n",
+             http.tls.client_ca = {}\nhttp.tls.principal_rules = 'RULE:CN=([a-z]+),O=test/$1/'\n",
             path("data"),
             files,
             path("users.toml"),

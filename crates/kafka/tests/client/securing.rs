@@ -10,10 +10,9 @@ use highwater_kafka::{
     ReaderSettings, Sasl, Security, Tls, WriterSettings, at_least_once,
 };
 use highwater_protocol::{ApiKey, ErrorCode, SaslAuthenticateResponse, SaslHandshakeResponse};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use highwater_testkit::Authority;
 use tokio::time::timeout;
-use tokio_rustls::rustls::pki_types::PrivateKeyDer;
-use tokio_rustls::{TlsAcceptor, rustls};
+use tokio_rustls::TlsAcceptor;
 
 use crate::apache;
 use crate::contract::{SOON, record};
@@ -117,33 +116,16 @@ async fn an_apache_kafka_port_without_tls_or_logins_says_so() {
 /// A port that ends each connection behind the handshake, with a certificate for another host, and
 /// the authority that signed it.
 async fn another_host() -> (String, String) {
-    let key = KeyPair::generate().unwrap();
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let signed = authority.self_signed(&key).unwrap();
-    let issuer = Issuer::new(authority, key);
-    let key = KeyPair::generate().unwrap();
-    let names = CertificateParams::new(vec!["other.example".to_owned()]).unwrap();
-    let certificate = names.signed_by(&key, &issuer).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(
-            vec![certificate.der().clone()],
-            PrivateKeyDer::try_from(key.serialize_der()).unwrap(),
-        )
-        .unwrap();
+    let authority = Authority::new("ca");
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let acceptor = TlsAcceptor::from(authority.server(&["other.example"]).server_config());
     tokio::spawn(async move {
         while let Ok((tcp, _)) = listener.accept().await {
             drop(acceptor.accept(tcp).await);
         }
     });
-    (address, signed.pem())
+    (address, authority.pem())
 }
 
 #[tokio::test(flavor = "multi_thread")]

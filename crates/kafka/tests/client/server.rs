@@ -1,13 +1,12 @@
 //! A broker behind a proxy, stopped and started at will: our own over its log, or Apache Kafka.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
-use highwater_broker::{Broker, BrokerConfig, Coordinator, CoordinatorConfig, Endpoint};
+use highwater_broker::{BrokerConfig, Endpoint};
 use highwater_kafka::{Admin, NewTopic, Reader};
-use highwater_log::{Log, LogConfig, LogError, RealFileSystem};
+use highwater_log::Log;
+use highwater_test_broker::TestBroker;
 use highwater_testkit::KafkaNode;
 use tempfile::TempDir;
 
@@ -20,7 +19,7 @@ pub(crate) struct Server {
 }
 
 enum Engine {
-    Embedded { dir: TempDir, running: Option<(Broker, Log)> },
+    Embedded { dir: TempDir, running: Option<TestBroker> },
     Apache(Arc<KafkaNode>),
 }
 
@@ -77,7 +76,7 @@ impl Server {
 
     pub(crate) fn log(&self) -> &Log {
         match &self.engine {
-            Engine::Embedded { running, .. } => &running.as_ref().unwrap().1,
+            Engine::Embedded { running, .. } => &running.as_ref().unwrap().log,
             Engine::Apache(_) => panic!("its log is not ours"),
         }
     }
@@ -87,8 +86,8 @@ impl Server {
         self.proxy.set(Line::Closed);
         match &mut self.engine {
             Engine::Embedded { running, .. } => {
-                if let Some((broker, _log)) = running.take() {
-                    broker.shutdown().await;
+                if let Some(running) = running.take() {
+                    running.kill().await;
                 }
             }
             Engine::Apache(node) => apache::control(node, "kill").await,
@@ -100,14 +99,12 @@ impl Server {
         let address = self.proxy.address;
         match &mut self.engine {
             Engine::Embedded { dir, running } => {
-                let log = open(dir.path()).await;
                 let mut config = BrokerConfig::new(SocketAddr::from(([127, 0, 0, 1], 0)));
                 config.advertise =
                     Some(Endpoint { host: address.ip().to_string(), port: address.port() });
-                let coordinator = Coordinator::start(&log, CoordinatorConfig::default());
-                let broker = Broker::start(config, log.clone(), coordinator).await.unwrap();
-                self.proxy.lead_to(broker.local_addr());
-                *running = Some((broker, log));
+                let started = TestBroker::start(dir.path(), config.into()).await;
+                self.proxy.lead_to(started.broker.local_addr());
+                *running = Some(started);
             }
             Engine::Apache(node) => apache::control(node, "resume").await,
         }
@@ -126,15 +123,4 @@ impl Server {
         self.down().await;
         self.up().await;
     }
-}
-
-/// The last tasks of a broker may hold the log for a moment after it was stopped.
-async fn open(dir: &Path) -> Log {
-    for _ in 0..500 {
-        match Log::open(Arc::new(RealFileSystem), dir, LogConfig::default()) {
-            Err(LogError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
-            opened => return opened.unwrap(),
-        }
-    }
-    panic!("the log is still held after 5 s");
 }

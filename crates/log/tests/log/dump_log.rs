@@ -1,17 +1,16 @@
 //! Apache Kafka's own dump tool on our files: every format is its format.
 
 use std::path::Path;
-use std::process::Command;
 
 use highwater_log::*;
+use highwater_testkit::KafkaNode;
 
 use crate::support::{Bench, NOW, Put, batch, numbered, part};
 
 /// What `kafka-dump-log` prints of these files.
 fn dump(folder: &Path, names: &[&str]) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let files: Vec<_> = names.iter().map(|name| folder.join(name).display().to_string()).collect();
-    let run = Command::new(root.join("testing/kafka/kafka.sh"))
+    let run = KafkaNode::script()
         .args(["tool", "kafka-dump-log", "--deep-iteration", "--files", &files.join(",")])
         .output()
         .unwrap();

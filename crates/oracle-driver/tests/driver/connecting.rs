@@ -1,14 +1,12 @@
 //! Ways to a database, and what the driver has to be kept from.
 
 use std::net::TcpListener;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_oracle::{ErrorClass, SessionError};
 use highwater_oracle_double::{Fault, Listening, Profile};
 use highwater_oracle_sim::SimulationSettings;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
+use highwater_testkit::Certificate;
 
 use crate::rig::{Rig, open};
 
@@ -50,18 +48,13 @@ fn a_database_is_found_by_service_sid_redirect_and_the_second_address_of_a_list(
 
 #[test]
 fn tls_trusts_the_wallet_and_nobody_else() {
-    let [own, other] =
-        [(); 2].map(|()| rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
-    let key = own.signing_key.serialize_der().try_into().unwrap();
-    let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-    let tls = Some(Arc::new(tls.with_single_cert(vec![own.cert.der().clone()], key).unwrap()));
-    let rig = rig(Listening { tls, ..Listening::default() });
+    let [own, other] = [(); 2].map(|()| Certificate::self_signed(&["localhost"]));
+    let rig = rig(Listening { tls: Some(own.server_config()), ..Listening::default() });
     let wallet = [("cdc.database.wallet.location", rig.folder.path().to_str().unwrap())];
     assert_eq!(refusal(&rig, &wallet).class, ErrorClass::Unfit, "{}", refusal(&rig, &wallet));
-    std::fs::write(rig.folder.path().join("ewallet.pem"), other.cert.pem()).unwrap();
+    std::fs::write(rig.folder.path().join("ewallet.pem"), other.cert).unwrap();
     assert_eq!(refusal(&rig, &wallet).class, ErrorClass::Unfit, "{}", refusal(&rig, &wallet));
-    std::fs::write(rig.folder.path().join("ewallet.pem"), own.cert.pem()).unwrap();
+    std::fs::write(rig.folder.path().join("ewallet.pem"), own.cert).unwrap();
     assert_eq!(rig.session(&wallet).unwrap().current_scn(), Ok(rig.simulation.scn()));
 }
 

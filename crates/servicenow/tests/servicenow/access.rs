@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_connector::{AllowedPaths, SourceConnector as _};
 use highwater_servicenow::Instances;
 use highwater_servicenow_sim::{Fault, converse, serve};
-use rcgen::generate_simple_self_signed;
+use highwater_testkit::Certificate;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -59,23 +59,20 @@ fn over_http(folder: &TempDir) -> World {
 /// An instance that wants to see `client.pem`, and that `server.pem` vouches for.
 async fn with_mutual_tls(world: &World, folder: &TempDir) -> u16 {
     let [server, client] = ["server", "client"].map(|name| {
-        let made = generate_simple_self_signed(["127.0.0.1".into(), "acme.test".into()]).unwrap();
-        let pem = made.cert.pem() + &made.signing_key.serialize_pem();
+        let made = Certificate::self_signed(&["127.0.0.1", "acme.test"]);
+        let pem = made.cert.clone() + &made.key;
         std::fs::write(folder.path().join(format!("{name}.pem")), pem).unwrap();
         made
     });
     let mut roots = RootCertStore::empty();
-    roots.add(client.cert.der().clone()).unwrap();
+    roots.add(client.cert_der()).unwrap();
     let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_client_cert_verifier(verifier.build().unwrap())
-        .with_single_cert(
-            vec![server.cert.der().clone()],
-            server.signing_key.serialize_der().try_into().unwrap(),
-        );
+        .with_single_cert(vec![server.cert_der()], server.key_der());
     let (acceptor, simulator) =
         (TlsAcceptor::from(Arc::new(config.unwrap())), world.simulator.clone());
     let (listener, port) = listen().await;

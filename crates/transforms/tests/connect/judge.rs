@@ -1,9 +1,10 @@
 //! The JVM in which Connect's own classes answer (`testing/kafka/Conversions.java`): one for all tests.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
+use highwater_testkit::KafkaNode;
 use serde_json::{Value as Json, json};
 
 struct Judge {
@@ -14,7 +15,7 @@ struct Judge {
 
 static JUDGE: LazyLock<Mutex<Judge>> = LazyLock::new(|| {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/kafka");
-    let mut process = Command::new(format!("{folder}/kafka.sh"))
+    let mut process = KafkaNode::script()
         .args(["tool", &format!("{folder}/Conversions.java")])
         .env("TZ", "UTC")
         .stdin(Stdio::piped())

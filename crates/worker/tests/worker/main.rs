@@ -3,29 +3,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test may fail so")]
 
-mod barrier;
-mod bench;
-mod changes;
-mod clock;
-mod crashes;
-mod exactly_once;
-mod full_disk;
-mod gate;
-mod generations;
-mod group;
-mod group_races;
-mod health;
-mod holds;
-mod lives;
-mod lost_log;
-mod panics;
-mod rest;
-mod rest_offsets;
-mod rest_surface;
-mod secrets;
-mod several_tasks;
-mod side_topics;
-mod source;
-mod table_topics;
-mod trail;
-mod workers;
+mod api;
+mod cluster;
+mod connectors;
+mod delivery;
+mod support;

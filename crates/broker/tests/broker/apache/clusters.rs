@@ -4,17 +4,17 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{LazyLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use highwater_broker::{Broker, BrokerConfig, Coordinator, CoordinatorConfig};
-use highwater_log::{Log, LogConfig, RealFileSystem};
+use highwater_log::Log;
 use highwater_protocol::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, ErrorCode, InitProducerIdRequest,
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsTopic,
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
+use highwater_test_broker::{BrokerSettings, TestBroker};
 use highwater_testkit::KafkaNode;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -94,16 +94,10 @@ impl Apache {
     }
 }
 
-struct Running {
-    broker: Broker,
-    coordinator: Coordinator,
-    log: Log,
-}
-
 /// Our broker over a log in a folder of its own.
 pub(crate) struct Ours {
     runtime: Runtime,
-    running: Option<Running>,
+    running: Option<TestBroker>,
     address: SocketAddr,
     dir: TempDir,
 }
@@ -130,12 +124,7 @@ impl Ours {
 
     /// Stops it in order, lets its files be changed, and starts it again.
     pub(crate) fn restart(&mut self, change: impl FnOnce(&Path)) {
-        let Running { broker, coordinator, log } = self.running.take().unwrap();
-        self.runtime.block_on(broker.shutdown());
-        self.runtime.block_on(coordinator.shutdown());
-        drop(coordinator);
-        log.close().unwrap();
-        drop(log);
+        self.runtime.block_on(self.running.take().unwrap().shutdown());
         change(self.dir.path());
         let running = self.runtime.block_on(serve(self.dir.path()));
         self.address = running.broker.local_addr();
@@ -143,14 +132,11 @@ impl Ours {
     }
 }
 
-async fn serve(dir: &Path) -> Running {
-    let log_config =
-        LogConfig { retention_interval: Duration::from_millis(500), ..LogConfig::default() };
-    let log = Log::open(Arc::new(RealFileSystem), dir, log_config).unwrap();
-    let config = BrokerConfig { node_id: NODE, ..BrokerConfig::local() };
-    let coordinator = Coordinator::start(&log, CoordinatorConfig::default());
-    let broker = Broker::start(config, log.clone(), coordinator.clone()).await.unwrap();
-    Running { broker, coordinator, log }
+async fn serve(dir: &Path) -> TestBroker {
+    let mut settings = BrokerSettings::default();
+    settings.log.retention_interval = Duration::from_millis(500);
+    settings.broker.node_id = NODE;
+    TestBroker::start(dir, settings).await
 }
 
 /// One of the two, and a connection to it.

@@ -1,0 +1,4 @@
+//! Requests to the group and transaction coordinators.
+
+mod groups;
+mod transactions;

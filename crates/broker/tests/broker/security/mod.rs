@@ -1,0 +1,7 @@
+//! TLS, authentication, authorization and malformed input.
+
+mod authorization;
+mod clients;
+mod hostile;
+mod logins;
+mod tls;

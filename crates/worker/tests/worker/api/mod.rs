@@ -1,0 +1,7 @@
+//! The REST API: Kafka Connect's routes, offsets, health and secrets.
+
+mod health;
+mod rest;
+mod rest_offsets;
+mod rest_surface;
+mod secrets;

@@ -1,0 +1,5 @@
+//! Several workers in one group, and the configuration topic that they share.
+
+mod changes;
+mod group_races;
+mod workers;
