@@ -51,7 +51,8 @@ impl Worker {
     pub async fn start(config: WorkerConfig, connectors: Vec<Plugin>) -> Result<Self, WorkerError> {
         let (bootstrap, group) = (config.bootstrap.to_string(), config.group_id.clone());
         let (sharing, address) = (config.sharing.clone(), bootstrap.clone());
-        let herder = Herder::start(config, Plugins::new(connectors))
+        // Boxed, so that callers' futures stay within the compiler's nesting limit.
+        let herder = Box::pin(Herder::start(config, Plugins::new(connectors)))
             .await
             .map_err(|source| WorkerError::Log { bootstrap, source })?;
         if let Some(sharing) = sharing {
@@ -106,6 +107,6 @@ impl Worker {
         if let Some(reconciler) = reconciler {
             reconciler.stop().await;
         }
-        self.herder.shutdown().await;
+        Box::pin(self.herder.shutdown()).await;
     }
 }
