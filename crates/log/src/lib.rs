@@ -7,9 +7,8 @@
 //! Nothing is visible under `flush=durable` before it was fsynced (rule L1); writers share the fsync.
 //!
 //! The code is synchronous; only the wait for a watermark is a future. From the bottom up, the
-//! modules are `disk`, `topic`, `segment`, `producer`, `partition` with `recovery`, the maintenance
-//! modules `retention`, `compaction` and `backup`, and `log`, which owns the topics and the
-//! threads.
+//! modules are `disk`, `topic`, `segment`, `producer`, `partition`, `retention` and
+//! `compaction`, then `log`, which owns the topics and the threads, and `backup`.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -56,7 +55,6 @@ pub mod fuzz;
 mod log;
 mod partition;
 mod producer;
-mod recovery;
 mod retention;
 mod retry;
 mod segment;
@@ -66,25 +64,26 @@ mod wall_clock;
 pub use highwater_protocol::records::TimestampType;
 
 pub use backup::BackupSummary;
-pub use backup::archive::ArchiveConfig;
-pub use backup::error::CopyError;
 pub use backup::restore::{Restored, restore};
-pub use backup::segment_copy::CopyProgress;
-pub use compaction::cleaner::CompactionConfig;
 pub use counters::describe_metrics;
 pub use disk::data_dir::{Occupancy, look};
 pub use disk::fs::{Entry, File, FileSystem, Lock, OpenMode, RealFileSystem, Volume};
 pub use error::LogError;
+pub use log::cleaner::CompactionConfig;
 pub use log::{Log, LogConfig};
 pub use partition::Partition;
-pub use partition::append::{AppendOptions, Appended, Origin};
+pub use partition::append::{AppendOptions, Appended};
+pub use partition::archive::ArchiveConfig;
+pub use partition::archive::error::CopyError;
+pub use partition::archive::segment_copy::CopyProgress;
 pub use partition::offset_spec::{FoundOffset, Isolation, OffsetSpec};
+pub use partition::recovery::progress::{RecoveryProgress, RecoveryProgress as Opening};
 pub use partition::slice::Slice;
 pub use partition::watermarks::{PartitionState, Visible, Watermarks};
 pub use producer::end_marker::{EndMarker, MarkerKind};
+pub use producer::state::Origin;
 pub use producer::state_manager::ProducerState;
 pub use producer::unstable_transactions::OpenTransaction;
-pub use recovery::progress::{RecoveryProgress, RecoveryProgress as Opening};
 pub use segment::transaction_index::Aborted;
 pub use topic::config::{
     Cleanup, Compaction, ConfigEntry, Flush, FlushBound, Overrides, Roll, StoredAs, TimestampBound,

@@ -5,15 +5,10 @@
 //! topics are copied first. What an earlier backup into the same folder has is not copied again, and that one
 //! stands until the new one is whole.
 //!
-//! The folder also holds the archive and restore. It uses `log` and everything below it.
+//! The folder also holds restore. It uses `log` and everything below it.
 
-pub(crate) mod archive;
-pub(crate) mod archiver;
-pub(crate) mod error;
-mod manifest;
 mod reader;
 pub(crate) mod restore;
-pub(crate) mod segment_copy;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -27,13 +22,13 @@ use crate::disk::data_dir::make_private_dir;
 use crate::disk::fs::{FileSystem, OpenMode};
 use crate::log::{Inner, Topic};
 use crate::partition::Partition;
+use crate::partition::archive::check_empty;
+use crate::partition::archive::error::CopyError;
+use crate::partition::archive::manifest::{PartitionManifest, SegmentManifest, TopicManifest};
+use crate::partition::archive::segment_copy::{CopyProgress, Extract, is_there, make_folder};
 use crate::segment::Segment;
 use crate::wall_clock::now_ms;
 use crate::{Log, LogError, TopicInfo, Watermarks};
-use archive::check_empty;
-use error::CopyError;
-use manifest::{PartitionManifest, SegmentManifest, TopicManifest};
-use segment_copy::{CopyProgress, Extract, is_there, make_folder};
 
 /// Lists what a whole backup consists of.
 pub(crate) const FILE: &str = "backup.json";
@@ -157,7 +152,10 @@ impl Target {
             _ => LogError::io("lock", dir)(error).into(),
         })?;
         let mut before = HashMap::new();
-        match manifest::read::<BackupManifest>(fs.as_ref(), &dir.join(FILE))? {
+        match crate::partition::archive::manifest::read::<BackupManifest>(
+            fs.as_ref(),
+            &dir.join(FILE),
+        )? {
             Some(backup) if backup.cluster_id != cluster_id => {
                 let (found, ours) = (backup.cluster_id, cluster_id.to_owned());
                 return Err(CopyError::OtherCluster { path: dir.to_owned(), found, ours });
@@ -260,7 +258,7 @@ impl Target {
     fn finish(&self, backup: &BackupManifest) -> Result<(), CopyError> {
         let fs = self.fs.as_ref();
         site!("backup.folder", fs.sync_dir(&self.dir)).map_err(LogError::io("sync", &self.dir))?;
-        manifest::write(fs, &self.dir.join(FILE), backup)?;
+        crate::partition::archive::manifest::write(fs, &self.dir.join(FILE), backup)?;
         atomic_file::remove_if_there(fs, &self.dir.join(UNFINISHED))?;
         if let Err(error) = self.clear(backup) {
             tracing::warn!(dir = %self.dir.display(), %error, "what older backups left cannot be removed");
@@ -319,7 +317,7 @@ fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<(), CopyError> {
     if fs.exists(&marker).map_err(LogError::io("open", &marker))? {
         return Ok(());
     }
-    if fs.exists(&dir.join(archive::FILE)).map_err(LogError::io("open", dir))? {
+    if fs.exists(&dir.join(crate::partition::archive::FILE)).map_err(LogError::io("open", dir))? {
         return Err(CopyError::Foreign { path: dir.to_owned(), wanted: "backup" });
     }
     check_empty(fs, dir, "backup")?;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::archive::{self, MANIFEST, Owner};
-use super::error::CopyError;
-use super::manifest::{self, TopicManifest};
-use super::segment_copy::{CopyProgress, verify};
 use crate::LogError;
 use crate::backup::{self, BackupManifest};
 use crate::disk::fs::FileSystem;
+use crate::partition::archive::error::CopyError;
+use crate::partition::archive::manifest::{self, TopicManifest};
+use crate::partition::archive::segment_copy::{CopyProgress, verify};
+use crate::partition::archive::{self, MANIFEST, Owner};
 
 /// The copies in a folder: a whole backup, or an archive.
 #[derive(Debug)]

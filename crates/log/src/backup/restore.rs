@@ -7,19 +7,19 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::error::CopyError;
-use super::manifest::{PartitionManifest, TopicManifest};
 use super::reader::{BackupReader, Kind};
-use super::segment_copy::{CopyProgress, put_back};
 use crate::backup::is_internal;
 use crate::disk::atomic_file;
 use crate::disk::data_dir::{self, RESTORING, make_private_dir};
 use crate::disk::fs::{FileSystem, OpenMode};
 use crate::log::Inner;
 use crate::partition::Partition;
+use crate::partition::archive::error::CopyError;
+use crate::partition::archive::manifest::{PartitionManifest, TopicManifest};
+use crate::partition::archive::segment_copy::{CopyProgress, put_back};
 use crate::partition::checkpoint::Place;
 use crate::partition::leader_epochs::LeaderEpochs;
-use crate::recovery::Ended;
+use crate::partition::recovery::Ended;
 use crate::segment::Segment;
 use crate::topic::catalog::{Catalog, Stage, Stored};
 use crate::topic::check_name;

@@ -8,7 +8,7 @@ use crate::LogError;
 use crate::disk::atomic_file;
 use crate::partition::Partition;
 use crate::partition::checkpoint::Place;
-use crate::recovery::recovery_point;
+use crate::partition::recovery::recovery_point;
 
 use std::sync::atomic::Ordering;
 

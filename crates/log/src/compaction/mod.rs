@@ -1,12 +1,11 @@
 //! Log compaction: choosing a partition, rewriting its closed segments and swapping them in. Uses
-//! `partition` and the folders below it, and takes the list of partitions from `log`.
+//! `partition` and the folders below it.
 
 mod batch_filter;
 mod checkpoint;
-mod cleanable;
+pub(crate) mod cleanable;
 mod cleaned_transactions;
-pub(crate) mod cleaner;
 mod offset_map;
-mod pass;
+pub(crate) mod pass;
 mod swap;
-mod throttle;
+pub(crate) mod throttle;

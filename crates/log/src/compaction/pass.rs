@@ -47,7 +47,7 @@ pub(crate) struct Rewritten {
 
 impl Partition {
     /// What could be compacted now; None for a topic that is not compacted. Blocks on the disk.
-    pub(super) fn cleanable(&self, now_ms: i64) -> Result<Option<Cleanable>, LogError> {
+    pub(crate) fn cleanable(&self, now_ms: i64) -> Result<Option<Cleanable>, LogError> {
         let config = self.config();
         if !config.cleanup.compact {
             return Ok(None);

@@ -1,6 +1,9 @@
-//! The log: a data directory with its topics and background threads. Uses all other folders.
+//! The log: a data directory with its topics and background threads. Uses every folder but `backup`.
 
 mod add_partitions;
+mod archiver;
+mod break_holds;
+pub(crate) mod cleaner;
 mod scheduler;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,17 +16,14 @@ use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
 use crate::background::{Background, Stop};
-use crate::backup::archive::{Archive, ArchiveConfig};
-use crate::backup::archiver;
-use crate::compaction::cleaner;
-use crate::compaction::cleaner::CompactionConfig;
 use crate::disk::data_dir::DataDir;
 use crate::disk::space::Space;
 use crate::partition::Partition;
+use crate::partition::archive::{Archive, ArchiveConfig};
 use crate::partition::checkpoint::Place;
 use crate::partition::flush::FlushQueue;
-use crate::recovery::Ended;
-use crate::recovery::progress::RecoveryProgress;
+use crate::partition::recovery::Ended;
+use crate::partition::recovery::progress::RecoveryProgress;
 use crate::topic::catalog::{Catalog, Stage, Stored};
 use crate::topic::hold;
 use crate::topic::{MAX_PARTITIONS, check_name};
@@ -31,6 +31,7 @@ use crate::wall_clock::now_ms;
 use crate::{
     CopyError, FileSystem, LogError, Overrides, PartitionState, TopicConfig, TopicInfo, Volume,
 };
+use cleaner::CompactionConfig;
 
 /// Producer ids set aside on disk at a time; those not given are lost with a crash.
 const PRODUCER_ID_BLOCK: i64 = 1000;

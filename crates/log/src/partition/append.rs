@@ -10,27 +10,13 @@ use highwater_protocol::records::{
 use super::record_check::check_records;
 use crate::partition::{Partition, Writer};
 use crate::producer::end_marker::{EndMarker, MarkerKind};
+use crate::producer::state::Origin;
 use crate::producer::state::{Sequenced, Verdict};
 use crate::segment::end::LogPosition;
 use crate::segment::transaction_index::Entry;
 use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Flush, StoredAs, TopicConfig};
 use crate::{LogError, OpenTransaction};
-
-/// Who appends, which says what is checked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Origin {
-    /// A client, whose batches of a producer are numbered.
-    Client,
-    /// A client whose transactional batch was found to belong to an open transaction when the log ended
-    /// at `at`: it is refused if that transaction was ended since (KIP-890).
-    Verified {
-        /// The log end, taken before the transaction coordinator was asked.
-        at: i64,
-    },
-    /// A coordinator of ours: its transactional batches bear no sequence numbers.
-    Coordinator,
-}
 
 /// How an append is to be taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,10 +1,11 @@
 //! A partition: appending, syncing, reading, rolling and truncating. Uses `disk`, `topic`,
-//! `segment` and `producer`, opens itself through `recovery`, and holds the archive of `backup`.
+//! `segment` and `producer`, and holds its own `recovery` and `archive`.
 //!
 //! Locks are always taken in this order: cleaning, writer, sync, segments, epochs, positions,
 //! unstable, fault.
 
 pub(crate) mod append;
+pub(crate) mod archive;
 pub(crate) mod checkpoint;
 pub(crate) mod flush;
 pub(crate) mod leader_epochs;
@@ -13,6 +14,7 @@ pub(crate) mod offset_spec;
 mod positions;
 mod read;
 mod record_check;
+pub(crate) mod recovery;
 mod reopen;
 mod roll;
 pub(crate) mod slice;
@@ -26,22 +28,22 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
-use crate::backup::archive::Archive;
 use crate::disk::space::{Share, Space};
 use crate::producer::state_manager::ProducerStateManager;
 use crate::producer::unstable_transactions::UnstableTransactions;
-use crate::recovery::progress::Found;
-use crate::recovery::recovery_point::Written;
-use crate::recovery::{Ended, Recovered, recover};
 use crate::retry::Retry;
 use crate::segment::Segment;
 use crate::segment::end::LogPosition;
 use crate::{Flush, LogError, PartitionState, TopicConfig, Watermarks};
 use append::Appended;
+use archive::Archive;
 use checkpoint::Place;
 use flush::{FlushQueue, FlushTurn};
 use leader_epochs::LeaderEpochs;
 use positions::Positions;
+use recovery::progress::Found;
+use recovery::recovery_point::Written;
+use recovery::{Ended, Recovered, recover};
 use reopen::Reopening;
 
 /// One partition of a topic. All calls may be made from many threads at once; those that say so block

@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use super::checkpoint::Place;
+use super::recovery::Ended;
 use crate::LogError;
 use crate::disk::fs::OpenMode;
 use crate::partition::{Partition, Writer};
-use crate::recovery::Ended;
 use crate::retry::Retry;
 use crate::segment::end::LogPosition;
 use crate::wall_clock::now_ms;

@@ -7,7 +7,22 @@ use highwater_protocol::records::BatchHeader;
 
 use super::end_marker::EndMarker;
 use super::sequence::{advance, after, go_back};
-use crate::{LogError, Origin};
+use crate::LogError;
+
+/// Who appends, which says what is checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Origin {
+    /// A client, whose batches of a producer are numbered.
+    Client,
+    /// A client whose transactional batch was found to belong to an open transaction when the log ended
+    /// at `at`: it is refused if that transaction was ended since (KIP-890).
+    Verified {
+        /// The log end, taken before the transaction coordinator was asked.
+        at: i64,
+    },
+    /// A coordinator of ours: its transactional batches bear no sequence numbers.
+    Coordinator,
+}
 
 /// Batches remembered for each producer; a client has at most as many in flight (KIP-98).
 const REMEMBERED: usize = 5;

@@ -1,1 +1,3 @@
+//! Tests that span several of the transaction modules.
+
 mod recovery;

@@ -104,7 +104,7 @@ impl Extract {
     }
 
     /// Whether a copy is of this content.
-    pub(super) fn is(&self, copy: &SegmentManifest) -> bool {
+    pub(crate) fn is(&self, copy: &SegmentManifest) -> bool {
         let ours = (self.base_offset(), self.next_offset, self.mark, self.bytes);
         ours == (copy.base_offset, copy.next_offset, copy.mark, copy.bytes())
     }
@@ -189,7 +189,7 @@ fn last_below(
 }
 
 /// Sees that every file of a copy is there and is what was written.
-pub(super) fn verify(
+pub(crate) fn verify(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -209,7 +209,7 @@ pub(super) fn verify(
 }
 
 /// Whether every file of a copy is there with its length; what is in it is not read.
-pub(super) fn is_there(
+pub(crate) fn is_there(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -227,7 +227,7 @@ pub(super) fn is_there(
 
 /// Puts a copy back as a segment in `into`, the folder of a partition, and sees once more that it is whole.
 /// The names are safe once the folder was synced.
-pub(super) fn put_back(
+pub(crate) fn put_back(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
     partition: &Path,
@@ -308,7 +308,7 @@ fn each_piece(
 }
 
 /// Makes a folder, unless it stands.
-pub(super) fn make_folder(fs: &dyn FileSystem, folder: &Path) -> Result<(), LogError> {
+pub(crate) fn make_folder(fs: &dyn FileSystem, folder: &Path) -> Result<(), LogError> {
     if fs.exists(folder).map_err(LogError::io("open", folder))? {
         return Ok(());
     }

@@ -42,7 +42,7 @@ pub(crate) fn parse(content: &[u8]) -> Option<i64> {
 
 impl Place {
     /// The offset below which everything was synced; 0 where that is not known.
-    pub(super) fn read_recovery_point(&self) -> Result<i64, LogError> {
+    pub(crate) fn read_recovery_point(&self) -> Result<i64, LogError> {
         let path = self.dir.join(FILE);
         let Some(content) = atomic_file::read(self.fs.as_ref(), &path)? else { return Ok(0) };
         Ok(parse(&content).unwrap_or_else(|| {

@@ -3,6 +3,10 @@
 //! A folder a topic id, with a manifest that is replaced as a whole behind each copy. A segment is copied soon
 //! after it was closed; what is to be removed and is not copied yet waits.
 
+pub(crate) mod error;
+pub(crate) mod manifest;
+pub(crate) mod segment_copy;
+
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,9 +15,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::error::CopyError;
-use super::manifest::{self, PartitionManifest, TopicManifest};
-use super::segment_copy::{CopyProgress, Extract, make_folder};
 use crate::counters;
 use crate::disk::atomic_file;
 use crate::disk::data_dir::make_private_dir;
@@ -21,12 +22,15 @@ use crate::disk::fs::FileSystem;
 use crate::partition::Partition;
 use crate::segment::Segment;
 use crate::{LogError, TopicConfig};
+use error::CopyError;
+use manifest::{PartitionManifest, TopicManifest};
+use segment_copy::{CopyProgress, Extract, make_folder};
 
 /// Says whose archive a folder is.
 pub(crate) const FILE: &str = "archive.json";
 
 /// The manifest of a topic, in its folder.
-pub(super) const MANIFEST: &str = "manifest.json";
+pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// In the data directory: the archive that was begun, so that one that is gone is not begun again.
 const BEGUN: &str = "archive-begun";
@@ -224,7 +228,7 @@ impl Archive {
 }
 
 /// Refuses a folder that holds something else.
-pub(super) fn check_empty(
+pub(crate) fn check_empty(
     fs: &dyn FileSystem,
     dir: &Path,
     wanted: &'static str,

@@ -1,7 +1,5 @@
 //! Retention by time and size, and DeleteRecords: the log start offset advances, then whole
-//! segments are deleted. Uses `partition` and `segment`, and takes the list of topics from `log`.
-
-mod break_holds;
+//! segments are deleted.
 
 use std::sync::Arc;
 

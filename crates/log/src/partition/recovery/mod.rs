@@ -5,7 +5,7 @@
 //! last one is read whole after a crash and cut behind its last whole batch, but not below the recovery
 //! point: what was synced is not torn. When this returns, everything found is on stable storage.
 //!
-//! Uses `disk`, `segment` and `producer` to rebuild the state of a `partition`.
+//! Uses `disk`, `segment` and `producer` to rebuild the partition's state.
 
 mod producer_state;
 pub(crate) mod progress;

@@ -35,7 +35,7 @@ pub(crate) struct Rebuilt {
 
 /// Opens a segment that was finished, reading only the headers behind the last index entry. None if
 /// the indexes are missing or do not fit the data.
-pub(super) fn open_indexed(
+pub(crate) fn open_indexed(
     fs: &dyn FileSystem,
     dir: &Path,
     base_offset: i64,
@@ -96,7 +96,7 @@ fn ends_at(segment: &Segment, position: u64, len: u64, last_offset: i64) -> bool
 
 /// Reads a segment whole, checks every batch and writes its indexes anew. Data and indexes are synced;
 /// their names once the folder was. Batches may be missing below `holes_below`.
-pub(super) fn rebuild(
+pub(crate) fn rebuild(
     fs: &dyn FileSystem,
     dir: &Path,
     base_offset: i64,

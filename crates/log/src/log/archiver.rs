@@ -3,10 +3,10 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use super::archive::Archive;
 use crate::background::Stop;
 use crate::counters;
 use crate::log::{Inner, Topic};
+use crate::partition::archive::Archive;
 use crate::retention::{Spare, retained};
 
 /// How often closed segments are looked for.

@@ -8,12 +8,12 @@ use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::file_name::{self, FileKind};
 use crate::partition::checkpoint::Place;
+use crate::partition::recovery;
 use crate::producer::end_marker::{EndMarker, MarkerKind};
 use crate::producer::snapshot;
 use crate::producer::state::Sequenced;
 use crate::producer::state_manager::ProducerStateManager;
 use crate::producer::unstable_transactions::{OpenTransaction, UnstableTransactions};
-use crate::recovery;
 use crate::segment::Segment;
 use crate::segment::end::LogPosition;
 use crate::segment::scan::Step;
@@ -143,7 +143,7 @@ fn read_snapshot(place: &Place, offset: i64) -> Result<Option<ProducerStateManag
 
 /// Where the open transactions of a partition begin. All that was found is shown, so those that have ended
 /// are settled.
-pub(super) fn open_transactions(
+pub(crate) fn open_transactions(
     segments: &[Arc<Segment>],
     producers: &ProducerStateManager,
     now_ms: i64,

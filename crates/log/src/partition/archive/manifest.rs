@@ -70,12 +70,12 @@ pub(crate) struct FileManifest {
 
 impl TopicManifest {
     /// The folder of the topic.
-    pub(super) fn folder(dir: &Path, topic_id: Uuid) -> PathBuf {
+    pub(crate) fn folder(dir: &Path, topic_id: Uuid) -> PathBuf {
         dir.join(topic_id.to_string())
     }
 
     /// The folder of a partition.
-    pub(super) fn partition_folder(&self, dir: &Path, index: usize) -> PathBuf {
+    pub(crate) fn partition_folder(&self, dir: &Path, index: usize) -> PathBuf {
         Self::folder(dir, self.topic_id).join(index.to_string())
     }
 
@@ -124,7 +124,7 @@ impl PartitionManifest {
     }
 
     /// Where the first gap ends, behind which the newest segments follow one another.
-    pub(super) fn newest_run(&self) -> &[SegmentManifest] {
+    pub(crate) fn newest_run(&self) -> &[SegmentManifest] {
         let joins = |pair: &[SegmentManifest]| match pair {
             [before, after] => before.next_offset == after.base_offset,
             _ => true,
@@ -136,12 +136,12 @@ impl PartitionManifest {
 
 impl SegmentManifest {
     /// The name of its folder in that of the partition.
-    pub(super) fn folder(&self) -> String {
+    pub(crate) fn folder(&self) -> String {
         format!("{:020}-{:020}-{:08x}", self.base_offset, self.next_offset, self.mark)
     }
 
     /// Its files in `dir`, the folder of the copy or of a partition.
-    pub(super) fn paths<'a>(
+    pub(crate) fn paths<'a>(
         &'a self,
         dir: &'a Path,
     ) -> impl Iterator<Item = (&'a FileManifest, PathBuf)> {
@@ -209,7 +209,7 @@ pub(crate) fn parse<T: Serialize + DeserializeOwned>(
     Ok(sealed.content)
 }
 
-pub(super) fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use super::cleanable::Cleanable;
-use super::pass::{Cleaned, Means};
-use super::throttle::Throttle;
 use crate::background::Stop;
+use crate::compaction::cleanable::Cleanable;
+use crate::compaction::pass::{Cleaned, Means};
+use crate::compaction::throttle::Throttle;
 use crate::counters;
 use crate::log::Inner;
 use crate::partition::Partition;
