@@ -19,5 +19,6 @@ mod http_users;
 #[path = "../../../../testing/power-loss/power_loss.rs"]
 mod power_loss;
 mod process;
+mod released_paths;
 mod server;
 mod workers;
