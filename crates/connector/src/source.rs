@@ -410,6 +410,13 @@ pub trait SourceTask: Send {
     /// not confirm a position to the source that is not stored.
     async fn stop(&mut self);
 
+    /// Returns true while the task yields nothing until its newest position is
+    /// [`committed`](Self::committed). The worker then stores that position without waiting for
+    /// `offset.flush.interval.ms`. The default is false.
+    fn awaits_commit(&self) -> bool {
+        false
+    }
+
     /// Returns one sentence for the status: what the task is doing and whether it is making
     /// progress (rule U4). It is called between polls, like `facts` and `hold`, and none of them
     /// may block.

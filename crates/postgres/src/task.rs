@@ -9,8 +9,8 @@ use highwater_connector::{
 };
 use tokio::time::Instant;
 
-use crate::offset::StoredOffset;
-use crate::replication::stream::{Behind, Stream};
+use crate::offset::{State, StoredOffset};
+use crate::replication::stream::Stream;
 use crate::settings::Settings;
 use crate::snapshot::Snapshot;
 use crate::startup::{self, Opened};
@@ -31,11 +31,13 @@ enum Phase {
 pub(crate) struct PostgresTask {
     settings: Arc<Settings>,
     phase: Phase,
+    /// Whether the end of the snapshot was stored before the stream began.
+    is_snapshot_stored: bool,
 }
 
 impl PostgresTask {
     pub(crate) fn new(settings: Settings) -> Self {
-        Self { settings: Arc::new(settings), phase: Phase::Closed }
+        Self { settings: Arc::new(settings), phase: Phase::Closed, is_snapshot_stored: false }
     }
 
     /// Reads the snapshot on, or goes over to streaming behind it.
@@ -51,10 +53,10 @@ impl PostgresTask {
         // Its last record bears the position behind it, unless it had none: no tables, or only
         // tables that went away unread.
         let silent = snapshot.is_silent().then(|| SourceItem::Idle(snapshot.position()));
-        let behind = if silent.is_some() { Behind::Stored } else { Behind::SnapshotRecords };
-        let (maker, session, offset, watch) = snapshot.finish().await?;
+        let is_stored = std::mem::take(&mut self.is_snapshot_stored) || silent.is_some();
+        let (output, session, offset, watch) = snapshot.finish().await?;
         let settings = Arc::clone(&self.settings);
-        let stream = Stream::start(settings, session, maker, &offset, behind, watch).await?;
+        let stream = Stream::start(settings, session, output, &offset, is_stored, watch).await?;
         self.phase = Phase::Streaming(Box::new(stream));
         Ok(silent.into_iter().collect())
     }
@@ -91,10 +93,12 @@ impl SourceTask for PostgresTask {
 
     async fn committed(&mut self, position: &dyn Position) -> Result<(), ConnectorError> {
         // Every position that comes here was made here.
-        if let (Phase::Streaming(stream), Ok(stored)) =
-            (&mut self.phase, StoredOffset::read(&position.offset()))
-        {
-            stream.committed(&stored);
+        match (&mut self.phase, StoredOffset::read(&position.offset())) {
+            (Phase::Streaming(stream), Ok(stored)) => stream.committed(&stored),
+            (Phase::Snapshot(_), Ok(stored)) => {
+                self.is_snapshot_stored = stored.state == State::Streaming;
+            }
+            _ => {}
         }
         Ok(())
     }
@@ -103,6 +107,10 @@ impl SourceTask for PostgresTask {
         if let Phase::Streaming(stream) = std::mem::replace(&mut self.phase, Phase::Closed) {
             stream.stop().await;
         }
+    }
+
+    fn awaits_commit(&self) -> bool {
+        matches!(&self.phase, Phase::Streaming(stream) if stream.awaits_commit())
     }
 
     fn activity(&self) -> String {

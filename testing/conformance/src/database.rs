@@ -97,11 +97,6 @@ pub trait Database: Send + Sized {
     /// if a table is altered or truncated before its first description is stored, so the suite stores that first.
     const READS_LAYOUTS_FROM_CATALOG: bool = false;
 
-    /// Declares a known fault: if a restart repeats part of the snapshot, the changes after it on a trail get other
-    /// identities than before. Random histories then avoid that crash, and one scenario checks that the fault
-    /// still exists. A new source must not set this.
-    const RENUMBERS_AFTER_A_REPEATED_SNAPSHOT: bool = false;
-
     /// Creates a database without tables. Several exist at the same time and must be independent.
     async fn create() -> Self;
 

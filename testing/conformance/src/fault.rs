@@ -83,6 +83,10 @@ impl SourceTask for FaultyTask {
         self.task.stop().await;
     }
 
+    fn awaits_commit(&self) -> bool {
+        self.task.awaits_commit()
+    }
+
     fn activity(&self) -> String {
         self.task.activity()
     }

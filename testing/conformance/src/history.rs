@@ -4,11 +4,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-use crate::event::Op;
 use crate::model::{ADDED, Model, TABLES};
 use crate::pipeline::Pipeline;
 use crate::verify::Violation;
-use crate::{Change, Database, Options, Routing};
+use crate::{Change, Database, Options};
 
 /// Few keys, so that statements meet the same rows and reuse the keys of deleted ones.
 const KEYS: std::ops::RangeInclusive<u32> = 1..=8;
@@ -119,18 +118,14 @@ pub(crate) async fn run<D: Database>(options: Options, steps: &[Step]) -> Result
             Step::AddColumn(table) => pipeline.add_column(table).await,
             Step::Restart => pipeline.start().await,
             Step::Acknowledge(count) => {
-                pipeline.catch_up().await;
+                pipeline.advance().await;
                 let count = count.index(pipeline.log().pending() + 1);
                 pipeline.acknowledge(count).await;
             }
             Step::Crash { kept, stored } => {
-                pipeline.catch_up().await;
-                let mut kept = kept.index(pipeline.log().pending() + 1);
+                pipeline.advance().await;
+                let kept = kept.index(pipeline.log().pending() + 1);
                 let stored = stored.index(kept + 1);
-                if D::RENUMBERS_AFTER_A_REPEATED_SNAPSHOT && options.routing == Routing::Trail {
-                    let snapshot_end = pipeline.log().pending_until(Op::is_snapshot).pop();
-                    kept = kept.min(snapshot_end.filter(|end| stored < *end).unwrap_or(kept));
-                }
                 pipeline.crash(kept, stored);
             }
         }

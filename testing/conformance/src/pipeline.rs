@@ -124,18 +124,26 @@ impl<D: Database> Pipeline<D> {
         Ok(())
     }
 
-    /// Starts the task if necessary, and polls until it has delivered the snapshot and every committed change.
-    /// Acknowledges nothing.
+    /// Polls until the snapshot and every committed change are delivered. Acknowledges only what the task waits for.
     pub(crate) async fn catch_up(&mut self) {
+        while self.advance().await.is_none() {
+            let pending = self.log().pending();
+            self.acknowledge(pending).await;
+        }
+    }
+
+    /// Starts the task if necessary, and polls as [`Self::catch_up`] does without acknowledging anything. Returns
+    /// `None` if the task stopped early to wait for a stored offset.
+    pub(crate) async fn advance(&mut self) -> Option<()> {
         self.start().await;
         if self.options.snapshot {
-            self.poll_until_marker(0).await;
+            self.poll_until_marker(0).await?;
         }
         // A marker that arrives in a snapshot does not show that the earlier changes have arrived.
         loop {
             let marker = self.insert_marker().await;
-            if self.poll_until_marker(marker).await == Op::Create {
-                return;
+            if self.poll_until_marker(marker).await? == Op::Create {
+                return Some(());
             }
         }
     }
@@ -148,17 +156,17 @@ impl<D: Database> Pipeline<D> {
         marker
     }
 
-    async fn poll_until_marker(&mut self, marker: u32) -> Op {
+    async fn poll_until_marker(&mut self, marker: u32) -> Option<Op> {
         let began = Instant::now();
         loop {
             let arrived = self.log().events().find_map(|(entry, Delivered { event, .. })| {
                 let is_marker = event.table == MARKERS && event.key == Some(marker);
                 (is_marker && !entry.is_uncovered).then_some(event.op)
             });
-            if let Some(op) = arrived {
-                return op;
-            }
             let task = self.task.as_mut().expect("the task is running");
+            if arrived.is_some() || task.awaits_commit() {
+                return arrived;
+            }
             assert!(began.elapsed() < TIMEOUT, "marker {marker} is missing: {}", task.activity());
             match task.poll().await {
                 Ok(items) => {

@@ -192,16 +192,11 @@ pub fn crash_before_the_snapshot_is_stored<D: Database>() {
         pipeline.fill(3).await;
         pipeline.start().await;
         pipeline.commit(|it| vec![it.insert(INVOICES, 4), it.insert(CUSTOMERS, 4)]).await;
-        pipeline.catch_up().await;
+        pipeline.advance().await;
         let stored = pipeline.log().pending_until(|op| op == Op::SnapshotEnd)[0];
-        let kept = pipeline.log().pending_until(|op| op == Op::Create)[0];
-        pipeline.crash(kept.max(stored), stored);
-        if D::RENUMBERS_AFTER_A_REPEATED_SNAPSHOT {
-            let broken = pipeline.finish().await.err().map(|violation| violation.guarantee);
-            assert_eq!(broken, Some(Guarantee::Identities), "remove the declaration of the fault");
-        } else {
-            check(pipeline).await;
-        }
+        let first_change = pipeline.log().pending_until(|op| op == Op::Create).first().copied();
+        pipeline.crash(first_change.unwrap_or_default().max(stored), stored);
+        check(pipeline).await;
     });
 }
 

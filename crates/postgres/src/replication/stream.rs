@@ -33,14 +33,8 @@ const CATALOG_IDLE: Duration = Duration::from_secs(2);
 /// Room for what a message has beside a record's own bytes: headers, and nulls of key tuples.
 const FRAME_SLACK: usize = 64 * 1024;
 
-/// What lies before the stream.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Behind {
-    /// Everything is stored.
-    Stored,
-    /// Records of a snapshot, which may not be stored yet: nothing is idle before they are.
-    SnapshotRecords,
-}
+/// How long a poll pauses while the stream waits for the snapshot's offset.
+const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// See the module.
 pub(crate) struct Stream {
@@ -52,7 +46,9 @@ pub(crate) struct Stream {
     catalog: Option<(Catalog, Instant)>,
     watch: Watch,
     stored: Reached,
-    behind: Behind,
+    /// False until the offset at the end of a preceding snapshot is stored.
+    is_snapshot_stored: bool,
+    is_trail: bool,
     idle_since: Option<Instant>,
     last_change: Option<Instant>,
     /// Raised by the next read.
@@ -69,20 +65,21 @@ impl Stream {
         mut session: Session,
         output: Output,
         offset: &StoredOffset,
-        behind: Behind,
+        is_snapshot_stored: bool,
         watch: Watch,
     ) -> Result<Self, ConnectorError> {
         let sql = start_statement(&settings, offset.lsn);
         session.start_replication(&sql, settings.record_limit + FRAME_SLACK).await?;
         let filter = settings.filter.clone();
         Ok(Self {
+            is_trail: !output.is_per_table(),
             reader: Reader::spawn(session, offset.lsn, Arc::clone(&settings)),
             decoder: Decoder::default(),
             engine: EventBuilder::new(output, filter, offset),
             catalog: None,
             watch,
             stored: (offset.lsn, offset.partial),
-            behind,
+            is_snapshot_stored,
             idle_since: None,
             last_change: None,
             failed: None,
@@ -100,6 +97,10 @@ impl Stream {
         }
         if let Some(trouble) = self.watch.trouble() {
             return Err(trouble);
+        }
+        if self.awaits_commit() {
+            tokio::time::sleep(COMMIT_PAUSE).await;
+            return Ok(Vec::new());
         }
         self.catalog.take_if(|(_, asked)| asked.elapsed() > CATALOG_IDLE);
         let deadline = Instant::now() + wait;
@@ -129,12 +130,19 @@ impl Stream {
         Ok(items)
     }
 
+    /// Returns true while changes must wait for the offset at the end of the snapshot.
+    ///
+    /// After a crash before that offset is stored, a table is read again at a later point and its
+    /// earlier changes are left out. The other changes of their transactions then get lower event
+    /// indexes, and would be mistaken for repeats of changes that are already in the trail.
+    pub(crate) const fn awaits_commit(&self) -> bool {
+        self.is_trail && !self.is_snapshot_stored
+    }
+
     /// A position is stored: the server may be told.
     pub(crate) fn committed(&mut self, stored: &StoredOffset) {
         self.stored = self.stored.max((stored.lsn, stored.partial));
-        if stored.state == State::Streaming {
-            self.behind = Behind::Stored;
-        }
+        self.is_snapshot_stored |= stored.state == State::Streaming;
         self.reader.acknowledge(self.stored.0);
     }
 
@@ -145,6 +153,9 @@ impl Stream {
 
     /// What it is doing, in one sentence.
     pub(crate) fn activity(&self) -> String {
+        if self.awaits_commit() {
+            return "the snapshot is read; waiting until its offset is stored".to_owned();
+        }
         let slot = &self.settings.slot;
         let (read, stored) = (self.engine.floor(), self.stored.0);
         let state = match (self.engine.in_transaction(), self.last_change) {
@@ -196,7 +207,7 @@ impl Stream {
 
     fn idle(&mut self) -> Option<SourceItem> {
         let pause = self.idle_since.is_some_and(|since| since.elapsed() < IDLE_PAUSE);
-        if pause || self.behind == Behind::SnapshotRecords {
+        if pause || !self.is_snapshot_stored {
             return None;
         }
         let position = self.engine.idle(self.stored)?;

@@ -26,7 +26,7 @@ use crate::offset::publication_tables::{Gap, Membership};
 use crate::offset::{State, StoredOffset};
 use crate::output::Output;
 use crate::publication::{Publication, Published};
-use crate::replication::stream::{Behind, Stream};
+use crate::replication::stream::Stream;
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::{Exported, Snapshot, progress_of};
 use crate::table_name::{TableName, quoted};
@@ -227,8 +227,7 @@ impl Opening<'_> {
         if offset.state != State::Snapshot {
             let settings = Arc::clone(self.settings);
             let stream =
-                Stream::start(settings, self.session, output, &offset, Behind::Stored, watch)
-                    .await?;
+                Stream::start(settings, self.session, output, &offset, true, watch).await?;
             return Ok(Opened::Stream(Box::new(stream)));
         }
         let ((name, point), temporary) = match exported {

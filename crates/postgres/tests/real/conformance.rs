@@ -31,10 +31,6 @@ impl Postgres {
 
 #[async_trait]
 impl Database for Postgres {
-    /// The event index counts only the changes that are not in a table's snapshot. A repeated snapshot has a later
-    /// point, so the remaining changes of a transaction move to lower indexes.
-    const RENUMBERS_AFTER_A_REPEATED_SNAPSHOT: bool = true;
-
     async fn create() -> Self {
         if let Some(unused) = UNUSED.lock().unwrap().pop() {
             return unused;

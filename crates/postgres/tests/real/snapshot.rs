@@ -325,3 +325,19 @@ async fn a_long_poll_comes_back_in_time() {
     }
     assert!(begun.elapsed().as_millis() < 1_500, "{:?}", begun.elapsed());
 }
+
+#[tokio::test]
+async fn no_change_is_written_before_the_snapshot_is_stored() {
+    let mut rig = Rig::new("create table a(id int primary key)").await;
+    rig.acknowledge = false;
+    rig.started().await;
+    rig.sql("insert into a values(1)").await;
+    rig.until("the wait", |rig| rig.task.as_ref().unwrap().awaits_commit()).await;
+    for _ in 0..10 {
+        assert_eq!(rig.poll().await.unwrap(), 0);
+    }
+    let end = rig.trail.last().unwrap().offset.clone();
+    rig.task.as_mut().unwrap().committed(&end).await.unwrap();
+    rig.settle().await;
+    assert_eq!(rig.lines(), ["snapshot_begin", "snapshot_end", r#"c +{"id":1}"#]);
+}

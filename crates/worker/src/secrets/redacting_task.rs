@@ -71,6 +71,10 @@ impl SourceTask for Redacting<Box<dyn SourceTask>> {
         self.facts(self.inner.facts())
     }
 
+    fn awaits_commit(&self) -> bool {
+        self.inner.awaits_commit()
+    }
+
     fn hold(&self) -> Option<Hold> {
         self.inner.hold()
     }

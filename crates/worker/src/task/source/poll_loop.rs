@@ -222,10 +222,11 @@ impl Running {
     }
 
     async fn turn(&mut self) -> Result<(), ConnectorError> {
+        let interval = if self.task.awaits_commit() { Duration::ZERO } else { self.flush_interval };
         let (acknowledged, position) = {
             let mut writer = self.writer.lock().await;
             writer.collect()?;
-            let position = writer.store_due(self.flush_interval, self.in_transaction).await?;
+            let position = writer.store_due(interval, self.in_transaction).await?;
             (writer.take_acknowledged(), position)
         };
         self.unreported.acknowledged += acknowledged;

@@ -37,6 +37,7 @@ struct Log(Arc<StdMutex<Vec<Told>>>);
 struct ScriptedTask {
     polls: VecDeque<Poll>,
     told: Log,
+    awaits_commit: bool,
 }
 
 #[async_trait]
@@ -63,6 +64,10 @@ impl SourceTask for ScriptedTask {
 
     async fn stop(&mut self) {
         self.told.0.lock().unwrap().push(Told::Stopped);
+    }
+
+    fn awaits_commit(&self) -> bool {
+        self.awaits_commit
     }
 
     fn activity(&self) -> String {
@@ -126,7 +131,11 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         TaskTopics::fixed([]),
     );
     let running = Running {
-        task: Box::new(ScriptedTask { polls: polls.into(), told: told.clone() }),
+        task: Box::new(ScriptedTask {
+            polls: polls.into(),
+            told: told.clone(),
+            awaits_commit: false,
+        }),
         writer: Arc::new(Mutex::new(record_writer)),
         values: None,
         trouble: None,
@@ -184,6 +193,17 @@ async fn a_drain_that_takes_too_long_is_cut_and_stores_what_is_acknowledged() {
     assert!(took >= Duration::from_secs(5) && took < Duration::from_secs(6), "{took:?}");
     assert_eq!(stored(&writer).last(), Some(&(1, 1)));
     assert_eq!(told.0.lock().unwrap().last(), Some(&Told::Stopped));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_awaits_a_commit_does_not_wait_for_the_interval() {
+    let Bench { told, mut running, stop: _stop, .. } = bench(Vec::new());
+    let polls = [Ok(vec![item(1, true)])].into();
+    running.task = Box::new(ScriptedTask { polls, told: told.clone(), awaits_commit: true });
+    running.flush_interval = Duration::from_secs(600);
+    tokio::spawn(running.run());
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(*told.0.lock().unwrap(), [Told::Committed(1)]);
 }
 
 #[tokio::test(start_paused = true)]
