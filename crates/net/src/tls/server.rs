@@ -254,10 +254,8 @@ mod tests {
     #[test]
     fn an_unreadable_file_is_retried() {
         let dir = tempfile::tempdir().unwrap();
-        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-        let [cert, key] = ["cert.pem", "key.pem"].map(|name| dir.path().join(name));
-        std::fs::write(&cert, made.cert.pem()).unwrap();
-        std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
+        highwater_testkit::Certificate::self_signed(&["localhost"]).write(dir.path(), "node");
+        let [cert, key] = ["node.pem", "node.key"].map(|name| dir.path().join(name));
         let tls =
             ServerTls::load(TlsFiles { cert, key, clients: ClientCertificates::Ignored }).unwrap();
         assert_eq!(tls.refresh(), Ok(false));

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use highwater_broker::{Broker, BrokerConfig, Coordinator, CoordinatorConfig, GroupSettings};
+use highwater_broker::{CoordinatorConfig, GroupSettings};
 use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, SinkConnector, SinkContext, SinkOffsets,
     SinkRecord, SinkTask, TopicPartition, Value,
 };
 use highwater_kafka::{NewTopic, OutgoingRecord, WriterSettings, at_least_once};
-use highwater_log::{Log, LogConfig, RealFileSystem};
+use highwater_test_broker::{BrokerSettings, TestBroker};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -174,7 +174,7 @@ pub(crate) struct Rig {
     pub(crate) shelves: Shelves,
     bootstrap: String,
     config: WorkerConfig,
-    broker: Option<Broker>,
+    broker: Option<TestBroker>,
     _dir: tempfile::TempDir,
 }
 
@@ -186,13 +186,11 @@ impl Rig {
     /// With a broker that takes no session time-out below so many milliseconds.
     pub(crate) async fn start_with(partitions: i32, min_session_timeout_ms: i32) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let fs = Arc::new(RealFileSystem);
-        let log = Log::open(fs, dir.path(), LogConfig::default()).unwrap();
         let groups = GroupSettings { min_session_timeout_ms, ..GroupSettings::default() };
         let coordinator = CoordinatorConfig { groups, ..CoordinatorConfig::default() };
-        let coordinator = Coordinator::start(&log, coordinator);
-        let broker = Broker::start(BrokerConfig::local(), log, coordinator).await.unwrap();
-        let bootstrap = broker.local_addr().to_string();
+        let settings = BrokerSettings { coordinator, ..BrokerSettings::default() };
+        let broker = TestBroker::start(dir.path(), settings).await;
+        let bootstrap = broker.bootstrap();
         let config = WorkerConfig::new(bootstrap.as_str(), "w");
         let cluster = Cluster::new(&config);
         let topic = NewTopic { partitions, ..NewTopic::of_one(TOPIC) };
