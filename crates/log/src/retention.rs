@@ -94,7 +94,7 @@ impl Partition {
     }
 
     /// Bytes that would go if nothing were held, sparing what else is to be spared.
-    fn kept_by_holds(&self, spare: Spare, now_ms: i64) -> u64 {
+    pub(crate) fn kept_by_holds(&self, spare: Spare, now_ms: i64) -> u64 {
         let config = self.config();
         if !config.cleanup.delete || config.holds.is_empty() || self.check_usable().is_err() {
             return 0;

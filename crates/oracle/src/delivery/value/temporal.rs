@@ -181,7 +181,8 @@ mod tests {
 
         #[test]
         fn no_text_makes_it_panic(text in "[-+0-9.: ]{0,30}|.{0,24}") {
-            for write in [date as Write, timestamp, zoned, local, year_to_month, day_to_second] {
+            let _ = (super::date(&text), super::timestamp(&text));
+            for write in [zoned, local, year_to_month, day_to_second] {
                 let _ = written(write, &text);
             }
         }
