@@ -412,7 +412,7 @@ pub trait SourceTask: Send {
 
     /// Returns true while the task yields nothing until its newest position is
     /// [`committed`](Self::committed). The worker then stores that position without waiting for
-    /// `offset.flush.interval.ms`. The default is false.
+    /// the flush or transaction interval. The default is false.
     fn awaits_commit(&self) -> bool {
         false
     }

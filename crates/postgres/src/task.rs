@@ -53,7 +53,7 @@ impl PostgresTask {
         // Its last record bears the position behind it, unless it had none: no tables, or only
         // tables that went away unread.
         let silent = snapshot.is_silent().then(|| SourceItem::Idle(snapshot.position()));
-        let is_stored = std::mem::take(&mut self.is_snapshot_stored) || silent.is_some();
+        let is_stored = std::mem::take(&mut self.is_snapshot_stored);
         let (output, session, offset, watch) = snapshot.finish().await?;
         let settings = Arc::clone(&self.settings);
         let stream = Stream::start(settings, session, output, &offset, is_stored, watch).await?;

@@ -222,11 +222,14 @@ impl Running {
     }
 
     async fn turn(&mut self) -> Result<(), ConnectorError> {
-        let interval = if self.task.awaits_commit() { Duration::ZERO } else { self.flush_interval };
+        let is_awaited = self.task.awaits_commit() && !self.in_transaction;
         let (acknowledged, position) = {
             let mut writer = self.writer.lock().await;
             writer.collect()?;
-            let position = writer.store_due(interval, self.in_transaction).await?;
+            let position = match is_awaited {
+                true => writer.store().await?,
+                false => writer.store_due(self.flush_interval, self.in_transaction).await?,
+            };
             (writer.take_acknowledged(), position)
         };
         self.unreported.acknowledged += acknowledged;

@@ -197,13 +197,18 @@ async fn a_drain_that_takes_too_long_is_cut_and_stores_what_is_acknowledged() {
 
 #[tokio::test(start_paused = true)]
 async fn a_task_that_awaits_a_commit_does_not_wait_for_the_interval() {
-    let Bench { told, mut running, stop: _stop, .. } = bench(Vec::new());
-    let polls = [Ok(vec![item(1, true)])].into();
-    running.task = Box::new(ScriptedTask { polls, told: told.clone(), awaits_commit: true });
-    running.flush_interval = Duration::from_secs(600);
-    tokio::spawn(running.run());
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(*told.0.lock().unwrap(), [Told::Committed(1)]);
+    let long = Duration::from_secs(600);
+    let boundaries = [Boundary::Poll, Boundary::Connector, Boundary::Interval(long)];
+    let exact = boundaries.map(|boundary| exactly_once(boundary, Vec::new()));
+    for Bench { told, mut running, stop: _stop, .. } in exact.into_iter().chain([bench(Vec::new())])
+    {
+        let polls = [Ok(vec![item(1, true)])].into();
+        running.task = Box::new(ScriptedTask { polls, told: told.clone(), awaits_commit: true });
+        running.flush_interval = long;
+        tokio::spawn(running.run());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(*told.0.lock().unwrap(), [Told::Committed(1)]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
