@@ -126,8 +126,9 @@ fn source_text<'a>(kind: &LogicalType, text: &'a str) -> Datum<'a> {
 fn debezium<'a>(kind: &LogicalType, modes: &ValueModes, text: &'a str) -> Option<Datum<'a>> {
     use LogicalType as T;
     Some(match kind {
-        T::Boolean => Datum::Boolean(text == "t"),
-        T::Bit => Datum::Boolean(text == "1"),
+        T::Boolean => Datum::Boolean(matches!(text, "t" | "f").then_some(text == "t")?),
+        // A bit string of varying length can be empty.
+        T::Bit => Datum::Boolean(matches!(text, "1" | "0" | "").then_some(text == "1")?),
         T::Bits(_) => Datum::Bytes(bits(text).into()),
         T::Int16 | T::Int32 | T::Int64 => Datum::Digits(text),
         T::Float32 => match text.parse::<f32>() {
@@ -232,6 +233,26 @@ fn bits(text: &str) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_in_another_syntax_is_rejected_and_not_misread() {
+        let modes = ValueModes {
+            decimal: DecimalMode::Precise,
+            time: crate::encode::TimeMode::Micros,
+            binary: BinaryMode::Bytes,
+            interval: IntervalMode::Micros,
+            key_schema: false,
+            value_schema: false,
+        };
+        for (kind, text) in [
+            (LogicalType::Boolean, "1"),
+            (LogicalType::Bit, "t"),
+            (LogicalType::Time { precision: 0 }, "-00:30:00"),
+            (LogicalType::Date, "0000-00-00"),
+        ] {
+            assert_eq!(debezium(&kind, &modes, text), None, "{text}");
+        }
+    }
 
     #[test]
     fn a_precise_decimal_is_its_unscaled_value_in_twos_complement() {

@@ -29,13 +29,13 @@ pub(super) fn date(text: &str) -> Option<i128> {
     let mut next = || fields.next()?.ok();
     let (year, month, day) = (next()?, next()?, next()?);
     let year = if bc { 1 - year } else { year };
-    Some(days(year, month, day))
+    ((1..=12).contains(&month) && (1..=31).contains(&day)).then(|| days(year, month, day))
 }
 
 /// Microseconds of a time of day: `13:14:15.123456`, `24:00:00`.
 pub(super) fn time(text: &str) -> Option<i128> {
     let mut fields = text.splitn(3, ':');
-    let mut next = || fields.next()?.parse::<i128>().ok();
+    let mut next = || fields.next()?.parse::<u32>().ok().map(i128::from);
     let (hours, minutes) = (next()?, next()?);
     let micros = seconds(fields.next()?)?;
     Some((hours * 60 + minutes) * 60_000_000 + micros)

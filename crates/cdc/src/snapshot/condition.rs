@@ -5,6 +5,9 @@ const LONGEST: usize = 4_000;
 
 /// Whether a condition stays inside of its parentheses. What it means is for the database to say.
 ///
+/// It knows only standard SQL quoting: no backslash escapes, backticks or `#` comments. A source whose
+/// database has those must extend it.
+///
 /// # Errors
 /// What is wrong with it.
 pub fn check_condition(condition: &str) -> Result<(), &'static str> {

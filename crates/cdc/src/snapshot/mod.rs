@@ -7,7 +7,8 @@
 //! after the last durable row.
 //!
 //! [`SnapshotEngine`] makes these decisions and does no I/O. The source runs the queries, and
-//! stores the [`Progress`] in its offset.
+//! stores the [`Progress`] in its offset. The source must be able to name, for each chunk, a point in
+//! its log that separates the commits that the query saw from those that it did not.
 
 mod chunk;
 mod condition;
