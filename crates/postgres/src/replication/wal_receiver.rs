@@ -29,10 +29,10 @@ const BATCH: usize = 512 * 1024;
 
 /// A stream that flows is read no more often than this. The server sends each message by itself,
 /// and to wake up for each costs both sides more than the message.
-const BREATH: Duration = Duration::from_millis(1);
+const MIN_READ_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A read that gave so many bytes has more behind it.
-const PLENTY: usize = 64 * 1024;
+/// After a read of this many bytes, more data is probably waiting.
+const FULL_READ_BYTES: usize = 64 * 1024;
 
 /// Silence beyond some status intervals and this means that the server is gone: it is asked for
 /// a sign of life with every status.
@@ -163,8 +163,8 @@ impl Pump {
             tokio::select! {
                 read = read_after(&mut self.session, breath), if !self.batch.is_full() => {
                     let (read, now) = (read?, Instant::now());
-                    let flows = now < self.heard + 2 * BREATH && read < PLENTY;
-                    breath = if flows { now + BREATH } else { now };
+                    let flows = now < self.heard + 2 * MIN_READ_INTERVAL && read < FULL_READ_BYTES;
+                    breath = if flows { now + MIN_READ_INTERVAL } else { now };
                     self.heard = now;
                     self.collect().await?;
                 }
