@@ -212,11 +212,12 @@ impl Format {
     }
 
     fn build_layout(&self, table: &TableSchema) -> JsonLayout {
-        let quoted = |text: &str| {
-            let mut json = self.writer();
+        let quoted = |mut json: Json, text: &str| {
             json.string(text);
             json.into_text()
         };
+        // Column names never get Java's escapes: existing keys have them without.
+        let member = |name: &str| quoted(Json::default(), name) + ":";
         let prefix = |schema: &Schema| {
             // Only a default that does not fit its schema is an error, and defaults are checked.
             let schema = JsonConverter::schema_json(schema).unwrap_or_default();
@@ -225,11 +226,12 @@ impl Format {
         let key = self.modes.filter(|it| it.key_schema).map(|_| &self.schemas(table).key);
         let value = self.modes.filter(|it| it.value_schema).map(|_| &self.schemas(table).envelope);
         let [database, schema, name] = &table.names;
+        let [schema, name] = [schema, name].map(|name| quoted(self.writer(), name));
         JsonLayout {
-            members: table.columns.iter().map(|column| quoted(&column.name) + ":").collect(),
+            members: table.columns.iter().map(|column| member(&column.name)).collect(),
             source: [
                 format!(r#"","db":{},"sequence":"#, serde_json::Value::from(&**database)),
-                format!(r#","schema":{},"table":{}"#, quoted(schema), quoted(name)),
+                format!(r#","schema":{schema},"table":{name}"#),
             ],
             prefixes: [key, value].map(|schema| schema.map(prefix).unwrap_or_default()),
         }

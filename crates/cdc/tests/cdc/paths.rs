@@ -13,6 +13,8 @@ use highwater_cdc::{
 use highwater_data::{JsonConverter, JsonOptions, SchemaAndValue, Type};
 use proptest::prelude::*;
 use proptest::sample::select;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug)]
@@ -179,7 +181,7 @@ proptest! {
         (op, time_us, table_order) in (0..8_usize, 0..1_i64 << 52, prop::option::of(1..9_u64)),
     ) {
         for (index, (column, _)) in columns.iter_mut().enumerate() {
-            column.name = format!("c{index}\u{1F600}");
+            column.name = format!("c{index} \"é");
         }
         let key_schema = modes.is_some_and(|modes| modes.key_schema);
         let value_schema = modes.is_some_and(|modes| modes.value_schema);
@@ -235,4 +237,13 @@ fn the_values_path_rejects_a_value_that_does_not_fit_its_schema() {
         let key = ValuesEncoder::new(format(None)).key(&table, &[cell][..], None);
         assert_eq!(key, Err(ValueError::SchemaMismatch("n".to_owned())));
     }
+}
+
+#[test]
+fn the_direct_path_keeps_the_released_bytes_of_a_column_name() {
+    let modes = modes().new_tree(&mut TestRunner::deterministic()).unwrap().current();
+    let format = format(Some(ValueModes { key_schema: false, ..modes }));
+    let table = table(vec![ColumnSchema::new("k😀\u{8}", T::Text, false)], Key::Columns(vec![0]));
+    let key = JsonEncoder::new(format).key(&table, &[Cell::Text("😀\u{8}")][..], None);
+    assert_eq!(key.unwrap().unwrap(), r#"{"k😀\u0008":"\uD83D\uDE00\b"}"#);
 }
