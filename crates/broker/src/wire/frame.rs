@@ -240,7 +240,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_peer_that_ends_tls_without_a_word_has_ended() {
         let mut between = FrameReader::new(Wordless(&[]), MemoryPool::new(1 << 20));
         assert!(between.next(&policy()).await.unwrap().is_none());
@@ -248,7 +248,7 @@ mod tests {
         assert!(matches!(within.next(&policy()).await, Err(FrameError::Cut)));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn frames_come_out_however_their_bytes_come_in() {
         let bodies = [vec![1; 8], vec![2; 70_000], vec![3; 9]];
         let sent: Vec<u8> = bodies.iter().flat_map(|body| framed(body)).collect();
@@ -269,7 +269,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_frame_without_a_header_may_be_short_and_not_long() {
         let (mut near, mut frames) = reader(1 << 30);
         for body in [&b""[..], b"abc"] {
@@ -285,7 +285,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_length_that_lies_takes_no_memory() {
         let (mut near, mut frames) = reader(1 << 30);
         near.write_all(&(1_i32 << 29).to_be_bytes()).await.unwrap();
@@ -295,7 +295,7 @@ mod tests {
         assert!(frames.buffer.capacity() <= 2 * FIRST, "{}", frames.buffer.capacity());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_waits_for_a_request_holds_nothing() {
         let (mut near, mut frames) = reader(1 << 30);
         near.write_all(&framed(&vec![0; 500_000])).await.unwrap();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     /// A byte now and then is no request.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_request_that_drips_is_given_up() {
         let (mut near, mut frames) = reader(1 << 30);
         let time = Duration::from_millis(200);
@@ -322,7 +322,7 @@ mod tests {
         dripping.await.unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_frame_waits_for_memory_for_a_while() {
         let (mut near, mut frames) = reader(128 << 10);
         near.write_all(&framed(&vec![0; 500_000])).await.unwrap();
@@ -330,7 +330,7 @@ mod tests {
         assert!(matches!(error, FrameError::NoMemory(_)), "{error}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_end_within_a_frame_is_told_from_the_end_between_frames() {
         let (mut near, mut frames) = reader(1 << 30);
         near.write_all(&framed(&[0; 8])).await.unwrap();
