@@ -18,3 +18,18 @@
 mod config;
 
 pub use config::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, nearest, patterns};
+
+/// Builds an array of [`ConfigKey`]s from rows of the form `"name": type, default, importance;`.
+/// The name may also be a constant. A row's doc comment becomes the documentation that users see.
+#[macro_export]
+macro_rules! keys {
+    ($(
+        $(#[doc = $doc:literal])+
+        $($name:literal)? $($constant:ident)?: $key_type:expr, $default:expr, $importance:expr;
+    )*) => {
+        [$($crate::ConfigKey::new(
+            $($name)? $($constant)?, $key_type, $default, $importance,
+            concat!($($doc),+).trim_ascii_start(),
+        )),*]
+    };
+}

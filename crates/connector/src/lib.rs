@@ -57,7 +57,7 @@ pub use error::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind, Retry};
 pub use finding::{Finding, Severity};
 pub use generation::{GENERATION_HEADER, Generation, GenerationMark};
 pub use highwater_config::{
-    Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, nearest, patterns,
+    Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, keys, nearest, patterns,
 };
 pub use highwater_data::{
     DataError, Decimal, Header, Logical, Schema, SchemaAndValue, Struct, Type, Value, text,

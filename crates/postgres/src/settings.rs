@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_cdc::encode::{JSON_CONVERTER, ValueModes};
 use highwater_connector::{
-    Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, Importance, KeyType, Routing,
+    Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, Importance, KeyType, Routing, keys,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -132,267 +132,138 @@ pub(crate) fn definition() -> ConfigDef {
 fn login_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
     use KeyType::{Int, Password, String};
-    vec![
-        ConfigKey::new(
-            "database.hostname",
-            String,
-            None,
-            High,
-            "Host name or address of the server; a text that begins with / is the folder of its Unix socket.",
-        ),
-        ConfigKey::new(
-            "database.port",
-            Int { min: 1, max: 65_535 },
-            Some("5432"),
-            High,
-            "Port of the server, 1 to 65535.",
-        ),
-        ConfigKey::new(
-            "database.user",
-            String,
-            None,
-            High,
-            "User with the attribute REPLICATION and SELECT on the captured tables.",
-        ),
-        ConfigKey::new(
-            "database.password",
-            Password,
-            Some(""),
-            High,
-            "Password of the user. Empty where the server asks for none.",
-        ),
-        ConfigKey::new(
-            "database.dbname",
-            String,
-            None,
-            High,
-            "Database whose changes are captured; a slot sees one database.",
-        ),
-        ConfigKey::new(
-            "database.connect.timeout.ms",
-            Int { min: 100, max: 600_000 },
-            Some("10000"),
-            Medium,
-            "Bound of making a connection, milliseconds, 100 to 600000.",
-        ),
-        ConfigKey::new(
-            "database.answer.timeout.ms",
-            Int { min: 1_000, max: 86_400_000 },
-            Some("600000"),
-            Low,
-            "How long the server may be silent while a start waits for an answer or a snapshot for rows, milliseconds, 1000 to 86400000; then the task tries again.",
-        ),
-        ConfigKey::new(
-            "topic.prefix",
-            String,
-            None,
-            High,
-            "Name of the trail topic, or what the names of tables' topics begin with, and of the logical server in offsets and records: letters, digits, '.', '_' and '-', at most 200.",
-        ),
-    ]
+    keys! {
+        /// Host name or address of the server; a text that begins with / is the folder of its Unix
+        /// socket.
+        "database.hostname": String, None, High;
+        /// Port of the server, 1 to 65535.
+        "database.port": Int { min: 1, max: 65_535 }, Some("5432"), High;
+        /// User with the attribute REPLICATION and SELECT on the captured tables.
+        "database.user": String, None, High;
+        /// Password of the user. Empty where the server asks for none.
+        "database.password": Password, Some(""), High;
+        /// Database whose changes are captured; a slot sees one database.
+        "database.dbname": String, None, High;
+        /// Bound of making a connection, milliseconds, 100 to 600000.
+        "database.connect.timeout.ms": Int { min: 100, max: 600_000 }, Some("10000"), Medium;
+        /// How long the server may be silent while a start waits for an answer or a snapshot for
+        /// rows, milliseconds, 1000 to 86400000; then the task tries again.
+        "database.answer.timeout.ms": Int { min: 1_000, max: 86_400_000 }, Some("600000"), Low;
+        /// Name of the trail topic, or what the names of tables' topics begin with, and of the
+        /// logical server in offsets and records: letters, digits, '.', '_' and '-', at most 200.
+        "topic.prefix": String, None, High;
+    }
+    .into()
 }
 
 fn tls_keys() -> Vec<ConfigKey> {
     use Importance::Medium;
     use KeyType::{Choice, String};
-    vec![
-        ConfigKey::new(
-            "database.sslmode",
-            Choice(&SslMode::NAMES),
-            Some("prefer"),
-            Medium,
-            "As in libpq. disable: no TLS. prefer: TLS where the server speaks it, else in the clear. require: TLS, whoever the server is; with database.sslrootcert the same as verify-ca. verify-ca: the server's certificate must be signed by database.sslrootcert. verify-full: it must also name database.hostname as a subject alternative name. On a Unix socket TLS is never used.",
-        ),
-        ConfigKey::new(
-            "database.sslrootcert",
-            String,
-            Some(""),
-            Medium,
-            "File with the certificates of the authorities to trust, PEM, at most 4 MiB; read by the server process at each connection. Needed by verify-ca and verify-full.",
-        ),
-        ConfigKey::new(
-            "database.sslcert",
-            String,
-            Some(""),
-            Medium,
-            "File with the certificate to log in with, followed by those between it and its authority, PEM. Only together with database.sslkey.",
-        ),
-        ConfigKey::new(
-            "database.sslkey",
-            String,
-            Some(""),
-            Medium,
-            "File with the key of database.sslcert: PEM or PKCS#8 DER, without a passphrase.",
-        ),
-    ]
+    keys! {
+        /// As in libpq. disable: no TLS. prefer: TLS where the server speaks it, else in the clear.
+        /// require: TLS, whoever the server is; with database.sslrootcert the same as verify-ca.
+        /// verify-ca: the server's certificate must be signed by database.sslrootcert. verify-full:
+        /// it must also name database.hostname as a subject alternative name. On a Unix socket TLS
+        /// is never used.
+        "database.sslmode": Choice(&SslMode::NAMES), Some("prefer"), Medium;
+        /// File with the certificates of the authorities to trust, PEM, at most 4 MiB; read by the
+        /// server process at each connection. Needed by verify-ca and verify-full.
+        "database.sslrootcert": String, Some(""), Medium;
+        /// File with the certificate to log in with, followed by those between it and its
+        /// authority, PEM. Only together with database.sslkey.
+        "database.sslcert": String, Some(""), Medium;
+        /// File with the key of database.sslcert: PEM or PKCS#8 DER, without a passphrase.
+        "database.sslkey": String, Some(""), Medium;
+    }
+    .into()
 }
 
 fn capture_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
     use KeyType::{Boolean, Choice, List, String};
-    vec![
-        ConfigKey::new(
-            "table.include.list",
-            List,
-            Some(""),
-            High,
-            "Tables to capture: regular expressions separated by commas, each matched against the whole of schema.table whatever its case. Empty: all. Not together with table.exclude.list.",
-        ),
-        ConfigKey::new(
-            "table.exclude.list",
-            List,
-            Some(""),
-            Medium,
-            "Tables not to capture, in the same form. Not together with table.include.list.",
-        ),
-        ConfigKey::new(
-            "schema.include.list",
-            List,
-            Some(""),
-            Medium,
-            "Schemas to capture, in the same form, matched against the schema's name. Not together with schema.exclude.list.",
-        ),
-        ConfigKey::new(
-            "schema.exclude.list",
-            List,
-            Some(""),
-            Medium,
-            "Schemas not to capture, in the same form. Not together with schema.include.list.",
-        ),
-        ConfigKey::new(
-            "publication.name",
-            String,
-            Some("dbz_publication"),
-            Medium,
-            "Publication that the changes are read through, at most 63 bytes.",
-        ),
-        ConfigKey::new(
-            "publication.autocreate.mode",
-            Choice(&["filtered", "all_tables", "disabled"]),
-            Some("filtered"),
-            Medium,
-            "filtered: made for the captured tables, and missing ones are added to it at each start and, with snapshot.mode initial, read before their changes; nothing is ever taken out. all_tables: made for all tables where it is not there. disabled: it has to be there.",
-        ),
-        ConfigKey::new(
-            "publish.via.partition.root",
-            Boolean,
-            Some("false"),
-            Low,
-            "Whether changes of partitions bear the name of the partitioned table; used only when the publication is made here. TRUNCATE of a single partition is then not sent by PostgreSQL.",
-        ),
-        ConfigKey::new(
-            "slot.name",
-            String,
-            Some("debezium"),
-            High,
-            "Replication slot: lower-case letters, digits and '_', at most 63. Two connectors never share one.",
-        ),
-        ConfigKey::new(
-            "slot.adopt",
-            Choice(&["", "stream", "resnapshot"]),
-            Some(""),
-            Medium,
-            "What to do if the slot exists and no offset is stored. Empty: refuse. stream: continue from the slot's position, without a snapshot. resnapshot: drop it and begin again. Only an unused pgoutput slot of database.dbname is adopted or dropped.",
-        ),
-        ConfigKey::new(
-            "snapshot.mode",
-            Choice(&["initial", "no_data", "never"]),
-            Some("initial"),
-            High,
-            "initial: the captured tables are read at the first start; a table stays locked in ACCESS SHARE mode from its turn to the end of the snapshot, so that ALTER TABLE waits. no_data, also called never: only changes.",
-        ),
-    ]
+    keys! {
+        /// Tables to capture: regular expressions separated by commas, each matched against the
+        /// whole of schema.table whatever its case. Empty: all. Not together with
+        /// table.exclude.list.
+        "table.include.list": List, Some(""), High;
+        /// Tables not to capture, in the same form. Not together with table.include.list.
+        "table.exclude.list": List, Some(""), Medium;
+        /// Schemas to capture, in the same form, matched against the schema's name. Not together
+        /// with schema.exclude.list.
+        "schema.include.list": List, Some(""), Medium;
+        /// Schemas not to capture, in the same form. Not together with schema.include.list.
+        "schema.exclude.list": List, Some(""), Medium;
+        /// Publication that the changes are read through, at most 63 bytes.
+        "publication.name": String, Some("dbz_publication"), Medium;
+        /// filtered: made for the captured tables, and missing ones are added to it at each start
+        /// and, with snapshot.mode initial, read before their changes; nothing is ever taken out.
+        /// all_tables: made for all tables where it is not there. disabled: it has to be there.
+        "publication.autocreate.mode":
+            Choice(&["filtered", "all_tables", "disabled"]), Some("filtered"), Medium;
+        /// Whether changes of partitions bear the name of the partitioned table; used only when the
+        /// publication is made here. TRUNCATE of a single partition is then not sent by PostgreSQL.
+        "publish.via.partition.root": Boolean, Some("false"), Low;
+        /// Replication slot: lower-case letters, digits and '_', at most 63. Two connectors never
+        /// share one.
+        "slot.name": String, Some("debezium"), High;
+        /// What to do if the slot exists and no offset is stored. Empty: refuse. stream: continue
+        /// from the slot's position, without a snapshot. resnapshot: drop it and begin again. Only
+        /// an unused pgoutput slot of database.dbname is adopted or dropped.
+        "slot.adopt": Choice(&["", "stream", "resnapshot"]), Some(""), Medium;
+        /// initial: the captured tables are read at the first start; a table stays locked in ACCESS
+        /// SHARE mode from its turn to the end of the snapshot, so that ALTER TABLE waits. no_data,
+        /// also called never: only changes.
+        "snapshot.mode": Choice(&["initial", "no_data", "never"]), Some("initial"), High;
+    }
+    .into()
 }
 
 fn running_keys() -> Vec<ConfigKey> {
     use Importance::{Low, Medium};
     use KeyType::{Int, String};
-    vec![
-        ConfigKey::new(
-            "snapshot.fetch.size",
-            Int { min: 1, max: 100_000 },
-            Some("1024"),
-            Low,
-            "Rows that a snapshot hands on at a time, 1 to 100000.",
-        ),
-        ConfigKey::new(
-            "slot.create.timeout.ms",
-            Int { min: 1_000, max: 86_400_000 },
-            Some("600000"),
-            Low,
-            "How long to wait for open transactions to end so that the slot can be made, milliseconds, 1000 to 86400000; then the task names them and tries again.",
-        ),
-        ConfigKey::new(
-            "status.update.interval.ms",
-            Int { min: 100, max: 60_000 },
-            Some("10000"),
-            Low,
-            "Time between two status updates to the server, milliseconds, 100 to 60000; must stay below the server's wal_sender_timeout.",
-        ),
-        ConfigKey::new(
-            "slot.watch.interval.ms",
-            Int { min: 100, max: 3_600_000 },
-            Some("10000"),
-            Low,
-            "Time between two looks at what the slot holds and at whether the publication still has the captured tables, milliseconds, 100 to 3600000; each look is a connection of its own.",
-        ),
-        ConfigKey::new(
-            "slot.wal.warn.bytes",
-            Int { min: 1, max: i64::MAX },
-            Some("1073741824"),
-            Low,
-            "From how many bytes of WAL that the slot holds at the server the status warns; from half of max_slot_wal_keep_size on it always does.",
-        ),
-        ConfigKey::new(
-            "unavailable.value.placeholder",
-            String,
-            Some("__debezium_unavailable_value"),
-            Low,
-            "Text that stands for a TOASTed value which the statement did not touch and the server did not send; header hw.states names the columns.",
-        ),
-        ConfigKey::new(
-            RECORD_LIMIT,
-            Int { min: 1_024, max: 1 << 30 },
-            Some("10485760"),
-            Medium,
-            "Largest record in bytes, with key and headers. The task stops at a larger one. The trail is made to take as much.",
-        ),
-    ]
+    keys! {
+        /// Rows that a snapshot hands on at a time, 1 to 100000.
+        "snapshot.fetch.size": Int { min: 1, max: 100_000 }, Some("1024"), Low;
+        /// How long to wait for open transactions to end so that the slot can be made,
+        /// milliseconds, 1000 to 86400000; then the task names them and tries again.
+        "slot.create.timeout.ms": Int { min: 1_000, max: 86_400_000 }, Some("600000"), Low;
+        /// Time between two status updates to the server, milliseconds, 100 to 60000; must stay
+        /// below the server's wal_sender_timeout.
+        "status.update.interval.ms": Int { min: 100, max: 60_000 }, Some("10000"), Low;
+        /// Time between two looks at what the slot holds and at whether the publication still has
+        /// the captured tables, milliseconds, 100 to 3600000; each look is a connection of its own.
+        "slot.watch.interval.ms": Int { min: 100, max: 3_600_000 }, Some("10000"), Low;
+        /// From how many bytes of WAL that the slot holds at the server the status warns; from half
+        /// of max_slot_wal_keep_size on it always does.
+        "slot.wal.warn.bytes": Int { min: 1, max: i64::MAX }, Some("1073741824"), Low;
+        /// Text that stands for a TOASTed value which the statement did not touch and the server
+        /// did not send; header hw.states names the columns.
+        "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
+        /// Largest record in bytes, with key and headers. The task stops at a larger one. The trail
+        /// is made to take as much.
+        RECORD_LIMIT: Int { min: 1_024, max: 1 << 30 }, Some("10485760"), Medium;
+    }
+    .into()
 }
 
 fn fixed_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low};
     use KeyType::Choice;
-    vec![
-        ConfigKey::new(
-            "plugin.name",
-            Choice(&["pgoutput"]),
-            Some("pgoutput"),
-            Low,
-            "Logical decoding plugin; pgoutput is part of every PostgreSQL.",
-        ),
-        ConfigKey::new(
-            "topic.routing",
-            Choice(&["trail", "table"]),
-            Some("trail"),
-            High,
-            "trail: one topic with one partition for all tables, in commit order. table: a topic a table, named prefix.schema.table as Debezium names it, partitioned by the record's key.",
-        ),
-        ConfigKey::new(
-            "slot.drop.on.stop",
-            Choice(&["false"]),
-            Some("false"),
-            Low,
-            "A slot is never dropped by a stop: what is committed before the next start would be lost.",
-        ),
-        ConfigKey::new(
-            "tombstones.on.delete",
-            Choice(&["", "true", "false"]),
-            Some(""),
-            Low,
-            "Whether a DELETE on the topic of a table is followed by a record of the same key without value, which lets compaction forget the row. Empty: yes. A trail is never compacted and has none.",
-        ),
-    ]
+    keys! {
+        /// Logical decoding plugin; pgoutput is part of every PostgreSQL.
+        "plugin.name": Choice(&["pgoutput"]), Some("pgoutput"), Low;
+        /// trail: one topic with one partition for all tables, in commit order. table: a topic a
+        /// table, named prefix.schema.table as Debezium names it, partitioned by the record's key.
+        "topic.routing": Choice(&["trail", "table"]), Some("trail"), High;
+        /// A slot is never dropped by a stop: what is committed before the next start would be
+        /// lost.
+        "slot.drop.on.stop": Choice(&["false"]), Some("false"), Low;
+        /// Whether a DELETE on the topic of a table is followed by a record of the same key without
+        /// value, which lets compaction forget the row. Empty: yes. A trail is never compacted and
+        /// has none.
+        "tombstones.on.delete": Choice(&["", "true", "false"]), Some(""), Low;
+    }
+    .into()
 }
 
 fn form_keys() -> Vec<ConfigKey> {

@@ -10,9 +10,8 @@ use crate::query::is_name;
 /// A day, in milliseconds.
 pub(crate) const DAY: i64 = 86_400_000;
 
-/// Declares `KEYS`, and a constant for the name of each key. A row is
-/// `"name" as CONSTANT: type, default, importance;`, where `as CONSTANT` is optional. Its doc
-/// comment becomes the key's documentation, which users see.
+/// Declares `KEYS` as [`highwater_connector::keys`] does, and a constant for each name that is
+/// followed by `as CONSTANT`.
 macro_rules! config_keys {
     ($(
         $(#[doc = $doc:literal])+
@@ -20,11 +19,9 @@ macro_rules! config_keys {
     )*) => {
         $($(pub(crate) const $constant: &str = $name;)?)*
 
-        pub(crate) const KEYS: &[highwater_connector::ConfigKey] = &[$(
-            highwater_connector::ConfigKey::new(
-                $name, $key_type, $default, $importance, concat!($($doc),+).trim_ascii_start(),
-            ),
-        )*];
+        pub(crate) const KEYS: &[highwater_connector::ConfigKey] = &highwater_connector::keys! {
+            $($(#[doc = $doc])+ $name: $key_type, $default, $importance;)*
+        };
     };
 }
 pub(crate) use config_keys;

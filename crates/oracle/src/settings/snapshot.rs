@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_cdc::snapshot::check_condition;
-use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
+use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem, keys};
 
 use super::{DatabaseSettings, Target, size};
 use crate::snapshot::{SnapshotMode, SnapshotSettings};
@@ -25,92 +25,54 @@ const OVERRIDE: &str = "cdc.snapshot.select.override.";
 pub(super) fn snapshot_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low};
     use KeyType::{Choice, Int, List, String};
-    vec![
-        ConfigKey::new(
-            "cdc.snapshot.mode",
-            Choice(&["initial", "none", "on_signal", "snapshot_only"]),
-            Some("initial"),
-            High,
-            "initial: at the first start the rows of all captured tables are delivered among their changes, and later those of a table that joins with rows. none, on_signal: only when a signal asks. snapshot_only: at the first start, and no redo and no signal is read. One that is unfinished goes on in every mode.",
-        ),
-        ConfigKey::new(
-            "cdc.snapshot.chunk.rows",
-            Int { min: 1, max: 10_000_000 },
-            Some("100000"),
-            Low,
-            "Rows that are read as of one SCN, 1 to 10000000; a chunk also ends at 16 MiB. No redo is read meanwhile. Halved, down to 1000, where undo is gone before they are read.",
-        ),
-        ConfigKey::new(
-            "cdc.snapshot.chunk.retries",
-            Int { min: 0, max: 1_000 },
-            Some("5"),
-            Low,
-            "How often a chunk is read again after an error before the task stops, 0 to 1000.",
-        ),
-        ConfigKey::new(
-            "cdc.snapshot.fetch.size",
-            Int { min: 1, max: 1_000_000 },
-            Some("5000"),
-            Low,
-            "Most rows of a table that the server sends at a time, 1 to 1000000; fewer where they are wide.",
-        ),
-        ConfigKey::new(
-            "cdc.snapshot.max.pending.chunks",
-            Int { min: 1, max: 1_024 },
-            Some("8"),
-            Low,
-            "Chunks that wait in memory until the redo is read up to their SCN, 1 to 1024.",
-        ),
-        ConfigKey::new(
-            "cdc.snapshot.tables.order",
-            List,
-            Some(""),
-            Low,
-            "Tables that are read first, in this order, as PDB.SCHEMA.TABLE or SCHEMA.TABLE. The others follow by name.",
-        ),
-        ConfigKey::new(
-            "cdc.snapshot.select.override.<table>",
-            String,
-            None,
-            Low,
-            "A condition in SQL, of at most 4000 bytes, that the rows of this table must meet to be in a snapshot. Changes of all its rows are captured.",
-        ),
-        ConfigKey::new(
-            "cdc.snapshot.threads",
-            String,
-            Some(""),
-            Low,
-            "Without effect: one session reads, in the order of the key.",
-        ),
-    ]
+    keys! {
+        /// initial: at the first start the rows of all captured tables are delivered among their
+        /// changes, and later those of a table that joins with rows. none, on_signal: only when a
+        /// signal asks. snapshot_only: at the first start, and no redo and no signal is read. One
+        /// that is unfinished goes on in every mode.
+        "cdc.snapshot.mode":
+            Choice(&["initial", "none", "on_signal", "snapshot_only"]), Some("initial"), High;
+        /// Rows that are read as of one SCN, 1 to 10000000; a chunk also ends at 16 MiB. No redo is
+        /// read meanwhile. Halved, down to 1000, where undo is gone before they are read.
+        "cdc.snapshot.chunk.rows": Int { min: 1, max: 10_000_000 }, Some("100000"), Low;
+        /// How often a chunk is read again after an error before the task stops, 0 to 1000.
+        "cdc.snapshot.chunk.retries": Int { min: 0, max: 1_000 }, Some("5"), Low;
+        /// Most rows of a table that the server sends at a time, 1 to 1000000; fewer where they are
+        /// wide.
+        "cdc.snapshot.fetch.size": Int { min: 1, max: 1_000_000 }, Some("5000"), Low;
+        /// Chunks that wait in memory until the redo is read up to their SCN, 1 to 1024.
+        "cdc.snapshot.max.pending.chunks": Int { min: 1, max: 1_024 }, Some("8"), Low;
+        /// Tables that are read first, in this order, as PDB.SCHEMA.TABLE or SCHEMA.TABLE. The
+        /// others follow by name.
+        "cdc.snapshot.tables.order": List, Some(""), Low;
+        /// A condition in SQL, of at most 4000 bytes, that the rows of this table must meet to be
+        /// in a snapshot. Changes of all its rows are captured.
+        "cdc.snapshot.select.override.<table>": String, None, Low;
+        /// Without effect: one session reads, in the order of the key.
+        "cdc.snapshot.threads": String, Some(""), Low;
+    }
+    .into()
 }
 
 pub(super) fn build_keys() -> Vec<ConfigKey> {
     use Importance::{Low, Medium};
     use KeyType::{Int, String};
-    vec![
-        ConfigKey::new(
-            "cdc.dictionary.build.interval.ms",
-            Int { min: 0, max: 366 * 86_400_000 },
-            Some("0"),
-            Medium,
-            "Time between two builds of a dictionary into the redo (DBMS_LOGMNR_D.BUILD), milliseconds, from 60000 on; 86400000 is a good one. There is also one at a start where the archive holds none. Rows that are read only after a later DDL on their table need it, or stop the task with CDC-6001. 0: none, and nothing is ever written to the database.",
-        ),
-        ConfigKey::new(
-            "cdc.dictionary.build.time",
-            String,
-            Some("02:00"),
-            Low,
-            "Time of day of a daily build, HH:MM by the database's clock; others keep their interval from it.",
-        ),
-        ConfigKey::new(
-            "cdc.dictionary.database.url",
-            String,
-            Some(""),
-            Low,
-            "Connect string of the primary database, on which dictionaries are built where a standby is captured.",
-        ),
-    ]
+    keys! {
+        /// Time between two builds of a dictionary into the redo (DBMS_LOGMNR_D.BUILD),
+        /// milliseconds, from 60000 on; 86400000 is a good one. There is also one at a start where
+        /// the archive holds none. Rows that are read only after a later DDL on their table need
+        /// it, or stop the task with CDC-6001. 0: none, and nothing is ever written to the
+        /// database.
+        "cdc.dictionary.build.interval.ms":
+            Int { min: 0, max: 366 * 86_400_000 }, Some("0"), Medium;
+        /// Time of day of a daily build, HH:MM by the database's clock; others keep their interval
+        /// from it.
+        "cdc.dictionary.build.time": String, Some("02:00"), Low;
+        /// Connect string of the primary database, on which dictionaries are built where a standby
+        /// is captured.
+        "cdc.dictionary.database.url": String, Some(""), Low;
+    }
+    .into()
 }
 
 /// # Errors
