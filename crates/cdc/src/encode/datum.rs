@@ -34,7 +34,6 @@ pub(super) enum Datum<'a> {
 impl Format {
     /// Converts a cell of a row image. Returns `None` for a column that the image leaves out.
     /// Under a schema a required column cannot be left out, so it gets its default or a zero.
-    #[inline]
     pub(super) fn datum<'a>(
         &'a self,
         column: &'a ColumnSchema,
@@ -112,8 +111,8 @@ impl Format {
 }
 
 /// Keeps the source's text; only booleans and numbers are not strings (rule R1).
-#[inline]
-fn source_text<'a>(kind: &LogicalType, text: &'a str) -> Datum<'a> {
+#[inline(always)]
+pub(super) fn source_text<'a>(kind: &LogicalType, text: &'a str) -> Datum<'a> {
     use LogicalType as T;
     match kind {
         T::Boolean if matches!(text, "t" | "f") => Datum::Boolean(text == "t"),

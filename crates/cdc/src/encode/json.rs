@@ -8,9 +8,9 @@ use bytes::Bytes;
 use highwater_connector::{ColumnStates, Json};
 use highwater_data::{JsonConverter, Schema, float_text};
 
-use super::datum::Datum;
+use super::datum::{Datum, source_text};
 use super::{Encoder, Format};
-use crate::change::{Change, FieldWriter, Op, Row, Scratch, SourceFields};
+use crate::change::{Cell, Change, FieldWriter, Op, Row, Scratch, SourceFields};
 use crate::schema::{JsonLayout, Key, TableSchema};
 
 /// Encodes changes as JSON without building a tree.
@@ -79,7 +79,8 @@ impl JsonEncoder {
         if IS_BEFORE {
             before.resize(table.columns.len(), 0..0);
         }
-        let mut separator = "{";
+        json.raw("{");
+        let first = json.len();
         for (index, (column, member)) in table.columns.iter().zip(&layout.members).enumerate() {
             if column.is_excluded {
                 continue;
@@ -88,21 +89,31 @@ impl JsonEncoder {
                 && let Some(written) = before.get(index).filter(|written| !written.is_empty())
                 && row.repeats_before(index)
             {
-                json.raw(std::mem::replace(&mut separator, ","));
+                comma(json, first);
                 json.again(written.clone());
                 continue;
             }
-            let cell = row.cell(index, scratch)?;
-            let Some(datum) = format.datum(column, cell, has_schema, states)? else { continue };
-            json.raw(std::mem::replace(&mut separator, ","));
-            let start = json.len();
-            json.raw(member);
-            write(json, &datum);
+            let start = json.len() + usize::from(json.len() > first);
+            let mut add = |datum: &Datum<'_>| {
+                comma(json, first);
+                json.raw(member);
+                write(json, datum);
+            };
+            match row.cell(index, scratch)? {
+                // Most cells are such text, and need none of the general conversion's checks.
+                Cell::Text(text) if format.modes.is_none() => {
+                    add(&source_text(&column.logical_type, text))
+                }
+                cell => match format.datum(column, cell, has_schema, states)? {
+                    Some(datum) => add(&datum),
+                    None => continue,
+                },
+            }
             if IS_BEFORE && let Some(written) = before.get_mut(index) {
                 *written = start..json.len();
             }
         }
-        json.raw(if separator == "{" { "{}" } else { "}" });
+        json.raw("}");
         Ok(())
     }
 
@@ -258,6 +269,14 @@ impl FieldWriter for Json {
     }
 }
 
+/// Writes a comma unless the object's first member, which starts at `first`, is still to come.
+#[inline(always)]
+fn comma(json: &mut Json, first: usize) {
+    if json.len() > first {
+        json.raw(",");
+    }
+}
+
 #[inline(always)]
 fn member(json: &mut Json, name: &'static str) {
     json.raw(",\"");
@@ -279,7 +298,7 @@ fn times(json: &mut Json, time_us: i64, is_precise: bool) {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn write(json: &mut Json, datum: &Datum<'_>) {
     match datum {
         Datum::Null => json.raw("null"),

@@ -71,12 +71,13 @@ pub(crate) struct RowImage<'a> {
 }
 
 impl RowImage<'_> {
+    #[inline]
     fn column(&self, index: usize) -> (Slot, Form) {
         let slot = self.slots.get(index).copied().unwrap_or(Slot::Absent);
         (slot, self.shape.forms.get(index).copied().unwrap_or(Form::Unread))
     }
 
-    #[inline]
+    #[inline(always)]
     fn literal<'s>(
         &'s self,
         index: usize,
@@ -87,6 +88,7 @@ impl RowImage<'_> {
         form.cell(literal, scratch).map_err(|misfit| error::misfit(self.shape, index, &misfit))
     }
 
+    #[inline(never)]
     fn large<'s>(
         &'s self,
         index: usize,
@@ -119,7 +121,7 @@ impl RowImage<'_> {
 impl Row for RowImage<'_> {
     type Error = OracleError;
 
-    #[inline]
+    #[inline(always)]
     fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, OracleError> {
         match self.column(index).1.is_large() {
             true => self.large(index, scratch),

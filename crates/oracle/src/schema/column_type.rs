@@ -149,7 +149,11 @@ const LARGE: [&str; 3] = ["CLOB", "NCLOB", "BLOB"];
 impl ColumnLayout {
     /// Whether rows of a large object may follow a change of it. Asked of each column of each change.
     pub(crate) fn has_pieces(&self) -> bool {
-        let name = self.type_name.as_bytes();
+        let name = self.type_name.as_bytes().trim_ascii_start();
+        // This runs for every column of every row, and few other types have an L so early.
+        if !matches!(name, [_, b'L' | b'l', ..] | [_, _, b'L' | b'l', ..]) {
+            return false;
+        }
         let size = name.iter().position(|byte| *byte == b'(');
         let name = size.and_then(|size| name.get(..size)).unwrap_or(name).trim_ascii();
         LARGE.iter().any(|large| name.eq_ignore_ascii_case(large.as_bytes()))

@@ -120,7 +120,7 @@ impl Form {
     ///
     /// # Errors
     /// When the literal is not a value of this type.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn cell<'a>(
         self,
         mut literal: &'a Literal<'_>,
