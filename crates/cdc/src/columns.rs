@@ -119,7 +119,14 @@ impl Mask {
     fn fits(&self, kind: &LogicalType) -> bool {
         use LogicalType as T;
         match kind {
-            T::Text | T::Enum(_) | T::Uuid | T::Json | T::Xml | T::NamedText(_) | T::Other => true,
+            T::Text
+            | T::Enum(_)
+            | T::EnumSet(_)
+            | T::Uuid
+            | T::Json
+            | T::Xml
+            | T::NamedText(_)
+            | T::Other => true,
             T::Binary | T::Opaque => !self.hides(),
             _ => false,
         }

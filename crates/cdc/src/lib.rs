@@ -4,7 +4,7 @@
 //! database: [`filter`] selects tables, [`columns`] selects and masks columns, [`schema`] describes
 //! them, [`encode`] writes keys and envelopes, [`route`] makes the records, and [`snapshot`] plans
 //! snapshots. [`debezium`] has Debezium's keys, signals and side records. Streams and sinks read the
-//! records back through [`decode`]. Nothing here does I/O.
+//! records back through [`decode`]. Only [`task`] does I/O, and only with the log.
 //!
 //! ```
 //! use highwater_cdc::encode::{Encoder, Format, JsonEncoder};
@@ -43,7 +43,9 @@ pub mod encode;
 pub mod filter;
 pub mod route;
 pub mod schema;
+pub mod settings;
 pub mod snapshot;
+pub mod task;
 
 pub use change::{
     Cell, Change, FieldWriter, Op, Origin, Row, Scratch, SnapshotMark, SourceFields, ValueError,

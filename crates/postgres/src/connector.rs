@@ -1,13 +1,12 @@
 //! The connector: one value for all PostgreSQL sources.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, Hold, Keeps, OffsetChange,
-    OffsetVerdict, Order, Outcome, Problem, RecordForm, Routing, SideTopic, SideTopics,
-    SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics, Writers, schema_topic,
+    Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, Hold, OffsetChange,
+    OffsetVerdict, Order, Outcome, Problem, RecordForm, SideTopics, SourceConnector, SourceOffset,
+    SourcePartition, SourceTask, Topics,
 };
 
 use crate::catalog::Catalog;
@@ -16,9 +15,7 @@ use crate::monitor::doctor;
 use crate::monitor::drop_slot;
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debeziums;
-use crate::settings::{
-    self, Settings, definition, fingerprint, routing, signals_topic, state_topic,
-};
+use crate::settings::{self, Settings, definition, fingerprint};
 use crate::snapshot::request;
 use crate::startup::{self, Connections, forms_unstated};
 use crate::task::PostgresTask;
@@ -30,9 +27,6 @@ const CLASSES: &[&str] = &[
     "PostgresConnector",
     "io.debezium.connector.postgresql.PostgresConnector",
 ];
-
-/// The time for which a snapshot request waits for a stopped connector.
-const SIGNAL_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 
 /// Captures the changes of PostgreSQL databases; see the crate.
 #[derive(Clone, Debug)]
@@ -72,19 +66,7 @@ impl SourceConnector for PostgresConnector {
     }
 
     fn topics(&self, config: &Config) -> Topics {
-        let prefix = config.text("topic.prefix");
-        let own = |name, keeps| SideTopic { name, keeps, writers: Writers::Connector };
-        let mut side = vec![
-            own(state_topic(prefix), Keeps::Newest),
-            own(signals_topic(prefix), Keeps::For(SIGNAL_RETENTION)),
-        ];
-        // Beside a trail, the worker creates only the topics that are declared.
-        if let (Routing::Trail(_), Ok(options)) = (routing(config), settings::options(config)) {
-            let topics =
-                options.heartbeat.map(|it| it.0).into_iter().chain(options.notification_topic);
-            side.extend(topics.map(|name| own(name.to_string(), Keeps::For(SIGNAL_RETENTION))));
-        }
-        Topics { routing: routing(config), schema: Some(schema_topic(prefix)), side }
+        highwater_cdc::settings::topics(config)
     }
 
     fn form(&self) -> RecordForm {

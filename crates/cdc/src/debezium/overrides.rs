@@ -17,9 +17,9 @@ const INCLUDED: &str = "snapshot.include.collection.list";
 const NO_ROWS: &str = "1 = 0";
 
 static SELECT: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let column = r#"[\w."]+(?:\s+(?:asc|desc))?"#;
+    let column = r#"[\w."`]+(?:\s+(?:asc|desc))?"#;
     let order = format!(r"(?:\s+order\s+by\s+{column}(?:\s*,\s*{column})*)?");
-    let table = r#"((?:"[^"]*"|[\w.$#])+)"#;
+    let table = r#"((?:"[^"]*"|`[^`]*`|[\w.$#])+)"#;
     Regex::new(&format!(
         r"(?is)\A\s*select\s+\*\s+from\s+{table}(?:\s+where\s+(.+?))?{order}\s*;?\s*\z"
     ))
@@ -41,7 +41,7 @@ impl SnapshotFilter {
         })?;
         let mut conditions = Vec::new();
         for table in config.list(OVERRIDES) {
-            let (name, key) = (table.replace('"', ""), format!("{OVERRIDES}.{table}"));
+            let (name, key) = (table.replace(['"', '`'], ""), format!("{OVERRIDES}.{table}"));
             let statement =
                 config.given(&key).or_else(|| config.given(&format!("{OVERRIDES}.{name}")));
             let statement = statement
@@ -105,7 +105,7 @@ pub(super) fn select(statement: &str) -> Result<(String, Option<String>), String
             return Err(unsupported.to_owned());
         }
     }
-    Ok((parts[1].replace('"', ""), condition.map(str::to_owned)))
+    Ok((parts[1].replace(['"', '`'], ""), condition.map(str::to_owned)))
 }
 
 /// Blanks out the literals, quoted names and parentheses of a checked condition.

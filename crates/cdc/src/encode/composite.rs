@@ -1,4 +1,4 @@
-//! Parses arrays, hstore, geometry and vectors from PostgreSQL's text into Debezium's forms.
+//! Parses arrays, hstore, geometry and vectors from a source's text into Debezium's forms.
 
 use std::borrow::Cow;
 
@@ -35,6 +35,7 @@ pub(super) fn parse(kind: &LogicalType, modes: &ValueModes, text: &str) -> Optio
             Some(Datum::Struct(vec![("x", x), ("y", y), ("wkb", wkb), ("srid", Datum::Null)]))
         }
         LogicalType::Geometry { .. } => geometry(text),
+        LogicalType::Spatial { is_point } => spatial(text, *is_point),
         LogicalType::Vector { is_double } => {
             let number = |text: &str| match is_double {
                 true => text.parse().ok().map(Datum::Float64),
@@ -107,6 +108,20 @@ fn pairs(mut text: &str, is_map: bool) -> Option<Datum<'static>> {
     let text = |text: Option<String>| text.map_or(Datum::Null, |it| Datum::Text(it.into()));
     let entries = pairs.into_iter().map(|(key, value)| (text(Some(key)), text(value))).collect();
     Some(Datum::Map { has_text_keys: true, entries })
+}
+
+fn spatial(text: &str, is_point: bool) -> Option<Datum<'static>> {
+    let bytes = base16ct::mixed::decode_vec(text.strip_prefix("\\x")?).ok()?;
+    let (srid, wkb) = bytes.split_first_chunk()?;
+    let srid = Some(i32::from_le_bytes(*srid)).filter(|srid| *srid != 0);
+    let srid = srid.map_or(Datum::Null, |srid| Datum::Integer(srid.into()));
+    let mut fields = vec![("wkb", Datum::Bytes(wkb.to_vec().into())), ("srid", srid)];
+    if is_point {
+        let number =
+            |at: usize| Some(Datum::Float64(f64::from_le_bytes(*wkb.get(at..)?.first_chunk()?)));
+        fields.splice(..0, [("x", number(5)?), ("y", number(13)?)]);
+    }
+    Some(Datum::Struct(fields))
 }
 
 fn geometry(text: &str) -> Option<Datum<'static>> {

@@ -27,7 +27,7 @@ pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Sch
         (T::Boolean, _) => return Type::Boolean.into(),
         (T::Int8, _) => return Type::Int8.into(),
         (T::Int16, _) => return Type::Int16.into(),
-        (T::Int32, _) => return Type::Int32.into(),
+        (T::Int32, _) | (T::Year, None) => return Type::Int32.into(),
         (T::Int64, _) => return Type::Int64.into(),
         (T::Float32, _) => return Type::Float32.into(),
         (T::Float64, _) => return Type::Float64.into(),
@@ -39,12 +39,13 @@ pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Sch
     };
     match kind {
         T::Bit => Type::Boolean.into(),
-        T::Bits(length) => {
+        T::Year => debezium(Type::Int32, "time.Year"),
+        T::Bits(length) | T::FixedBits(length) => {
             debezium(Type::Bytes, "data.Bits").parameter("length", length.to_string())
         }
         T::Decimal { .. } | T::VariableDecimal | T::Money => decimal(kind, modes.decimal),
         T::Date => time(Logical::Date, "Date", modes.time_unit(kind)),
-        T::Time { .. } => time(Logical::Time, "Time", modes.time_unit(kind)),
+        T::Time { .. } | T::SignedTime { .. } => time(Logical::Time, "Time", modes.time_unit(kind)),
         T::Timestamp { .. } => time(Logical::Timestamp, "Timestamp", modes.time_unit(kind)),
         T::ZonedTime => debezium(Type::String, "time.ZonedTime"),
         T::ZonedTimestamp { .. } => debezium(Type::String, "time.ZonedTimestamp"),
@@ -57,6 +58,11 @@ pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Sch
         T::Json => debezium(Type::String, "data.Json"),
         T::Xml => debezium(Type::String, "data.Xml"),
         T::Enum(labels) => enumeration(&labels.join(",")),
+        T::EnumSet(labels) => {
+            debezium(Type::String, "data.EnumSet").parameter("allowed", labels.join(","))
+        }
+        T::Spatial { is_point: true } => composite(&T::Point),
+        T::Spatial { .. } => composite(&T::Geometry { is_geography: false }),
         T::NamedText(name) => debezium(Type::String, &format!("data.{name}")),
         T::Array(item) => Type::Array(Some(type_schema(item, Some(modes)).optional(true))).into(),
         _ => composite(kind),
@@ -171,7 +177,7 @@ impl Format {
             ("data_collection_order", Type::Int64.into()),
         ]);
         let transaction = named(transaction, "event.block", Some(1)).optional(true);
-        let source = self.source_schema();
+        let source = self.source_schema(table.is_binlog);
         let mut fields = vec![
             ("before", row.clone()),
             ("after", row.clone()),
@@ -214,6 +220,27 @@ impl Format {
         [own(&[prefix], "MessageKey"), block, own(&value, "MessageValue")]
     }
 
+    /// Returns the schemas of the key and the value of a record in the schema change topic.
+    pub(super) fn schema_change_schemas(&self, table: &TableSchema) -> [Schema; 2] {
+        let own = |fields: Vec<(&str, Schema)>, noun: &str| {
+            debezium(Schema::of_fields(fields), &format!("connector.{}.{noun}", self.connector))
+        };
+        let change =
+            Schema::of_fields([("type", Type::String.into()), ("id", Type::String.into())]);
+        let value = vec![
+            ("source", self.schemas(table).source.clone()),
+            ("ts_ms", Type::Int64.into()),
+            ("databaseName", optional(Type::String)),
+            ("schemaName", optional(Type::String)),
+            ("ddl", optional(Type::String)),
+            ("tableChanges", Type::Array(Some(debezium(change, "connector.schema.Change"))).into()),
+        ];
+        [
+            own(vec![("databaseName", Type::String.into())], "SchemaChangeKey"),
+            own(value, "SchemaChangeValue"),
+        ]
+    }
+
     pub(super) fn field_name(&self, column: &ColumnSchema) -> String {
         self.modes.unwrap_or_default().field_names.adjust(&column.name, false)
     }
@@ -224,7 +251,7 @@ impl Format {
         schema.optional(column.is_optional).with_default(default.unwrap_or_default())
     }
 
-    fn source_schema(&self) -> Schema {
+    fn source_schema(&self, is_binlog: bool) -> Schema {
         let not_snapshot = highwater_data::Value::text("false");
         let common = [
             ("version", Type::String.into()),
@@ -236,11 +263,16 @@ impl Format {
             ("sequence", optional(Type::String)),
             ("ts_us", optional(Type::Int64)),
             ("ts_ns", optional(Type::Int64)),
-            ("schema", Type::String.into()),
-            ("table", Type::String.into()),
         ];
-        let own = self.source_fields.iter().map(|(name, kind)| (*name, optional(kind.clone())));
+        let names = match is_binlog {
+            true => vec![("table", optional(Type::String))],
+            false => vec![("schema", Type::String.into()), ("table", Type::String.into())],
+        };
+        let own = self.source_fields.iter().map(|(name, kind)| {
+            let is_required = is_binlog && ["server_id", "file", "pos", "row"].contains(name);
+            (*name, Schema::new(kind.clone()).optional(!is_required))
+        });
         let name = format!("connector.{}.Source", self.connector);
-        debezium(Schema::of_fields(common.into_iter().chain(own)), &name)
+        debezium(Schema::of_fields(common.into_iter().chain(names).chain(own)), &name)
     }
 }

@@ -210,7 +210,9 @@ pub(super) fn source_text<'a>(kind: &LogicalType, text: &'a str) -> Datum<'a> {
     use LogicalType as T;
     match kind {
         T::Boolean if matches!(text, "t" | "f") => Datum::Boolean(text == "t"),
-        T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Float32 | T::Float64 => Datum::Digits(text),
+        T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Float32 | T::Float64 | T::Year => {
+            Datum::Digits(text)
+        }
         _ => Datum::Text(text.into()),
     }
 }
@@ -227,7 +229,12 @@ pub(super) fn debezium<'a>(
         // A bit string of varying length can be empty.
         T::Bit => Datum::Boolean(matches!(text, "1" | "0" | "").then_some(text == "1")?),
         T::Bits(_) => Datum::Bytes(bits(text).into()),
-        T::Int8 | T::Int16 | T::Int32 | T::Int64 => Datum::Digits(text),
+        T::FixedBits(length) => {
+            let mut bytes = bits(text);
+            bytes.resize(length.unsigned_abs().div_ceil(8) as usize, 0);
+            Datum::Bytes(bytes.into())
+        }
+        T::Int8 | T::Int16 | T::Int32 | T::Int64 | T::Year => Datum::Digits(text),
         T::Float32 => match text.parse::<f32>() {
             Ok(number) if number.is_finite() => Datum::Float32(number),
             _ => Datum::Text(text.into()),
@@ -249,6 +256,7 @@ pub(super) fn debezium<'a>(
         | T::Pairs { .. }
         | T::Point
         | T::Geometry { .. }
+        | T::Spatial { .. }
         | T::Vector { .. }
         | T::SparseVector => composite::parse(kind, modes, text)?,
         T::Interval => match modes.interval {
@@ -279,6 +287,19 @@ fn time<'a>(kind: &LogicalType, unit: TimeUnit, text: &'a str) -> Option<Datum<'
         (T::Date, true) if text.ends_with("infinity") => return Some(Datum::Text(text.into())),
         (T::Date, false) => return temporal::date(text).map(Datum::Integer),
         (T::Time { .. }, false) => return counted(temporal::time(text)?),
+        (T::SignedTime { .. }, is_iso) => {
+            let unsigned = text.strip_prefix('-');
+            let micros = temporal::time(unsigned.unwrap_or(text))?;
+            let micros = if unsigned.is_some() { -micros } else { micros };
+            // The other units are times of day.
+            if (is_iso || unit == TimeUnit::Connect) && !(0..temporal::DAY).contains(&micros) {
+                return None;
+            }
+            if !is_iso {
+                return counted(micros);
+            }
+            temporal::iso_time(micros, None) + "Z"
+        }
         (T::Timestamp { .. }, false) => return counted(temporal::timestamp(text)?),
         (T::Date, _) => temporal::iso_date(temporal::date(text)?) + "Z",
         (T::Time { .. }, _) => temporal::iso_time(temporal::time(text)?, None) + "Z",

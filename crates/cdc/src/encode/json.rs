@@ -255,7 +255,10 @@ impl Format {
             members: table.columns.iter().map(|column| member(&self.field_name(column))).collect(),
             source: [
                 format!(r#"","db":{},"sequence":"#, serde_json::Value::from(&**database)),
-                format!(r#","schema":{schema},"table":{name}"#),
+                match table.is_binlog {
+                    true => format!(r#","table":{name}"#),
+                    false => format!(r#","schema":{schema},"table":{name}"#),
+                },
             ],
             prefixes: [key, value].map(|schema| schema.map(prefix).unwrap_or_default()),
         }

@@ -1,7 +1,7 @@
 //! Parses SQL dates and times, and formats them as the ISO 8601 text that Debezium writes.
 
 /// Microseconds of a day.
-const DAY: i128 = 86_400_000_000;
+pub(super) const DAY: i128 = 86_400_000_000;
 
 /// What the JDBC driver makes of `infinity` and `-infinity` (`PGStatement.DATE_POSITIVE_INFINITY`),
 /// taken for microseconds as Debezium does.

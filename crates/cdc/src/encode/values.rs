@@ -60,6 +60,27 @@ impl ValuesEncoder {
         ])
     }
 
+    /// Encodes a statement for the schema change topic as its key and value.
+    pub(crate) fn schema_change<R, S: SourceFields>(
+        &self,
+        change: &Change<'_, R, S>,
+        statement: &str,
+    ) -> Result<[SchemaAndValue; 2], ValueError> {
+        let [key_schema, value_schema] = self.format.schema_change_schemas(change.table);
+        let [mut key, mut value] = [&key_schema, &value_schema].map(Builder::new);
+        let database = Some(change.table.names[0].as_str());
+        key.text("databaseName", database);
+        value.put("source", Some(self.source(change)?));
+        value.times(change.now_us, false);
+        value.text("databaseName", database);
+        value.text("ddl", Some(statement));
+        value.datum("tableChanges", Datum::Array(Vec::new()));
+        Ok([
+            SchemaAndValue::of(key_schema, key.finish()?),
+            SchemaAndValue::of(value_schema, value.finish()?),
+        ])
+    }
+
     fn transaction<R, S>(&self, change: &Change<'_, R, S>) -> Result<Value, ValueError> {
         let Some(table_order) = change.origin.table_order else { return Ok(Value::Null) };
         let mut block = Builder::new(&self.format.schemas(change.table).transaction);
@@ -81,7 +102,9 @@ impl ValuesEncoder {
         source.text("snapshot", Some(origin.snapshot_text()));
         source.text("db", Some(database));
         source.text("sequence", sequence.as_deref());
-        source.text("schema", Some(schema));
+        if !change.table.is_binlog {
+            source.text("schema", Some(schema));
+        }
         source.text("table", Some(table));
         change.source.write(&mut source);
         source.finish()

@@ -187,6 +187,20 @@ impl RecordFactory {
         Ok(SourceRecord { hw, ..record })
     }
 
+    /// Returns the record of a statement in Debezium's schema change topic.
+    ///
+    /// # Errors
+    /// When the source's fields do not fit their schema.
+    pub fn schema_change<R, S: SourceFields>(
+        &self,
+        topic: &Arc<str>,
+        (change, statement): (&Change<'_, R, S>, &str),
+        position: Arc<dyn Position>,
+    ) -> Result<SourceRecord, ValueError> {
+        let record = self.side(topic, self.values.schema_change(change, statement)?, position);
+        Ok(SourceRecord { partition: Some(0), ..record })
+    }
+
     /// Returns a record with this key and value that is no change, such as a heartbeat. As in
     /// Debezium, it passes through the transforms and converters. It ends no transaction.
     pub fn side(

@@ -16,6 +16,8 @@ pub enum LogicalType {
     Bit,
     /// Up to this many bits, the highest first: `0101`.
     Bits(i32),
+    /// Exactly this many bits, as [`Bits`](Self::Bits). Its bytes keep their leading zeros.
+    FixedBits(i32),
     /// `-7`.
     Int8,
     /// `-7`.
@@ -38,6 +40,10 @@ pub enum LogicalType {
     Date,
     /// `13:14:15.123`.
     Time { precision: usize },
+    /// `-838:59:59.123`: a time that can be negative or longer than a day.
+    SignedTime { precision: usize },
+    /// `2024`.
+    Year,
     /// `2024-02-29 13:14:15.123`.
     Timestamp { precision: usize },
     /// `13:14:15+05:30`.
@@ -60,6 +66,8 @@ pub enum LogicalType {
     Xml,
     /// One of these labels.
     Enum(Vec<String>),
+    /// Some of these labels, separated by commas.
+    EnumSet(Vec<String>),
     /// Text that Debezium marks with this name under `io.debezium.data`, such as `Ltree`.
     NamedText(&'static str),
     /// Any text, delivered as its bytes. Debezium does so for types that it does not know.
@@ -72,6 +80,8 @@ pub enum LogicalType {
     Point,
     /// Extended well-known binary, in hexadecimal digits.
     Geometry { is_geography: bool },
+    /// `\x` and MySQL's geometry format in hexadecimal digits: the SRID, then well-known binary.
+    Spatial { is_point: bool },
     /// `[1.5,2]`.
     Vector { is_double: bool },
     /// `{1:1.5,3:2}/5`.
@@ -125,6 +135,8 @@ pub struct TableSchema {
     pub(crate) version: u32,
     pub(crate) columns: Vec<ColumnSchema>,
     pub(crate) key: Key,
+    /// Whether the envelope's `source` has the layout of Debezium's binary log connectors.
+    pub(crate) is_binlog: bool,
     /// Each encoder prepares what it needs at the table's first change.
     pub(crate) json: OnceLock<JsonLayout>,
     pub(crate) connect: OnceLock<ConnectSchemas>,
@@ -162,7 +174,14 @@ impl TableSchema {
         key: Key,
     ) -> Self {
         let (names, json, connect) = (names.map(str::to_owned), OnceLock::new(), OnceLock::new());
-        Self { names, topic, version, columns, key, json, connect }
+        Self { names, topic, version, columns, key, is_binlog: false, json, connect }
+    }
+
+    /// Gives records the `source` of Debezium's binary log connectors, which has no `schema`.
+    #[must_use]
+    pub const fn of_binlog(mut self) -> Self {
+        self.is_binlog = true;
+        self
     }
 
     /// Returns a copy in which every column outside the key is optional.
@@ -173,7 +192,9 @@ impl TableSchema {
             column.is_optional |= self.key_columns().all(|(key, _)| key != index);
         }
         let names = self.names.each_ref().map(String::as_str);
-        Self::new(names, Arc::clone(&self.topic), self.version, columns, self.key.clone())
+        let relaxed =
+            Self::new(names, Arc::clone(&self.topic), self.version, columns, self.key.clone());
+        Self { is_binlog: self.is_binlog, ..relaxed }
     }
 
     /// Returns the topic of the table's records.

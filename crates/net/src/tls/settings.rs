@@ -47,7 +47,18 @@ impl ClientTls {
     /// A message that names the unusable setting.
     pub fn config(&self) -> Result<ClientConfig, String> {
         let verify = if self.verify_host { Verification::Full } else { Verification::Chain };
-        let verification = verify(self.roots()?);
+        self.config_with(verify(self.roots()?))
+    }
+
+    /// Builds a client configuration that accepts any server.
+    ///
+    /// # Errors
+    /// Like [`Self::config`].
+    pub fn unverified_config(&self) -> Result<ClientConfig, String> {
+        self.config_with(Verification::None)
+    }
+
+    fn config_with(&self, verification: Verification) -> Result<ClientConfig, String> {
         let Some((chain, key)) = &self.identity else {
             let config = client_config(verification, None);
             return config.map_err(|error| format!("TLS cannot be used: {error}"));

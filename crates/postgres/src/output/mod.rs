@@ -5,12 +5,12 @@ pub(crate) mod row;
 mod side;
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use highwater_cdc::encode::{Encoder as _, Format, ValueModes, json_type};
 use highwater_cdc::route::{RecordFactory, Route, TopicRegistry, TopicRule, description_record};
 use highwater_cdc::schema::{ObservedColumns, Resolved, SchemaHistory, TableSchema};
+pub(crate) use highwater_cdc::task::now_us;
 use highwater_cdc::{Change, FieldWriter, Op, Origin, SourceFields};
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, Routing, SkippedRow,
@@ -298,9 +298,3 @@ impl Output {
 
 /// An operation with its rows, or the reason that it has none.
 pub(crate) type Event<'a> = Result<Op<'a, Image<'a>>, RowError>;
-
-/// Returns this machine's clock, in microseconds since 1970.
-pub(crate) fn now_us() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(0)
-}

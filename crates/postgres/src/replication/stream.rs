@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::task::Signals;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Fact, Retry, SourceItem, TaskStore};
 use tokio::time::{Instant, timeout};
 
@@ -24,7 +25,7 @@ use crate::pgoutput::Message;
 use crate::settings::{Settings, signals_topic};
 use crate::snapshot::changes::ChangeLog;
 use crate::snapshot::incremental::{Incremental, Turn};
-use crate::snapshot::request::{self, Signals};
+use crate::snapshot::request;
 use crate::snapshot::signal;
 use crate::tracking::compare::Survey;
 

@@ -12,7 +12,7 @@ pub(crate) fn definition() -> ConfigDef {
     keys.extend(capture_keys());
     keys.extend(snapshot_keys());
     keys.extend(running_keys());
-    keys.extend(topic_keys());
+    keys.extend(highwater_cdc::settings::topic_keys());
     keys.extend(highwater_cdc::debezium::keys::common());
     keys.extend(debezium::implemented());
     keys.extend(debezium::unimplemented());
@@ -167,21 +167,6 @@ fn running_keys() -> Vec<ConfigKey> {
         /// Largest record in bytes, with key and headers. A larger one stops the task, unless
         /// errors.tolerance is all. The trail is created with this limit.
         RECORD_LIMIT: Int { min: 1_024, max: 1 << 30 }, Some("10485760"), Medium;
-    }
-    .into()
-}
-
-fn topic_keys() -> Vec<ConfigKey> {
-    use Importance::{High, Low};
-    use KeyType::Choice;
-    keys! {
-        /// trail: one single-partition topic for all tables, in commit order. table: one topic per
-        /// table, named prefix.schema.table as in Debezium and partitioned by record key.
-        "topic.routing": Choice(&["trail", "table"]), Some("trail"), High;
-        /// Whether a DELETE on a per-table topic is followed by a tombstone (same key, null value),
-        /// so that compaction can remove the row. Empty: true. A trail is never compacted and has
-        /// no tombstones.
-        "tombstones.on.delete": Choice(&["", "true", "false"]), Some(""), Low;
     }
     .into()
 }

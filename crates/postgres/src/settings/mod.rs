@@ -9,6 +9,9 @@ use std::time::Duration;
 use highwater_cdc::debezium::Options;
 use highwater_cdc::encode::ValueModes;
 use highwater_cdc::filter::NameFilter;
+pub(crate) use highwater_cdc::settings::{
+    ChangeHandling, RECORD_LIMIT, Skipped, is_per_table, routing, signals_topic, state_topic,
+};
 use highwater_connector::{Config, ConnectorError, ErrorKind, Problem, RecordPath, Routing};
 use sha2::{Digest as _, Sha256};
 
@@ -54,32 +57,6 @@ impl SnapshotMode {
     /// Returns true if a table is read when it becomes captured.
     pub(crate) fn reads_data(self) -> bool {
         self != Self::NoData
-    }
-}
-
-/// The response when a table's contents change without row events (rule R7).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ChangeHandling {
-    Snapshot,
-    Warn,
-    Fail,
-}
-
-/// The operations that are not delivered.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Skipped {
-    pub(crate) insert: bool,
-    pub(crate) update: bool,
-    pub(crate) delete: bool,
-    pub(crate) truncate: bool,
-}
-
-impl Skipped {
-    fn of(config: &Config) -> Self {
-        let has = |letter| {
-            config.list("skipped.operations").iter().any(|it| it.eq_ignore_ascii_case(letter))
-        };
-        Self { insert: has("c"), update: has("u"), delete: has("d"), truncate: has("t") }
     }
 }
 
@@ -157,10 +134,6 @@ pub(crate) struct Settings {
     /// Bound of a record's key and value together, bytes.
     pub(crate) record_limit: usize,
 }
-
-/// Key of the largest record: the worker's, read here too, so that a larger row is not even
-/// buffered.
-pub(crate) const RECORD_LIMIT: &str = "producer.override.max.request.size";
 
 impl Settings {
     /// What a configuration that fits [`definition`] means.
@@ -262,29 +235,6 @@ impl Settings {
     }
 }
 
-/// Returns the name of the topic that stores the state of each table (rule P9).
-pub(crate) fn state_topic(prefix: &str) -> String {
-    format!("{prefix}.state")
-}
-
-/// Returns the name of the topic that carries snapshot requests to the task.
-pub(crate) fn signals_topic(prefix: &str) -> String {
-    format!("{prefix}.signals")
-}
-
-fn is_per_table(config: &Config) -> bool {
-    matches!(routing(config), Routing::Tables(_))
-}
-
-/// Where the records of a connector with this configuration go.
-pub(crate) fn routing(config: &Config) -> Routing {
-    let prefix = config.text("topic.prefix").to_owned();
-    match config.text("topic.routing") {
-        "table" => Routing::Tables(prefix),
-        _ => Routing::Trail(prefix),
-    }
-}
-
 /// Fingerprint of the captured set: of everything that changes which events a transaction has.
 pub(crate) fn fingerprint(config: &Config) -> String {
     const COUNTED: [&str; 6] = [
@@ -373,13 +323,7 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
             return Err(wrong(format!("{} and {} cannot both be set", lists[0], lists[1])));
         }
     }
-    let prefix = config.text("topic.prefix");
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if prefix.is_empty() || prefix.len() > 200 || !prefix.bytes().all(fits) {
-        return Err(wrong(format!(
-            "topic.prefix {prefix:?} must be a valid topic name of at most 200 bytes"
-        )));
-    }
+    highwater_cdc::settings::check(config).map_err(wrong)?;
     let slot = config.text("slot.name");
     let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     if slot.is_empty() || slot.len() > 63 || !slot.bytes().all(fits) {
@@ -387,17 +331,8 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
             "slot.name {slot:?} must consist of 1 to 63 lower-case letters, digits and '_'"
         )));
     }
-    if config.text("topic.routing") == "trail" && config.text("tombstones.on.delete") == "true" {
-        return Err(wrong("tombstones.on.delete=true requires topic.routing=table".to_owned()));
-    }
     if !(1..=63).contains(&config.text("publication.name").len()) {
         return Err(wrong("publication.name must be 1 to 63 bytes long".to_owned()));
-    }
-    let is_known = |it: &&str| ["c", "u", "d", "t", "none"].contains(&&*it.to_ascii_lowercase());
-    if let Some(other) = config.list("skipped.operations").into_iter().find(|it| !is_known(it)) {
-        return Err(wrong(format!(
-            "skipped.operations contains {other:?}; valid values are c, u, d, t and none"
-        )));
     }
     login(config).tls.problem().map_or(Ok(()), |problem| Err(wrong(problem)))
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use highwater_cdc::task::vanished::{self, Vanished};
 use highwater_cdc::{Op, SnapshotMark};
 use highwater_connector::{
     ConnectorError, Fact, Generation, RecordPath, Retry, SourceItem, TaskStore,
@@ -19,7 +20,6 @@ use tokio::time::Instant;
 use super::changes::ChangeLog;
 use super::chunk::{self, Chunk, End, Query, Rows};
 use super::readers::{self, Batch};
-use super::vanished::{self, Vanished};
 use super::{Background, copy_text, recovery};
 use crate::catalog::Catalog;
 use crate::catalog::server::QueryPoint;
@@ -173,7 +173,12 @@ impl Incremental {
                 Step::Deleting(
                     table,
                     keys,
-                    Background::spawn(vanished::find(store, topic, began, sender)),
+                    Background::spawn(vanished::find(
+                        store,
+                        topic,
+                        (began.0.sortable(), began.1),
+                        sender,
+                    )),
                 )
             }
             Step::Deleting(table, keys, work) => delete(&active, table, (keys, work), turn)?,

@@ -2,18 +2,12 @@
 //! takes it, so nothing is written to the database.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_cdc::snapshot::{Request, Signal};
-use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Order, OrderedWrite, Outcome, OwnRecord,
-    SideTopics, TaskStore,
-};
-use serde::Deserialize;
+use highwater_cdc::task::request::{Arguments, cancellation, invalid, table_named};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Order, Outcome, OwnRecord, SideTopics};
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
 
-use super::Background;
 use crate::catalog::Catalog;
 use crate::catalog::rows::Target;
 use crate::condition::check_quoting;
@@ -24,18 +18,6 @@ use crate::table_name::TableName;
 use crate::tracking::state::{Ending, Job, Scope, Snapshots};
 use crate::tracking::{StoredRecords, Tracker};
 
-/// The time between two reads of the signals topic.
-const SIGNAL_PAUSE: Duration = Duration::from_millis(500);
-
-/// The arguments of the order `snapshot`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Arguments {
-    tables: Vec<String>,
-    #[serde(rename = "where")]
-    condition: Option<String>,
-}
-
 /// Plans the orders `snapshot` and `snapshot-cancel`. Returns `None` for any other.
 ///
 /// # Errors
@@ -44,32 +26,17 @@ pub(crate) async fn order(
     settings: &Settings,
     order: &Order,
 ) -> Result<Option<Outcome>, ConnectorError> {
-    let id = Generation::mint().to_string();
-    let (signal, answer) = match order.name.as_str() {
+    match order.name.as_str() {
         "snapshot" => {
-            let arguments = Arguments::deserialize(&order.arguments).map_err(|error| {
-                invalid(
-                    format!("the request is invalid: {error}"),
-                    r#"send {"tables": ["public.orders"]}"#,
-                )
-            })?;
+            let arguments = Arguments::read(order, check_quoting)?;
             check_started(settings, order)?;
-            let tables = resolve(settings, &arguments).await?;
-            let data = json!({ "tables": tables, "predicate": arguments.condition });
-            (
-                json!({ "id": id, "type": "snapshot", "data": data }),
-                json!({ "request": id, "tables": tables }),
-            )
+            Ok(Some(arguments.outcome(&settings.prefix, &resolve(settings, &arguments).await?)))
         }
         "snapshot-cancel" => {
-            check_started(settings, order)?;
-            (json!({ "id": id, "type": "snapshot-stop" }), json!({ "request": id }))
+            check_started(settings, order).map(|()| Some(cancellation(&settings.prefix)))
         }
-        _ => return Ok(None),
-    };
-    let (topic, key) = (signals_topic(&settings.prefix), settings.prefix.clone().into());
-    let writes = vec![OrderedWrite::Record { topic, key, value: signal.to_string().into() }];
-    Ok(Some(Outcome { writes, answer }))
+        _ => Ok(None),
+    }
 }
 
 /// A first start passes over older signals, so none is written that it would miss.
@@ -101,16 +68,7 @@ async fn resolve(
     settings: &Settings,
     arguments: &Arguments,
 ) -> Result<Vec<String>, ConnectorError> {
-    if arguments.tables.is_empty() {
-        return Err(invalid(
-            "the request specifies no table",
-            "specify a table, such as public.orders",
-        ));
-    }
     let condition = arguments.condition.as_deref();
-    condition
-        .map_or(Ok(()), check_quoting)
-        .map_err(|fault| invalid(format!("the condition {fault}"), "correct the condition"))?;
     let catalog = Catalog::connect(&settings.login).await?;
     let (inventory, _) = catalog.inventory(settings, None).await?;
     let mut tables: Vec<&Table> = Vec::new();
@@ -151,29 +109,15 @@ async fn resolve(
 /// Finds a captured table by its name, in any case and with or without its schema. A partitioned
 /// table stands for its partitions, unless they are published under its name.
 fn outputs_of<'a>(inventory: &'a Inventory, name: &str) -> Result<Vec<&'a Table>, ConnectorError> {
-    let rules: [fn(&TableName, &str) -> bool; 3] = [
-        |table, name| name.parse().as_ref() == Ok(table),
-        |table, name| table.plain().eq_ignore_ascii_case(name),
-        |table, name| table.table.eq_ignore_ascii_case(name),
-    ];
-    let matches = |rule: fn(&TableName, &str) -> bool| {
-        inventory.captured().filter(|it| rule(&it.name, name)).collect()
-    };
-    let found: Vec<&Table> =
-        rules.into_iter().map(matches).find(|it: &Vec<_>| !it.is_empty()).unwrap_or_default();
-    let [table] = found[..] else {
-        let names = crate::table_name::list(found.iter().map(|table| &table.name));
-        return Err(match found.is_empty() {
-            true => invalid(
-                format!("no captured table is named {name}"),
-                "specify a table that the connector captures",
-            ),
-            false => invalid(
-                format!("{name} is ambiguous: it matches {names}"),
-                "specify the schema and use the exact case",
-            ),
-        });
-    };
+    // A name may have quotes that it does not need.
+    let exact = name
+        .parse::<TableName>()
+        .ok()
+        .filter(|it| inventory.captured().any(|table| table.name == *it));
+    let asked = exact.map_or_else(|| name.to_owned(), |it| it.to_string());
+    let table = table_named(&asked, inventory.captured(), |it| {
+        [it.name.to_string(), it.name.plain(), it.name.table.clone()]
+    })?;
     let outputs: Vec<&Table> = inventory
         .outputs()
         .filter(|it| inventory.lineage(it).any(|it| it.oid == table.oid))
@@ -188,35 +132,6 @@ fn outputs_of<'a>(inventory: &'a Inventory, name: &str) -> Result<Vec<&'a Table>
             format!("{} is not published", table.name),
             "run highwater doctor to see why",
         )),
-    }
-}
-
-fn invalid(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
-    ConnectorError::stop("REQUEST_INVALID", ErrorKind::Configuration, what, remedy)
-}
-
-/// Follows a topic of signals in the background.
-pub(crate) struct Signals {
-    pub(crate) records: mpsc::Receiver<OwnRecord>,
-    _work: Background<()>,
-}
-
-impl Signals {
-    pub(crate) fn follow(topic: String, store: Arc<dyn TaskStore>, mut next: i64) -> Self {
-        let (sender, records) = mpsc::channel(16);
-        let work = Background::spawn(async move {
-            loop {
-                let mut found = Vec::new();
-                // If the log is away, the task's writes fail too. Otherwise the next read catches up.
-                let _ = store.read_back(&topic, next, &mut |record| found.push(record)).await;
-                for record in found {
-                    next = record.offset + 1;
-                    let _ = sender.send(record).await;
-                }
-                tokio::time::sleep(SIGNAL_PAUSE).await;
-            }
-        });
-        Self { records, _work: work }
     }
 }
 

@@ -1,19 +1,20 @@
 //! Remembers what each captured table was, and finds changes that have no row events (rule R7).
 //!
-//! `state` defines what is stored, and `journal` stores it. `compare` holds it against a new
+//! `state` defines what is stored, and `entry` its records. `compare` holds it against a new
 //! inventory. `attribution` decides whose rows a relation of the stream has. No I/O.
 
 mod attribution;
 mod baseline;
 pub(crate) mod compare;
+mod entry;
 mod jobs;
-mod journal;
 pub(crate) mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::route::plain_record;
+use highwater_cdc::task::journal::{self, Journal, Mark};
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, SourceItem, SourceRecord,
 };
@@ -23,9 +24,11 @@ use crate::offset::{Positions, Reached, StateMark, StoredOffset};
 use crate::settings::{Settings, state_topic};
 use crate::table_name::TableName;
 use crate::xid::{Commit, Horizon};
-pub(crate) use journal::StoredRecords;
-use journal::{Entry, EntryId, Journal};
+use entry::{Entry, EntryId};
 use state::{Header, Snapshots, TableState};
+
+/// The contents of the state topic.
+pub(crate) type StoredRecords = journal::StoredRecords<Entry>;
 
 /// The state of all tables, and the positions that cover it.
 ///
@@ -45,7 +48,7 @@ pub(crate) struct Tracker {
     changed: BTreeSet<EntryId>,
     /// The last commit in which the stream described each table for a row.
     written: BTreeMap<u32, Commit>,
-    journal: Journal,
+    journal: Journal<EntryId>,
     /// The last sequence number that a stored offset covers.
     stored: u64,
     positions: Positions,
@@ -62,7 +65,12 @@ impl Tracker {
         records: StoredRecords,
         offset: StoredOffset,
     ) -> Result<Self, ConnectorError> {
-        let (journal, entries) = Journal::open(records, offset.tables);
+        let mark = offset.tables.map(|StateMark { epoch, sequence, entries, .. }| Mark {
+            epoch,
+            sequence,
+            entries,
+        });
+        let (journal, entries) = Journal::open(records, mark);
         let is_whole = offset.tables.is_none_or(|mark| mark.entries == journal.mark().entries);
         let topic = state_topic(&settings.prefix);
         if !is_whole && offset.publication.is_some() {
@@ -211,8 +219,9 @@ impl Tracker {
             let (key, value) = self.journal.append(entry, generation);
             out.push(record(key, Some(value)));
         }
+        let Mark { epoch, sequence, entries } = self.journal.mark();
         self.offset.tables =
-            self.horizon.map(|horizon| StateMark { horizon, ..self.journal.mark() });
+            self.horizon.map(|horizon| StateMark { epoch, sequence, entries, horizon });
         self.positions = Positions::new(&self.offset);
     }
 }

@@ -5,40 +5,31 @@
 //! gets a tombstone once a stored offset covers its successor.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::Hash;
 
 use bytes::Bytes;
 use highwater_connector::{Generation, OwnRecord};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::state::{Header, Snapshots, TableState};
-use crate::offset::StateMark;
-use crate::table_name::TableName;
+/// The new value of one entry of a source's state, or its removal.
+pub trait Entry: Serialize + DeserializeOwned {
+    /// The identity of an entry.
+    type Id: Eq + Hash;
 
-/// The identity of an entry.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(super) enum EntryId {
-    Header,
-    Table(u32),
-    Snapshots(TableName),
+    /// Returns the entry's identity, and false if this is its removal.
+    fn id(&self) -> (Self::Id, bool);
 }
 
-/// An entry's new value. `None` removes it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Entry {
-    Header(Header),
-    Table(u32, Option<TableState>),
-    Snapshots(TableName, Option<Snapshots>),
-}
-
-impl Entry {
-    fn id(&self) -> (EntryId, bool) {
-        match self {
-            Self::Header(_) => (EntryId::Header, true),
-            Self::Table(oid, state) => (EntryId::Table(*oid), state.is_some()),
-            Self::Snapshots(name, state) => (EntryId::Snapshots(name.clone()), state.is_some()),
-        }
-    }
+/// Says which records an offset covers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Mark {
+    /// A random number. Records of another epoch are void.
+    pub epoch: u64,
+    /// The last record that counts.
+    pub sequence: u64,
+    /// The number of entries that those records leave, which reveals a lost record.
+    pub entries: usize,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -47,19 +38,24 @@ struct RecordKey {
 }
 
 #[derive(Serialize, Deserialize)]
-struct RecordValue {
+struct RecordValue<E> {
     epoch: String,
     generation: Generation,
-    entry: Entry,
+    entry: E,
 }
 
 /// The newest value of each key in the state topic. It is `None` if it cannot be parsed.
-#[derive(Default)]
-pub(crate) struct StoredRecords(BTreeMap<u64, Option<RecordValue>>);
+pub struct StoredRecords<E>(BTreeMap<u64, Option<RecordValue<E>>>);
 
-impl StoredRecords {
+impl<E> Default for StoredRecords<E> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<E: Entry> StoredRecords<E> {
     /// Adds the topic's next record.
-    pub(crate) fn add(&mut self, record: &OwnRecord) {
+    pub fn add(&mut self, record: &OwnRecord) {
         let key = record.key.as_deref().and_then(|key| serde_json::from_slice(key).ok());
         let Some(RecordKey { sequence }) = key else { return };
         match &record.value {
@@ -70,22 +66,25 @@ impl StoredRecords {
 }
 
 /// Numbers the records, and knows which are superseded.
-#[derive(Debug, Default)]
-pub(super) struct Journal {
+#[derive(Debug)]
+pub struct Journal<I> {
     epoch: u64,
     sequence: u64,
     /// The record that holds each entry.
-    current: HashMap<EntryId, u64>,
+    current: HashMap<I, u64>,
     /// Records to delete, each after the sequence number that must be stored first.
     obsolete: VecDeque<(u64, u64)>,
 }
 
-impl Journal {
+impl<I: Eq + Hash> Journal<I> {
     /// Returns the entries that `mark` covers, oldest first. Without a mark a new epoch begins.
-    pub(super) fn open(records: StoredRecords, mark: Option<StateMark>) -> (Self, Vec<Entry>) {
-        let (epoch, sequence) =
-            mark.map_or_else(|| (rand::random(), 0), |it| (it.epoch, it.sequence));
-        let mut journal = Self { epoch, sequence, ..Self::default() };
+    pub fn open<E: Entry<Id = I>>(records: StoredRecords<E>, mark: Option<Mark>) -> (Self, Vec<E>) {
+        let (epoch, sequence) = mark.map_or_else(
+            || (uuid::Uuid::new_v4().as_u64_pair().0, 0),
+            |it| (it.epoch, it.sequence),
+        );
+        let mut journal =
+            Self { epoch, sequence, current: HashMap::new(), obsolete: VecDeque::new() };
         let (mut entries, epoch) = (Vec::new(), journal.epoch_text());
         for (number, value) in records.0 {
             match value.filter(|value| value.epoch == epoch && number <= sequence) {
@@ -99,14 +98,13 @@ impl Journal {
         (journal, entries)
     }
 
-    /// Returns the mark that covers all records so far, without a horizon.
-    pub(super) fn mark(&self) -> StateMark {
-        let (epoch, sequence, entries) = (self.epoch, self.sequence, self.current.len());
-        StateMark { epoch, sequence, entries, ..StateMark::default() }
+    /// Returns the mark that covers all records so far.
+    pub fn mark(&self) -> Mark {
+        Mark { epoch: self.epoch, sequence: self.sequence, entries: self.current.len() }
     }
 
     /// Returns the key and value of the next record.
-    pub(super) fn append(&mut self, entry: Entry, generation: Generation) -> (Bytes, Bytes) {
+    pub fn append(&mut self, entry: impl Entry<Id = I>, generation: Generation) -> (Bytes, Bytes) {
         self.sequence += 1;
         self.supersede(&entry, self.sequence, self.sequence);
         let value = RecordValue { epoch: self.epoch_text(), generation, entry };
@@ -116,12 +114,12 @@ impl Journal {
 
     /// Returns the keys that may get tombstones now that the records up to `stored` count. They must
     /// be written before any new record, whose key may be one of them.
-    pub(super) fn take_obsolete(&mut self, stored: u64) -> impl Iterator<Item = Bytes> {
+    pub fn take_obsolete(&mut self, stored: u64) -> impl Iterator<Item = Bytes> {
         let next = move || self.obsolete.pop_front_if(|(after, _)| *after <= stored);
         std::iter::from_fn(next).map(|(_, number)| key(number))
     }
 
-    fn supersede(&mut self, entry: &Entry, number: u64, after: u64) {
+    fn supersede(&mut self, entry: &impl Entry<Id = I>, number: u64, after: u64) {
         let (id, exists) = entry.id();
         let old = if exists { self.current.insert(id, number) } else { self.current.remove(&id) };
         // A removal is deleted after the record that it removes.

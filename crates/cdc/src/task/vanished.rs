@@ -12,8 +12,6 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
-use crate::lsn::Lsn;
-
 /// The memory for the keys of one pass. A larger topic is read in several, each for a share of keys.
 const PASS_BYTES: usize = 64 << 20;
 
@@ -21,20 +19,20 @@ const PASS_BYTES: usize = 64 << 20;
 const BATCH: usize = 1_000;
 
 /// Keys with their partitions, or `None` after the last.
-pub(super) type Vanished = Result<Option<Vec<(i32, Bytes)>>, ConnectorError>;
+pub type Vanished = Result<Option<Vec<(i32, Bytes)>>, ConnectorError>;
 
-/// Sends every key whose newest record has a value and is older than the snapshot that `began`.
-/// Nothing else may be written to the topic meanwhile.
-pub(super) async fn find(
+/// Sends every key whose newest record has a value and is older than the snapshot that `began`
+/// at this position. Nothing else may be written to the topic meanwhile.
+pub async fn find(
     store: Arc<dyn TaskStore>,
     topic: Arc<str>,
-    began: (Lsn, Generation),
+    began: (String, Generation),
     found: mpsc::Sender<Vanished>,
 ) {
     let (hasher, mut shares) = (RandomState::new(), vec![(0_u64, 1_u64)]);
     while let Some((share, of)) = shares.pop() {
         let is_in_share = |key: &Bytes| hasher.hash_one(identity(key)) % of == share;
-        match pass(store.as_ref(), &topic, began, is_in_share).await {
+        match pass(store.as_ref(), &topic, &began, is_in_share).await {
             Ok(Some(keys)) => {
                 for batch in keys.chunks(BATCH) {
                     let _ = found.send(Ok(Some(batch.to_vec()))).await;
@@ -51,18 +49,19 @@ pub(super) async fn find(
 async fn pass(
     store: &dyn TaskStore,
     topic: &str,
-    (position, generation): (Lsn, Generation),
+    (position, generation): &(String, Generation),
     is_in_share: impl Fn(&Bytes) -> bool + Send + Sync,
 ) -> Result<Option<Vec<(i32, Bytes)>>, ConnectorError> {
     let (mut seen, mut bytes, mut vanished) = (HashSet::new(), 0, Vec::new());
-    let (position, mut delivered) = (position.sortable(), HashSet::new());
+    let mut delivered = HashSet::new();
     let mut take = |record: LoggedRecord| {
         let Some(key) = record.key.filter(&is_in_share) else { return ControlFlow::Continue(()) };
         let key = (record.partition, Bytes::copy_from_slice(&key));
         if seen.insert(key.clone()) {
             bytes += key.1.len() + 3 * size_of_val(&key);
-            let is_new =
-                record.hw.is_some_and(|hw| hw.generation == generation && hw.position >= position);
+            let is_new = record
+                .hw
+                .is_some_and(|hw| hw.generation == *generation && hw.position >= *position);
             match (&record.value, is_new) {
                 (None, _) => {}
                 (Some(_), true) => drop(delivered.insert(key.1.slice_ref(identity(&key.1)))),

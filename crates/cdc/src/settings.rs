@@ -1,0 +1,123 @@
+//! Settings of the sources that have Debezium's key names.
+
+use highwater_connector::{
+    Config, ConfigKey, Importance, Keeps, KeyType, Routing, SideTopic, Topics, Writers, keys,
+    schema_topic,
+};
+
+use crate::debezium::Options;
+
+/// The worker's key for the largest record. Sources read it too, to name the row that is too large.
+pub const RECORD_LIMIT: &str = "producer.override.max.request.size";
+
+/// The time for which a snapshot request waits for a stopped connector.
+const SIGNAL_RETENTION: std::time::Duration = std::time::Duration::from_secs(30 * 86_400);
+
+/// The response when a table's contents change without row events (rule R7).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the values of table.change.handling.mode")]
+pub enum ChangeHandling {
+    Snapshot,
+    Warn,
+    Fail,
+}
+
+/// The operations that are not delivered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[expect(missing_docs, reason = "one flag for each operation")]
+pub struct Skipped {
+    pub insert: bool,
+    pub update: bool,
+    pub delete: bool,
+    pub truncate: bool,
+}
+
+impl Skipped {
+    /// Reads `skipped.operations`.
+    pub fn of(config: &Config) -> Self {
+        let has = |letter| {
+            config.list("skipped.operations").iter().any(|it| it.eq_ignore_ascii_case(letter))
+        };
+        Self { insert: has("c"), update: has("u"), delete: has("d"), truncate: has("t") }
+    }
+}
+
+/// Returns the name of the topic that stores the state of each table (rule P9).
+pub fn state_topic(prefix: &str) -> String {
+    format!("{prefix}.state")
+}
+
+/// Returns the name of the topic that carries snapshot requests to the task.
+pub fn signals_topic(prefix: &str) -> String {
+    format!("{prefix}.signals")
+}
+
+/// Returns true if each table has its own topic.
+pub fn is_per_table(config: &Config) -> bool {
+    matches!(routing(config), Routing::Tables(_))
+}
+
+/// Returns the topics of the records.
+pub fn routing(config: &Config) -> Routing {
+    let prefix = config.text("topic.prefix").to_owned();
+    match config.text("topic.routing") {
+        "table" => Routing::Tables(prefix),
+        _ => Routing::Trail(prefix),
+    }
+}
+
+/// Returns the topics of a source that has a state topic and takes snapshot requests.
+pub fn topics(config: &Config) -> Topics {
+    let prefix = config.text("topic.prefix");
+    let own = |name, keeps| SideTopic { name, keeps, writers: Writers::Connector };
+    let mut side = vec![
+        own(state_topic(prefix), Keeps::Newest),
+        own(signals_topic(prefix), Keeps::For(SIGNAL_RETENTION)),
+    ];
+    // Beside a trail, the worker creates only the topics that are declared.
+    if let (false, Ok(options)) = (is_per_table(config), Options::read(config, prefix, false)) {
+        let topics = options.heartbeat.map(|it| it.0).into_iter().chain(options.notification_topic);
+        side.extend(topics.map(|name| own(name.to_string(), Keeps::For(SIGNAL_RETENTION))));
+    }
+    Topics { routing: routing(config), schema: Some(schema_topic(prefix)), side }
+}
+
+/// Checks the topic prefix, tombstones and skipped operations.
+///
+/// # Errors
+/// The first problem.
+pub fn check(config: &Config) -> Result<(), String> {
+    let prefix = config.text("topic.prefix");
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if prefix.is_empty() || prefix.len() > 200 || !prefix.bytes().all(fits) {
+        return Err(format!(
+            "topic.prefix {prefix:?} must be a valid topic name of at most 200 bytes"
+        ));
+    }
+    if !is_per_table(config) && config.text("tombstones.on.delete") == "true" {
+        return Err("tombstones.on.delete=true requires topic.routing=table".to_owned());
+    }
+    let is_known = |it: &&str| ["c", "u", "d", "t", "none"].contains(&&*it.to_ascii_lowercase());
+    match config.list("skipped.operations").into_iter().find(|it| !is_known(it)) {
+        Some(other) => Err(format!(
+            "skipped.operations contains {other:?}; valid values are c, u, d, t and none"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Returns the keys that select the topics.
+pub fn topic_keys() -> Vec<ConfigKey> {
+    use Importance::{High, Low};
+    use KeyType::Choice;
+    keys! {
+        /// trail: one single-partition topic for all tables, in commit order. table: one topic per
+        /// table, named prefix.schema.table as in Debezium and partitioned by record key.
+        "topic.routing": Choice(&["trail", "table"]), Some("trail"), High;
+        /// Whether a DELETE on a per-table topic is followed by a tombstone (same key, null value),
+        /// so that compaction can remove the row. Empty: true. A trail is never compacted and has
+        /// no tombstones.
+        "tombstones.on.delete": Choice(&["", "true", "false"]), Some(""), Low;
+    }
+    .into()
+}

@@ -1,0 +1,66 @@
+//! Parts of a running source task that use the clock, or the log through its
+//! [`TaskStore`]: the state topic, signals, and the search for vanished keys.
+
+pub mod journal;
+pub mod request;
+pub mod vanished;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use highwater_connector::{OwnRecord, TaskStore};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+/// The time between two reads of the signals topic.
+const SIGNAL_PAUSE: Duration = Duration::from_millis(500);
+
+/// A background task that ends when its owner is dropped.
+#[derive(Debug)]
+pub struct Background<T>(pub JoinHandle<T>);
+
+impl<T: Send + 'static> Background<T> {
+    /// Starts the work.
+    pub fn spawn(work: impl Future<Output = T> + Send + 'static) -> Self {
+        Self(tokio::spawn(work))
+    }
+}
+
+impl<T> Drop for Background<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Follows a topic of signals in the background.
+pub struct Signals {
+    /// The records, in order.
+    pub records: mpsc::Receiver<OwnRecord>,
+    _work: Background<()>,
+}
+
+impl Signals {
+    /// Starts to read `topic` at the offset `next`.
+    pub fn follow(topic: String, store: Arc<dyn TaskStore>, mut next: i64) -> Self {
+        let (sender, records) = mpsc::channel(16);
+        let work = Background::spawn(async move {
+            loop {
+                let mut found = Vec::new();
+                // If the log is away, the task's writes fail too. Otherwise the next read catches up.
+                let _ = store.read_back(&topic, next, &mut |record| found.push(record)).await;
+                for record in found {
+                    next = record.offset + 1;
+                    let _ = sender.send(record).await;
+                }
+                tokio::time::sleep(SIGNAL_PAUSE).await;
+            }
+        });
+        Self { records, _work: work }
+    }
+}
+
+/// Returns this machine's clock, in microseconds since 1970.
+pub fn now_us() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_micros()).unwrap_or(0)
+}

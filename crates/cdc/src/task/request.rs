@@ -1,0 +1,105 @@
+//! Turns an operator's request for a snapshot into a record of the signals topic.
+
+use highwater_connector::{ConnectorError, ErrorKind, Generation, Order, OrderedWrite, Outcome};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::settings::signals_topic;
+
+/// The arguments of the order `snapshot`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Arguments {
+    /// The tables, as the operator named them.
+    pub tables: Vec<String>,
+    /// The SQL condition that their rows must meet.
+    #[serde(rename = "where")]
+    pub condition: Option<String>,
+}
+
+impl Arguments {
+    /// Reads the arguments. `check` knows the database's quoting.
+    ///
+    /// # Errors
+    /// If they name no table, or the condition could leave its parentheses.
+    pub fn read(
+        order: &Order,
+        check: fn(&str) -> Result<(), &'static str>,
+    ) -> Result<Self, ConnectorError> {
+        let arguments = Self::deserialize(&order.arguments).map_err(|error| {
+            invalid(
+                format!("the request is invalid: {error}"),
+                r#"send {"tables": ["public.orders"]}"#,
+            )
+        })?;
+        if arguments.tables.is_empty() {
+            return Err(invalid(
+                "the request specifies no table",
+                "specify a table, such as public.orders",
+            ));
+        }
+        let checked = arguments.condition.as_deref().map_or(Ok(()), check);
+        checked
+            .map_err(|fault| invalid(format!("the condition {fault}"), "correct the condition"))?;
+        Ok(arguments)
+    }
+
+    /// Returns the plan for a request of the tables with these full names.
+    pub fn outcome(&self, prefix: &str, tables: &[String]) -> Outcome {
+        let data = json!({ "tables": tables, "predicate": self.condition });
+        signal(prefix, json!({ "type": "snapshot", "data": data }), json!({ "tables": tables }))
+    }
+}
+
+/// Returns the plan of the order `snapshot-cancel`.
+pub fn cancellation(prefix: &str) -> Outcome {
+    signal(prefix, json!({ "type": "snapshot-stop" }), json!({}))
+}
+
+fn signal(prefix: &str, mut signal: Value, mut answer: Value) -> Outcome {
+    let id = Generation::mint().to_string();
+    (signal["id"], answer["request"]) = (id.as_str().into(), id.as_str().into());
+    let (topic, key, value) =
+        (signals_topic(prefix), prefix.to_owned().into(), signal.to_string().into());
+    Outcome { writes: vec![OrderedWrite::Record { topic, key, value }], answer }
+}
+
+/// Finds the table that `asked` names. `names` returns a table's exact name, its name without quotes,
+/// and its name without the schema. The last two match in any case.
+///
+/// # Errors
+/// If no table or several tables match.
+pub fn table_named<T>(
+    asked: &str,
+    tables: impl Iterator<Item = T>,
+    names: impl Fn(&T) -> [String; 3],
+) -> Result<T, ConnectorError> {
+    let rank = |table: T| {
+        let [exact, plain, short] = names(&table);
+        let matches =
+            [exact == asked, plain.eq_ignore_ascii_case(asked), short.eq_ignore_ascii_case(asked)];
+        Some((matches.iter().position(|it| *it)?, exact, table))
+    };
+    let mut found: Vec<_> = tables.filter_map(rank).collect();
+    let best = found.iter().map(|it| it.0).min();
+    found.retain(|it| Some(it.0) == best);
+    if found.len() > 1 {
+        let names = found.iter().map(|it| it.1.as_str()).collect::<Vec<_>>().join(", ");
+        return Err(invalid(
+            format!("{asked} is ambiguous: it matches {names}"),
+            "specify the schema and use the exact case",
+        ));
+    }
+    let missing = || {
+        invalid(
+            format!("no captured table is named {asked}"),
+            "specify a table that the connector captures",
+        )
+    };
+    found.pop().map(|it| it.2).ok_or_else(missing)
+}
+
+/// Returns the error for a request that cannot be followed.
+pub fn invalid(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+    ConnectorError::stop("REQUEST_INVALID", ErrorKind::Configuration, what, remedy)
+}
