@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_connector::AllowedPaths;
 use highwater_file::{FileSinkConnector, FileSourceConnector};
+use highwater_mysql::MySqlConnector;
 use highwater_oracle::OracleConnector;
 use highwater_oracle_driver::Driver;
 use highwater_postgres::PostgresConnector;
@@ -18,6 +19,7 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
     let instances = Instances::new(allowed.clone());
     vec![
         Plugin::Source(Arc::new(PostgresConnector::new())),
+        Plugin::Source(Arc::new(MySqlConnector::default())),
         Plugin::Source(Arc::new(OracleConnector::new(Arc::new(Driver::default())))),
         Plugin::Source(Arc::new(ServiceNowSource::new(instances.clone()))),
         Plugin::Sink(Arc::new(ServiceNowSink::new(instances))),

@@ -20,7 +20,7 @@ impl DatabaseUrl {
         let text = text.trim();
         let text = text.strip_prefix("jdbc:").unwrap_or(text);
         let (scheme, rest) =
-            text.split_once("://").ok_or("it has no scheme, such as postgres://")?;
+            text.split_once("://").ok_or("it has no scheme, such as postgres:// or mysql://")?;
         // People paste passwords without encoding them, so the login ends at the last @ that is not
         // in a parameter.
         let query = rest.find('/').and_then(|slash| Some(slash + rest[slash..].find('?')?));
@@ -55,6 +55,18 @@ impl DatabaseUrl {
             database: decode(database.trim_end_matches('/'))?,
             parameters: parameters.collect::<Result<_, _>>()?,
         })
+    }
+
+    /// Describes a parameter that is not supported, without quoting a password.
+    pub(super) fn unknown(&self, name: &str) -> String {
+        // An unencoded & or ? makes part of a password look like a parameter.
+        let is_secret = |(name, value): &(String, String)| {
+            name == "password" || name.contains('@') || value.contains('@')
+        };
+        match self.parameters.iter().any(is_secret) {
+            true => "an unknown parameter, or a password that needs percent-encoding".to_owned(),
+            false => format!("the parameter {name}"),
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod database_url;
 mod follow;
+mod mysql;
 mod plan;
 mod postgres;
 
@@ -23,8 +24,8 @@ use crate::settings::ServerFlags;
 use plan::{PASSWORD, Plan, TABLES};
 
 /// The findings that mean that a listed table would not be captured.
-const TABLE_CODES: [&str; 3] =
-    ["PG_TABLE_MISSING", "PG_TABLE_NOT_PUBLISHED", "PG_REPLICA_IDENTITY"];
+const TABLE_CODES: [&str; 4] =
+    ["MYSQL_TABLE_MISSING", "PG_TABLE_MISSING", "PG_TABLE_NOT_PUBLISHED", "PG_REPLICA_IDENTITY"];
 
 const RETRY: &str = "run this command again";
 
@@ -117,7 +118,7 @@ async fn capture(
         api.call(Method::POST, &stream::path(name), Some(&json!({ "source": { "trail": trail } })))
             .await?;
     }
-    let text = summary(api, name, &config, stored.is_some(), is_foreground).await;
+    let text = summary(api, &plan, &config, stored.is_some(), is_foreground).await;
     match cli.output {
         Output::Text => output::line(&text)?,
         Output::Json => output::note(&text),
@@ -140,7 +141,9 @@ fn existing(answer: Result<Value, CliError>) -> Result<Option<Value>, CliError> 
 }
 
 fn is_login_refused(findings: &[Value]) -> bool {
-    findings.iter().any(|it| it["code"] == "PG_LOGIN_REFUSED")
+    findings
+        .iter()
+        .any(|it| it["code"] == "PG_LOGIN_REFUSED" || it["code"] == "MYSQL_LOGIN_REFUSED")
 }
 
 /// Checks the database before anything is created, and asks for a password if it needs one.
@@ -155,7 +158,9 @@ async fn checked_config(
             configs::check(api, &plan.name, &config, true).await?.unwrap_or_default();
         // A running connector only warns of these, but a mistyped list would stop capturing tables.
         if stored.is_some_and(|stored| stored[TABLES] != config[TABLES]) {
-            let is_of_tables = |it: &&mut Value| TABLE_CODES.iter().any(|code| it["code"] == *code);
+            let is_of_tables = |it: &&mut Value| {
+                it["severity"] != "note" && TABLE_CODES.iter().any(|code| it["code"] == *code)
+            };
             findings.iter_mut().filter(is_of_tables).for_each(|it| it["severity"] = "error".into());
         }
         for text in
@@ -173,6 +178,9 @@ async fn checked_config(
         }
         let has_foreign_slot = findings.iter().any(|it| it["code"] == "PG_SLOT_WITHOUT_OFFSET");
         let next = match (needs_password, has_foreign_slot) {
+            (true, _) if plan.is_mysql => {
+                format!("{RETRY}, with the password in MYSQL_PWD or in the URL")
+            }
             (true, _) => format!("{RETRY}, with the password in PGPASSWORD or in the URL"),
             (_, true) => format!(
                 "{RETRY}. To resume an earlier run, add its --data-dir or --url. If the slot belongs to \
@@ -229,7 +237,7 @@ async fn start(
 
 async fn summary(
     api: &Api,
-    name: &str,
+    Plan { name, database, is_mysql, .. }: &Plan,
     config: &Value,
     is_resumed: bool,
     is_foreground: bool,
@@ -241,6 +249,7 @@ async fn summary(
     } else {
         format!(" --url {}", shell_word(&api.url))
     };
+    let release = if *is_mysql { "" } else { " --drop-slot" };
     let facts = [
         ("WebSocket", format!("{}{}", api.url.replacen("http", "ws", 1), stream::path(name))),
         (
@@ -248,18 +257,20 @@ async fn summary(
             format!("{}, topic {}", output::plain(&kafka["bootstrap"]), value("topic.prefix")),
         ),
         ("Status", format!("highwater connector show {name}{at}")),
-        ("Remove", format!("highwater connector delete {name} --drop-slot{at}")),
+        ("Remove", format!("highwater connector delete {name}{release}{at}")),
     ];
     let ending = match is_foreground {
+        true if *is_mysql => {
+            "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the database purges its binary logs."
+        }
         true => {
             "Status and Remove work while this command runs. Ctrl-C stops the server, and the database then keeps its WAL until you run this command again."
         }
         false => "Ctrl-C stops the printing. The server continues to capture.",
     };
     format!(
-        "{} database {} at {}:{} as connector {name}\n{}\n{ending}\n",
+        "{} database {database} at {}:{} as connector {name}\n{}\n{ending}\n",
         if is_resumed { "Resumed capturing" } else { "Capturing" },
-        value("database.dbname"),
         value("database.hostname"),
         config["database.port"].as_str().unwrap_or("5432"),
         output::facts(&facts),

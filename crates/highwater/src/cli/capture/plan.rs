@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::database_url::DatabaseUrl;
-use super::postgres;
+use super::{mysql, postgres};
 use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::configs::patched;
 use crate::error::{CliError, Exit};
@@ -19,6 +19,9 @@ const MAX_NAME: usize = 32;
 /// The connector that the arguments describe.
 pub(super) struct Plan {
     pub(super) name: String,
+    pub(super) database: String,
+    /// Whether the server is MySQL or MariaDB, and not PostgreSQL.
+    pub(super) is_mysql: bool,
     /// The keys that the user gave. They override those of an existing connector.
     pub(super) given: Map<String, Value>,
     /// The other keys of a new connector.
@@ -31,15 +34,25 @@ impl Plan {
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, CliError> {
         let invalid = |cause: String| {
-            CliError::usage(format!("the database URL cannot be used: {cause}"))
-                .remedy("write it as postgres://USER@HOST:PORT/DATABASE")
+            CliError::usage(format!("the database URL cannot be used: {cause}")).remedy(
+                "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",
+            )
         };
         let url = DatabaseUrl::parse(&arguments.database).map_err(invalid)?;
-        if !matches!(url.scheme.as_str(), "postgres" | "postgresql") {
-            return Err(invalid("only postgres:// and postgresql:// are supported".to_owned()));
-        }
-        let mut keys = postgres::connection(&url, environment).map_err(invalid)?;
-        let name = arguments.name.clone().unwrap_or_else(|| name_for(&keys["database.dbname"]));
+        let is_mysql = match url.scheme.as_str() {
+            "postgres" | "postgresql" => false,
+            "mysql" | "mariadb" => true,
+            _ => {
+                return Err(invalid(
+                    "only postgres://, postgresql://, mysql:// and mariadb:// are supported"
+                        .to_owned(),
+                ));
+            }
+        };
+        let connection = if is_mysql { mysql::connection } else { postgres::connection };
+        let mut keys = connection(&url, environment).map_err(invalid)?;
+        let database = keys.get("database.dbname").unwrap_or(&url.database).clone();
+        let name = arguments.name.clone().unwrap_or_else(|| name_for(&database));
         if name != name_for(&name) {
             let what = format!(
                 "--name must be 2 to {MAX_NAME} letters, digits, - or _, and start with a letter"
@@ -50,9 +63,18 @@ impl Plan {
             return Err(CliError::usage("--tables has an empty name")
                 .remedy("write --tables orders,customers"));
         }
-        let tables: Vec<String> =
-            arguments.tables.iter().map(|it| postgres::table_pattern(it)).collect();
-        keys.extend((!tables.is_empty()).then(|| (TABLES.to_owned(), tables.join(","))));
+        if is_mysql && !arguments.tables.is_empty() {
+            keys.extend(
+                [mysql::DATABASES, TABLES]
+                    .map(str::to_owned)
+                    .into_iter()
+                    .zip(mysql::lists(&database, &arguments.tables)),
+            );
+        } else if !arguments.tables.is_empty() {
+            let tables: Vec<String> =
+                arguments.tables.iter().map(|it| postgres::table_pattern(it)).collect();
+            keys.insert(TABLES.to_owned(), tables.join(","));
+        }
         let mut given: Map<_, _> =
             keys.into_iter().map(|(key, value)| (key, value.into())).collect();
         given.extend(patched(&arguments.set, &[])?);
@@ -60,9 +82,12 @@ impl Plan {
             return Err(CliError::usage("capture reads a trail, so topic.routing must be trail")
                 .remedy("add --print, and pass the output to highwater connector create --file"));
         }
-        let mut defaults = postgres::identity(&name);
+        let mut defaults = match is_mysql {
+            true => [("connector.class".to_owned(), url.scheme)].into(),
+            false => postgres::identity(&name),
+        };
         defaults.extend(["name", "topic.prefix"].map(|key| (key.to_owned(), name.clone())));
-        Ok(Self { name, given, defaults })
+        Ok(Self { name, database, is_mysql, given, defaults })
     }
 
     /// Returns the whole configuration, given that of an existing connector of this name.
@@ -74,12 +99,17 @@ impl Plan {
             self.defaults.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
         let mut config =
             stored.and_then(Value::as_object).cloned().unwrap_or_else(|| defaults.collect());
-        let differs =
-            |key: &&str| config.get(*key).is_some_and(|it| Some(it) != self.given.get(*key));
-        let key =
-            ["database.hostname", "database.port", "database.dbname"].into_iter().find(differs);
+        // The first item of MySQL's list is the URL's database.
+        let database = if self.is_mysql { mysql::DATABASES } else { "database.dbname" };
+        let first = |it: &Value| {
+            it.as_str().and_then(|it| it.split(',').next()).map_or_else(|| it.clone(), Value::from)
+        };
+        let differs = |key: &&str| {
+            config.get(*key).is_some_and(|it| Some(first(it)) != self.given.get(*key).map(first))
+        };
+        let key = ["database.hostname", "database.port", database].into_iter().find(differs);
         if let Some(key) =
-            key.or((stored.is_some() && !config.contains_key("database.dbname")).then_some("class"))
+            key.or((stored.is_some() && !config.contains_key(database)).then_some("class"))
         {
             let name = &self.name;
             let what = format!("connector {name} already exists, with another {key}");
@@ -93,9 +123,22 @@ impl Plan {
             return Err(CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
                 .remedy("add --name NAME"));
         }
-        config.extend(self.given.clone());
+        // Without --tables, the earlier run's tables stay, and with them their databases.
+        let is_kept = |key: &str| {
+            key == mysql::DATABASES && stored.is_some() && !self.given.contains_key(TABLES)
+        };
+        config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
         Ok(config)
     }
+}
+
+/// Returns the regular expression that matches only this name. With `has_wildcards`, `*` stands for any text.
+pub(super) fn pattern(name: &str, has_wildcards: bool) -> String {
+    let escape = |letter: char| match letter {
+        '*' if has_wildcards => Some('.'),
+        _ => r"\.+*?()|[]{}^$,".contains(letter).then_some('\\'),
+    };
+    name.chars().flat_map(|letter| escape(letter).into_iter().chain([letter])).collect()
 }
 
 fn writes_trail(config: &Map<String, Value>) -> bool {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::database_url::DatabaseUrl;
+use super::plan::pattern;
 
 /// Parameters that clients and hosting providers add, and that do not concern a connector.
 const IGNORED: [&str; 5] =
@@ -39,14 +40,7 @@ pub(super) fn connection(
             (None, "ssl") if value == "true" => ("sslmode", "require".to_owned()),
             _ => {
                 let known = parts.map(|part| part.1).join(", ");
-                // An unencoded & or ? makes part of a password look like a parameter.
-                let may_be_secret = url.parameters.iter().any(|(name, value)| {
-                    name == "password" || name.contains('@') || value.contains('@')
-                });
-                let what = match may_be_secret {
-                    true => "an unknown parameter, or a password that needs percent-encoding",
-                    false => &format!("the parameter {name}"),
-                };
+                let what = url.unknown(name);
                 return Err(format!("it has {what}; supported are {known} and connect_timeout"));
             }
         };
@@ -75,16 +69,8 @@ pub(super) fn identity(name: &str) -> BTreeMap<String, String> {
 /// Returns the regular expression that matches only this table. `*` stands for any text.
 pub(super) fn table_pattern(table: &str) -> String {
     let is_qualified = table.split('"').step_by(2).any(|unquoted| unquoted.contains('.'));
-    let mut pattern = if is_qualified { String::new() } else { r"public\.".to_owned() };
-    for char in table.trim().chars().filter(|char| *char != '"') {
-        match char {
-            '*' => pattern.push('.'),
-            _ if r"\.+?()|[]{}^$,".contains(char) => pattern.push('\\'),
-            _ => {}
-        }
-        pattern.push(char);
-    }
-    pattern
+    let schema = if is_qualified { "" } else { r"public\." };
+    schema.to_owned() + &pattern(&table.trim().replace('"', ""), true)
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ const CRATES: &[&str] = &[
     "highwater_file",
     "highwater_kafka",
     "highwater_log",
+    "highwater_mysql",
     "highwater_net",
     "highwater_oracle",
     "highwater_oracle_driver",

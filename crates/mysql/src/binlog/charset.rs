@@ -1,0 +1,119 @@
+//! Decodes text in the server's character sets.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::reader::{Malformed, Parsed};
+
+const INVALID: Malformed = Malformed("it is not valid in the column's character set");
+
+/// A decoder for one character set.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Charset {
+    #[default]
+    Utf8,
+    Utf16(fn([u8; 2]) -> u16),
+    Utf32,
+    Gb18030,
+    Mapped(Arc<CodeTable>),
+}
+
+/// The server's own conversion of a character set of one to three bytes. Other libraries' tables
+/// differ from the server's in some characters.
+#[derive(Debug)]
+pub(crate) struct CodeTable {
+    single: [Option<char>; 256],
+    longer: HashMap<u32, char>,
+    extends_ascii: bool,
+}
+
+impl CodeTable {
+    /// Builds a table from each character's bytes as a big-endian number.
+    pub(crate) fn new(mut longer: HashMap<u32, char>) -> Self {
+        let single: [_; 256] = std::array::from_fn(|byte| longer.remove(&(byte as u32)));
+        let extends_ascii = (0..128_u8).all(|byte| single[usize::from(byte)] == Some(byte.into()));
+        Self { single, longer, extends_ascii }
+    }
+
+    fn decode(&self, mut bytes: &[u8], out: &mut String) -> Option<()> {
+        while let Some(&first) = bytes.split_off_first() {
+            let (mut code, mut found) = (u32::from(first), self.single[usize::from(first)]);
+            while found.is_none() && code < 0x1_0000 {
+                code = code << 8 | u32::from(*bytes.split_off_first()?);
+                found = self.longer.get(&code).copied();
+            }
+            out.push(found?);
+        }
+        Some(())
+    }
+}
+
+impl Charset {
+    /// Returns the decoder of a character set that needs no table.
+    pub(crate) fn built_in(name: &str) -> Option<Self> {
+        Some(match name {
+            "" | "binary" | "utf8mb3" | "utf8mb4" => Self::Utf8,
+            "utf16" | "ucs2" => Self::Utf16(u16::from_be_bytes),
+            "utf16le" => Self::Utf16(u16::from_le_bytes),
+            "utf32" => Self::Utf32,
+            "gb18030" => Self::Gb18030,
+            _ => return None,
+        })
+    }
+
+    /// Returns the text, which is in `scratch` unless the bytes are UTF-8 already.
+    #[inline]
+    pub(crate) fn decode<'a>(&self, bytes: &'a [u8], scratch: &'a mut String) -> Parsed<&'a str> {
+        scratch.clear();
+        let decoded = match self {
+            Self::Utf8 => return str::from_utf8(bytes).map_err(|_| INVALID),
+            Self::Mapped(table) if table.extends_ascii && bytes.is_ascii() => {
+                return str::from_utf8(bytes).map_err(|_| INVALID);
+            }
+            Self::Mapped(table) => table.decode(bytes, scratch),
+            Self::Utf16(unit) => {
+                let (units, rest) = bytes.as_chunks();
+                let mut letters = char::decode_utf16(units.iter().copied().map(unit));
+                letters
+                    .try_for_each(|it| it.ok().map(|it| scratch.push(it)))
+                    .filter(|()| rest.is_empty())
+            }
+            Self::Utf32 => {
+                let (units, rest) = bytes.as_chunks();
+                let mut letters = units.iter().map(|it| char::from_u32(u32::from_be_bytes(*it)));
+                letters
+                    .try_for_each(|it| it.map(|it| scratch.push(it)))
+                    .filter(|()| rest.is_empty())
+            }
+            Self::Gb18030 => encoding_rs::GB18030
+                .decode_without_bom_handling_and_without_replacement(bytes)
+                .map(|text| scratch.push_str(&text)),
+        };
+        decoded.map(|()| scratch.as_str()).ok_or(INVALID)
+    }
+
+    /// Decodes names and statements, which must not stop the stream.
+    pub(crate) fn lossy(&self, bytes: &[u8]) -> String {
+        self.decode(bytes, &mut String::new())
+            .map_or_else(|_| crate::reader::lossy(bytes), str::to_owned)
+    }
+}
+
+/// The character sets of one server.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Charsets {
+    /// The character set of each collation id.
+    pub(crate) names: HashMap<u64, String>,
+    /// The tables that have been read from the server.
+    pub(crate) tables: HashMap<String, Charset>,
+}
+
+impl Charsets {
+    pub(crate) fn name(&self, collation: u64) -> Option<&str> {
+        self.names.get(&collation).map(String::as_str)
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<Charset> {
+        Charset::built_in(name).or_else(|| self.tables.get(name).cloned())
+    }
+}

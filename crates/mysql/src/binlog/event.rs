@@ -1,0 +1,318 @@
+//! Turns the packets of a dump into events with verified checksums, and inflates compressed
+//! transactions one event at a time.
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use zstd::stream::raw::{Decoder, Operation as _};
+
+use crate::reader::{Malformed, Parsed, Reader};
+
+/// Event types.
+pub(crate) mod kind {
+    pub(crate) const QUERY: u8 = 2;
+    pub(crate) const ROTATE: u8 = 4;
+    pub(crate) const FORMAT: u8 = 15;
+    pub(crate) const XID: u8 = 16;
+    pub(crate) const LOAD_QUERY: u8 = 18;
+    pub(crate) const TABLE_MAP: u8 = 19;
+    pub(crate) const INCIDENT: u8 = 26;
+    pub(crate) const HEARTBEAT: u8 = 27;
+    pub(crate) const ROWS_QUERY: u8 = 29;
+    pub(crate) const GTID: u8 = 33;
+    pub(crate) const ANONYMOUS_GTID: u8 = 34;
+    pub(crate) const PREVIOUS_GTIDS: u8 = 35;
+    pub(crate) const XA_PREPARE: u8 = 38;
+    pub(crate) const PAYLOAD: u8 = 40;
+    pub(crate) const TAGGED_GTID: u8 = 42;
+    pub(crate) const ANNOTATE_ROWS: u8 = 160;
+    pub(crate) const MARIADB_GTID: u8 = 162;
+    pub(crate) const GTID_LIST: u8 = 163;
+    pub(crate) const COMPRESSED_QUERY: u8 = 165;
+
+    /// Events that change no row: stop, the context of a statement, file blocks of `LOAD DATA`,
+    /// group replication's own, the second kind of heartbeat, checkpoints and encryption.
+    pub(crate) const HARMLESS: [u8; 13] = [3, 5, 9, 11, 13, 14, 17, 28, 36, 37, 41, 161, 164];
+}
+
+const HEADER: usize = 19;
+const CHECKSUM: usize = 4;
+const IN_USE: u8 = 1;
+const IGNORABLE: u16 = 0x80;
+const DAMAGED: Malformed = Malformed("its compressed data is damaged");
+
+/// One event. An event of a compressed transaction has the size and the end of the whole.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Event {
+    /// Seconds since 1970.
+    pub(crate) time: u32,
+    pub(crate) kind: u8,
+    pub(crate) server_id: u32,
+    pub(crate) size: u32,
+    /// The offset after the event, modulo 2^32. It is 0 if the event is not in the file.
+    pub(crate) end: u32,
+    pub(crate) flags: u16,
+    pub(crate) body: Bytes,
+}
+
+impl Event {
+    fn header(bytes: &[u8]) -> Parsed<Self> {
+        let mut reader = Reader(bytes);
+        Ok(Self {
+            time: reader.le(4)? as u32,
+            kind: reader.byte()?,
+            server_id: reader.le(4)? as u32,
+            size: reader.le(4)? as u32,
+            end: reader.le(4)? as u32,
+            flags: reader.le(2)? as u16,
+            body: Bytes::new(),
+        })
+    }
+
+    /// Returns true if the event can have no effect on a table.
+    pub(crate) fn is_harmless(&self) -> bool {
+        let is_query = matches!(self.kind, kind::ROWS_QUERY | kind::ANNOTATE_ROWS);
+        kind::HARMLESS.contains(&self.kind) || self.flags & IGNORABLE != 0 && !is_query
+    }
+}
+
+/// A compressed transaction that is being inflated.
+struct Payload {
+    outer: Event,
+    decoder: Decoder<'static>,
+    input: Bytes,
+    /// The compressed bytes that have not arrived yet.
+    missing: usize,
+    /// The plain bytes that are not inflated yet.
+    expected: u64,
+    plain: BytesMut,
+}
+
+impl Payload {
+    fn new(outer: Event, mut body: Bytes) -> Parsed<Self> {
+        let mut reader = Reader(&body);
+        let (mut packed, mut expected) = (0, 0);
+        loop {
+            let field = reader.packed()?;
+            if field == 0 {
+                break;
+            }
+            match (field, Reader(reader.packed_bytes()?).packed()) {
+                (1, value) => packed = value? as usize,
+                (2, value) if value != Ok(0) => {
+                    return Err(Malformed("its compression is not zstd"));
+                }
+                (3, value) => expected = value?,
+                _ => {}
+            }
+        }
+        body.advance(body.len() - reader.0.len());
+        let decoder = Decoder::new().map_err(|_| DAMAGED)?;
+        let (input, plain) = (Bytes::new(), BytesMut::new());
+        let mut payload = Self { outer, decoder, input, missing: packed, expected, plain };
+        payload.feed(body);
+        Ok(payload)
+    }
+
+    fn feed(&mut self, mut bytes: Bytes) {
+        bytes.truncate(self.missing);
+        self.missing -= bytes.len();
+        self.input =
+            if self.input.is_empty() { bytes } else { [&self.input[..], &bytes].concat().into() };
+    }
+
+    fn next(&mut self, limit: usize) -> Parsed<Option<Event>> {
+        loop {
+            if let Ok(event) = Event::header(&self.plain) {
+                let size = event.size as usize;
+                if !(HEADER..=limit).contains(&size) {
+                    return Err(DAMAGED);
+                }
+                if self.plain.len() >= size {
+                    let body = self.plain.split_to(size).freeze().slice(HEADER..);
+                    return Ok(Some(Event {
+                        body,
+                        size: self.outer.size,
+                        end: self.outer.end,
+                        ..event
+                    }));
+                }
+            }
+            let (start, room) = (self.plain.len(), self.expected.min(64 << 10) as usize);
+            self.plain.resize(start + room, 0);
+            let step = self
+                .decoder
+                .run_on_buffers(&self.input, &mut self.plain[start..])
+                .map_err(|_| DAMAGED)?;
+            self.input.advance(step.bytes_read);
+            self.plain.truncate(start + step.bytes_written);
+            self.expected -= step.bytes_written as u64;
+            if step.bytes_read + step.bytes_written == 0 {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+/// An event that spans packets, or the last one.
+struct Arriving {
+    event: Event,
+    /// The bytes of the body that have not arrived yet.
+    missing: usize,
+    hasher: crc32fast::Hasher,
+    /// The body so far, unless it is being inflated, and then the checksum.
+    kept: BytesMut,
+}
+
+/// Decodes packets. After each [`push`](Self::push), call [`next`](Self::next) until it returns `None`.
+pub(crate) struct EventReader {
+    /// The largest event in a compressed transaction.
+    limit: usize,
+    has_checksums: bool,
+    arriving: Option<Arriving>,
+    payload: Option<Payload>,
+    ready: Option<Event>,
+}
+
+impl EventReader {
+    pub(crate) const fn new(limit: usize) -> Self {
+        Self { limit, has_checksums: true, arriving: None, payload: None, ready: None }
+    }
+
+    /// Returns true if the next packet continues an event.
+    pub(crate) const fn is_inside_event(&self) -> bool {
+        self.arriving.is_some()
+    }
+
+    /// Adds a packet, without the status byte that precedes an event. `is_last` is true if it ends the event.
+    pub(crate) fn push(&mut self, mut packet: Bytes, is_last: bool) -> Parsed<()> {
+        let is_first = self.arriving.is_none();
+        let mut arriving = match self.arriving.take() {
+            Some(arriving) => arriving,
+            None => self.begin(&mut packet)?,
+        };
+        let body = packet.split_to(arriving.missing.min(packet.len()));
+        arriving.missing -= body.len();
+        arriving.hasher.update(&body);
+        match &mut self.payload {
+            Some(payload) => payload.feed(body),
+            None if arriving.event.kind == kind::PAYLOAD => {
+                self.payload = Some(Payload::new(arriving.event.clone(), body)?);
+            }
+            None if is_first && is_last => arriving.event.body = body,
+            None => arriving.kept.extend_from_slice(&body),
+        }
+        let checksum =
+            if self.has_checksums || arriving.event.kind == kind::FORMAT { CHECKSUM } else { 0 };
+        if !is_first || !is_last {
+            arriving.kept.extend_from_slice(&packet);
+            if !is_last {
+                self.arriving = Some(arriving);
+                return Ok(());
+            }
+            packet = arriving.kept.split_off(arriving.kept.len().saturating_sub(checksum)).freeze();
+            arriving.event.body = arriving.kept.split().freeze();
+        }
+        let Arriving { event, missing, hasher, .. } = arriving;
+        if event.kind == kind::FORMAT {
+            self.has_checksums = event.body.last() == Some(&1);
+        }
+        if missing > 0 || packet.len() != checksum {
+            return Err(Malformed("its size differs from that in its header"));
+        }
+        if self.has_checksums && hasher.finalize().to_le_bytes() != *packet {
+            return Err(Malformed("its checksum is wrong"));
+        }
+        self.ready = Some(event).filter(|event| event.kind != kind::PAYLOAD);
+        Ok(())
+    }
+
+    fn begin(&self, packet: &mut Bytes) -> Parsed<Arriving> {
+        let mut header: [u8; HEADER] = Reader(packet).array()?;
+        let (event, mut hasher) = (Event::header(&header)?, crc32fast::Hasher::new());
+        packet.advance(HEADER);
+        if event.kind == kind::FORMAT {
+            // The checksum is computed as if the file were closed.
+            header[17] &= !IN_USE;
+        }
+        hasher.update(&header);
+        let checksum = if self.has_checksums || event.kind == kind::FORMAT { CHECKSUM } else { 0 };
+        let missing = (event.size as usize).checked_sub(HEADER + checksum);
+        Ok(Arriving {
+            event,
+            missing: missing.ok_or(Malformed("it is too short"))?,
+            hasher,
+            kept: BytesMut::new(),
+        })
+    }
+
+    pub(crate) fn next(&mut self) -> Parsed<Option<Event>> {
+        let is_verified = self.arriving.is_none();
+        let Some(payload) = &mut self.payload else { return Ok(self.ready.take()) };
+        // The commit must not come out before the checksum is verified.
+        if payload.missing == 0 && !is_verified {
+            return Ok(None);
+        }
+        let event = payload.next(self.limit)?;
+        if event.is_none() && is_verified {
+            if payload.expected > 0 || !payload.plain.is_empty() || !payload.input.is_empty() {
+                return Err(DAMAGED);
+            }
+            self.payload = None;
+        }
+        Ok(event)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    pub(crate) fn encoded(kind: u8, body: &[u8], has_checksum: bool) -> Vec<u8> {
+        let size = (HEADER + body.len() + usize::from(has_checksum) * CHECKSUM) as u32;
+        let mut bytes =
+            [&[0, 0, 0, 0, kind, 1, 0, 0, 0][..], &size.to_le_bytes(), &[9, 0, 0, 0, 0, 0], body]
+                .concat();
+        bytes.extend(
+            has_checksum.then(|| crc32fast::hash(&bytes).to_le_bytes()).into_iter().flatten(),
+        );
+        bytes
+    }
+
+    fn compressed(bodies: &[Vec<u8>]) -> Vec<u8> {
+        let plain: Vec<u8> = bodies.iter().flat_map(|body| encoded(30, body, false)).collect();
+        let packed = zstd::encode_all(&plain[..], 1).unwrap();
+        let field = |id: u8, value: usize| [&[id, 4, 0xFD][..], &value.to_le_bytes()[..3]].concat();
+        let body = [vec![2, 1, 0], field(3, plain.len()), field(1, packed.len()), vec![0], packed];
+        encoded(kind::PAYLOAD, &body.concat(), true)
+    }
+
+    fn read(event: &[u8], packet: usize) -> Parsed<Vec<Vec<u8>>> {
+        let (mut reader, mut bodies) = (EventReader::new(1 << 20), Vec::new());
+        for at in (0..=event.len()).step_by(packet) {
+            let piece = &event[at..event.len().min(at + packet)];
+            reader.push(Bytes::copy_from_slice(piece), piece.len() < packet)?;
+            while let Some(event) = reader.next()? {
+                bodies.push(event.body.to_vec());
+            }
+        }
+        Ok(bodies)
+    }
+
+    proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
+        #[test]
+        fn packets_of_any_size_give_the_same_events_and_damage_is_found(
+            bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..60), 1..5),
+            packet in 40..90_usize,
+            damaged in any::<prop::sample::Index>(),
+        ) {
+            for (mut event, expected) in [(compressed(&bodies), &bodies[..]), (encoded(30, &bodies[0], true), &bodies[..1])] {
+                prop_assert_eq!(read(&event, packet), Ok(expected.to_vec()));
+                *damaged.get_mut(&mut event) ^= 0x20;
+                prop_assert!(read(&event, packet).is_err());
+            }
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Writes MySQL's binary JSON as the text that `SELECT` gives, and applies partial updates.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use super::value;
+use crate::reader::{Malformed, Parsed, Reader};
+
+const INVALID: Malformed = Malformed("it is not valid binary JSON");
+const NO_PLACE: Malformed = Malformed("a partial JSON update does not fit the old document");
+
+/// The server's own limit is 100.
+const MAX_DEPTH: usize = 110;
+
+/// A value. Only the containers on the path of an edit are opened.
+#[derive(Clone, Debug)]
+enum Node<'a> {
+    /// The type and the bytes of a value.
+    Stored(u8, &'a [u8]),
+    /// Whether it is an object, and its members. The keys of an array are empty.
+    Opened(bool, Vec<(Cow<'a, [u8]>, Self)>),
+}
+
+impl<'a> Node<'a> {
+    /// The server reads an empty value as null.
+    fn of(document: &'a [u8]) -> Self {
+        document
+            .split_first()
+            .map_or(Self::Stored(4, &[0]), |(kind, data)| Self::Stored(*kind, data))
+    }
+
+    fn open(&mut self) -> Parsed<()> {
+        if let Self::Stored(kind @ 0..=3, data) = *self {
+            let members = members(kind, data)?.map(|it| it.map(|(key, node)| (key.into(), node)));
+            *self = Self::Opened(kind < 2, members.collect::<Parsed<_>>()?);
+        }
+        Ok(())
+    }
+}
+
+/// Lists the members of an object (type 0 or 1) or an array (2 or 3). The odd types have wide offsets.
+fn members(kind: u8, data: &[u8]) -> Parsed<impl Iterator<Item = Parsed<(&[u8], Node<'_>)>>> {
+    let (width, mut values) = (2 << (kind & 1), Reader(data));
+    let (count, _size) = (values.le(width)? as usize, values.le(width)?);
+    let mut keys = Reader(values.take(if kind < 2 { count * (width + 2) } else { 0 })?);
+    let from = move |offset: u64| data.get(offset as usize..).ok_or(INVALID);
+    Ok((0..count).map(move |_| {
+        let key =
+            if kind < 2 { Reader(from(keys.le(width)?)?).take(keys.le(2)? as usize)? } else { &[] };
+        let (kind, entry) = (values.byte()?, values.take(width)?);
+        let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
+        Ok((
+            key,
+            Node::Stored(kind, if is_inline { entry } else { from(Reader(entry).le(width)?)? }),
+        ))
+    }))
+}
+
+struct Writer<'o> {
+    out: &'o mut String,
+    /// Offsets that point to the same bytes could otherwise produce any amount of text.
+    limit: usize,
+}
+
+impl Writer<'_> {
+    fn node(&mut self, node: &Node<'_>, depth: usize) -> Parsed<()> {
+        if depth > MAX_DEPTH || self.out.len() > self.limit {
+            return Err(INVALID);
+        }
+        let is_object = match node {
+            Node::Stored(kind @ 4.., data) => return self.scalar(*kind, Reader(data)),
+            Node::Stored(kind, _) => *kind < 2,
+            Node::Opened(is_object, _) => *is_object,
+        };
+        self.out.push(if is_object { '{' } else { '[' });
+        let start = self.out.len();
+        let mut member = |key: &[u8], node: &Node<'_>| {
+            self.out.push_str(if self.out.len() > start { ", " } else { "" });
+            if is_object {
+                self.string(key)?;
+                self.out.push_str(": ");
+            }
+            self.node(node, depth + 1)
+        };
+        match node {
+            Node::Stored(kind, data) => {
+                members(*kind, data)?.try_for_each(|it| it.and_then(|it| member(it.0, &it.1)))?
+            }
+            Node::Opened(_, members) => {
+                members.iter().try_for_each(|(key, node)| member(key, node))?
+            }
+        }
+        self.out.push(if is_object { '}' } else { ']' });
+        Ok(())
+    }
+
+    fn scalar(&mut self, kind: u8, mut data: Reader<'_>) -> Parsed<()> {
+        match kind {
+            4 => self
+                .out
+                .push_str(["null", "true", "false"].get(usize::from(data.byte()?)).ok_or(INVALID)?),
+            5..=10 => {
+                value::integer(data.take(2 << ((kind - 5) / 2))?, kind.is_multiple_of(2), self.out)
+            }
+            11 => double(f64::from_le_bytes(data.array()?), self.out),
+            12 => self.string(sized(&mut data)?)?,
+            15 => self.opaque(data.byte()?, Reader(sized(&mut data)?))?,
+            _ => return Err(INVALID),
+        }
+        Ok(())
+    }
+
+    /// Writes a value of an SQL type.
+    fn opaque(&mut self, column_type: u8, mut data: Reader<'_>) -> Parsed<()> {
+        match column_type {
+            246 => {
+                let [precision, scale] = data.array()?;
+                return value::decimal(data.0, precision, scale, self.out);
+            }
+            253 => return self.string(data.0),
+            _ => self.out.push('"'),
+        }
+        match column_type {
+            10 => value::date(self.out, value::packed_date(data.le(8)?)),
+            11 => value::packed_time(data.le(8)?.cast_signed(), 6, self.out),
+            7 | 12 => value::packed_date_time(data.le(8)?, 6, self.out),
+            _ => {
+                // The server breaks the lines, and does not escape the line feeds.
+                let lines: Vec<_> = data.0.chunks(57).map(|line| STANDARD.encode(line)).collect();
+                let _ = write!(self.out, "base64:type{column_type}:{}", lines.join("\n"));
+            }
+        }
+        self.out.push('"');
+        Ok(())
+    }
+
+    fn string(&mut self, bytes: &[u8]) -> Parsed<()> {
+        let text = str::from_utf8(bytes).map_err(|_| INVALID)?;
+        match bytes.iter().any(|byte| matches!(byte, ..0x20 | b'"' | b'\\')) {
+            true => self.out.push_str(&serde_json::to_string(text).map_err(|_| INVALID)?),
+            false => self.out.extend(["\"", text, "\""]),
+        }
+        Ok(())
+    }
+}
+
+/// Reads bytes after their count, which has seven bits in each byte.
+fn sized<'a>(data: &mut Reader<'a>) -> Parsed<&'a [u8]> {
+    let mut length = 0;
+    for shift in [0, 7, 14, 21, 28] {
+        let byte = data.byte()?;
+        length |= usize::from(byte & 0x7F) << shift;
+        if byte < 0x80 {
+            return data.take(length);
+        }
+    }
+    Err(INVALID)
+}
+
+/// The server uses an exponent below 1e-15, and from 1e15 on for whole numbers.
+fn double(number: f64, out: &mut String) {
+    let size = number.abs();
+    let _ = match (number.fract() == 0.0, size != 0.0 && size < 1e-15) {
+        (true, _) if size < 1e15 => write!(out, "{number:.1}"),
+        (true, _) | (_, true) => write!(out, "{number:e}"),
+        _ => write!(out, "{number}"),
+    };
+}
+
+fn write_node(node: &Node<'_>, stored: usize, out: &mut String) -> Parsed<()> {
+    let limit = out.len() + 16 * stored + 64;
+    Writer { out, limit }.node(node, 0)
+}
+
+/// Appends a document as text.
+pub(crate) fn write(document: &[u8], out: &mut String) -> Parsed<()> {
+    write_node(&Node::of(document), document.len(), out)
+}
+
+/// Returns the text of a document after the edits of a partial update.
+pub(crate) fn edited(document: &[u8], edits: &[u8]) -> Parsed<String> {
+    const REMOVE: u8 = 2;
+    let (mut root, mut reader, mut text) = (Node::of(document), Reader(edits), String::new());
+    while !reader.is_empty() {
+        let operation = reader.byte()?;
+        let path = str::from_utf8(reader.packed_bytes()?).ok().and_then(|it| it.strip_prefix('$'));
+        let new = if operation == REMOVE { None } else { Some(Node::of(reader.packed_bytes()?)) };
+        edit(&mut root, path.ok_or(NO_PLACE)?, (operation == 1, new), 0)?;
+    }
+    write_node(&root, document.len() + edits.len(), &mut text).map(|()| text)
+}
+
+/// Inserts, replaces or, without a new value, removes the value at a path such as `.a[1]."b c"`.
+fn edit<'a>(
+    node: &mut Node<'a>,
+    path: &str,
+    (inserts, new): (bool, Option<Node<'a>>),
+    depth: usize,
+) -> Parsed<()> {
+    if path.is_empty() || depth > MAX_DEPTH {
+        return new.filter(|_| path.is_empty()).map(|new| *node = new).ok_or(NO_PLACE);
+    }
+    node.open()?;
+    let (key, place, rest) =
+        match (&*node, path.strip_prefix('[').and_then(|it| it.split_once(']'))) {
+            (Node::Opened(false, items), Some((index, rest))) => {
+                let index = array_index(index, items.len()).ok_or(NO_PLACE)?;
+                let is_new = index >= items.len() || inserts && rest.is_empty();
+                (Vec::new(), if is_new { Err(index.min(items.len())) } else { Ok(index) }, rest)
+            }
+            // A path treats any other value as an array of one.
+            (_, Some((_, rest))) => return edit(node, rest, (inserts, new), depth + 1),
+            (Node::Opened(true, members), None) => {
+                let (key, rest) = member_name(path).ok_or(NO_PLACE)?;
+                let place = members.binary_search_by(|(it, _)| {
+                    (it.len(), &**it).cmp(&(key.len(), key.as_bytes()))
+                });
+                (key.into_bytes(), place, rest)
+            }
+            _ => return Err(NO_PLACE),
+        };
+    let Node::Opened(_, members) = node else { return Err(NO_PLACE) };
+    match (place, new) {
+        (Ok(at), None) if rest.is_empty() => drop(members.remove(at)),
+        (Ok(at), new) => edit(&mut members[at].1, rest, (inserts, new), depth + 1)?,
+        (Err(at), Some(new)) if rest.is_empty() => members.insert(at, (key.into(), new)),
+        _ => return Err(NO_PLACE),
+    }
+    Ok(())
+}
+
+fn array_index(text: &str, length: usize) -> Option<usize> {
+    match text.strip_prefix("last") {
+        None => text.parse().ok(),
+        Some("") => Some(length.saturating_sub(1)),
+        Some(back) => {
+            Some(length.saturating_sub(1).saturating_sub(back.strip_prefix('-')?.parse().ok()?))
+        }
+    }
+}
+
+fn member_name(path: &str) -> Option<(String, &str)> {
+    let path = path.strip_prefix('.')?;
+    if !path.starts_with('"') {
+        let (name, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
+        return Some((name.to_owned(), rest));
+    }
+    let mut strings = serde_json::Deserializer::from_str(path).into_iter::<String>();
+    Some((strings.next()?.ok()?, path.get(strings.byte_offset()..)?))
+}

@@ -1,0 +1,202 @@
+//! Splits a row event into the fields of its images.
+
+use std::borrow::Cow;
+
+use super::event::Event;
+use super::table_map::Storage;
+use super::{inflate, json, value};
+use crate::reader::{Malformed, Parsed, Reader, bit};
+
+const PARTIAL_UPDATE: u8 = 39;
+
+/// The operation of a row event.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Action {
+    Insert,
+    Update,
+    Delete,
+}
+
+impl Action {
+    /// Returns `None` for an event type that has no rows.
+    pub(crate) const fn of(kind: u8) -> Option<Self> {
+        match kind {
+            23 | 30 | 166 | 169 => Some(Self::Insert),
+            24 | 31 | 167 | 170 | PARTIAL_UPDATE => Some(Self::Update),
+            25 | 32 | 168 | 171 => Some(Self::Delete),
+            _ => None,
+        }
+    }
+}
+
+/// One column of a row image.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Field<'a> {
+    /// `binlog_row_image` left the column out.
+    Absent,
+    Null,
+    /// The value as the binary log stores it.
+    Stored(&'a [u8]),
+    /// The value as records show it.
+    Text(String),
+    /// The value cannot be decoded.
+    Invalid(Malformed),
+}
+
+impl Field<'_> {
+    /// Returns about the memory that the field takes.
+    pub(crate) const fn size(&self) -> usize {
+        48 + match self {
+            Self::Stored(bytes) => bytes.len(),
+            Self::Text(text) => text.len(),
+            _ => 0,
+        }
+    }
+}
+
+/// A row event.
+pub(crate) struct Rows<'a> {
+    pub(crate) action: Action,
+    is_partial: bool,
+    width: usize,
+    /// The columns of the first and of the second image.
+    present: [&'a [u8]; 2],
+    images: Cow<'a, [u8]>,
+}
+
+/// Returns the id that a row event shares with its table map.
+pub(crate) fn table_id(event: &Event) -> Parsed<u64> {
+    Reader(&event.body).le(6)
+}
+
+impl<'a> Rows<'a> {
+    pub(crate) fn read(event: &'a Event, action: Action) -> Parsed<Self> {
+        let mut reader = Reader(&event.body);
+        reader.take(8)?;
+        if matches!(event.kind, 30..=32 | PARTIAL_UPDATE | 169..=171) {
+            let extra = reader.le(2)?.saturating_sub(2);
+            reader.take(extra as usize)?;
+        }
+        let width = reader.packed()? as usize;
+        let first = reader.take(width.div_ceil(8))?;
+        let second = if action == Action::Update { reader.take(first.len())? } else { first };
+        let images = if event.kind >= 166 { inflate(reader.0)?.into() } else { reader.0.into() };
+        Ok(Self {
+            action,
+            is_partial: event.kind == PARTIAL_UPDATE,
+            width,
+            present: [first, second],
+            images,
+        })
+    }
+
+    /// Returns the images, for [`Self::next`].
+    pub(crate) fn images(&self) -> Reader<'_> {
+        Reader(&self.images)
+    }
+
+    /// Reads one row. An image that the operation does not have stays empty.
+    pub(crate) fn next<'r>(
+        &self,
+        storage: &[Storage],
+        reader: &mut Reader<'r>,
+        [before, after]: &mut [Vec<Field<'r>>; 2],
+    ) -> Parsed<()> {
+        let length = reader.0.len();
+        if storage.len() != self.width {
+            return Err(Malformed("its number of columns differs from that of its table map"));
+        }
+        if self.action != Action::Insert {
+            image(storage, self.present[0], reader, before)?;
+        }
+        if self.action != Action::Delete {
+            let is_json = |it: &Storage| matches!(it, Storage::Json { .. });
+            let partial = match self.is_partial && reader.packed()? & 1 == 1 {
+                true => reader.take(storage.iter().filter(|it| is_json(it)).count().div_ceil(8))?,
+                false => &[],
+            };
+            image(storage, self.present[1], reader, after)?;
+            let documents =
+                (0..storage.len()).filter(|at| !partial.is_empty() && is_json(&storage[*at]));
+            for (_, at) in documents.enumerate().filter(|(nth, _)| bit(partial, *nth)) {
+                after[at] = edited(&before[at], &after[at]);
+            }
+            // An update leaves out only columns that it did not change.
+            for (new, old) in
+                after.iter_mut().zip(&*before).filter(|(new, _)| **new == Field::Absent)
+            {
+                new.clone_from(old);
+            }
+        }
+        if reader.0.len() == length {
+            Err(Malformed("it has a row without columns"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn edited<'r>(before: &Field<'r>, after: &Field<'r>) -> Field<'r> {
+    match (before, after) {
+        (Field::Stored(document), Field::Stored(edits)) => {
+            json::edited(document, edits).map_or_else(Field::Invalid, Field::Text)
+        }
+        (_, Field::Stored(_)) => Field::Invalid(Malformed(
+            "it is a partial JSON update without the old document; set binlog_row_image=FULL or \
+             binlog_row_value_options=''",
+        )),
+        _ => after.clone(),
+    }
+}
+
+#[inline]
+fn image<'r>(
+    storage: &[Storage],
+    present: &[u8],
+    reader: &mut Reader<'r>,
+    fields: &mut Vec<Field<'r>>,
+) -> Parsed<()> {
+    let count = (0..storage.len()).filter(|index| bit(present, *index)).count();
+    let (nulls, mut nth) = (reader.take(count.div_ceil(8))?, 0);
+    fields.clear();
+    for (index, storage) in storage.iter().enumerate() {
+        if !bit(present, index) {
+            fields.push(Field::Absent);
+            continue;
+        }
+        fields.push(if bit(nulls, nth) {
+            Field::Null
+        } else {
+            Field::Stored(field(*storage, reader)?)
+        });
+        nth += 1;
+    }
+    Ok(())
+}
+
+#[inline]
+fn field<'r>(storage: Storage, reader: &mut Reader<'r>) -> Parsed<&'r [u8]> {
+    use Storage as S;
+    let size = match storage {
+        S::Int(size) | S::Enum(size) | S::Set(size) => size,
+        S::Year => 1,
+        S::Date | S::OldTime => 3,
+        S::Float | S::OldTimestamp => 4,
+        S::Double | S::OldDateTime => 8,
+        S::Decimal { precision, scale } => {
+            value::decimal_size(precision - scale) + value::decimal_size(scale)
+        }
+        S::Bit { bits } => bits.div_ceil(8),
+        S::Time { digits } => 3 + digits.div_ceil(2),
+        S::Timestamp { digits } => 4 + digits.div_ceil(2),
+        S::DateTime { digits } => 5 + digits.div_ceil(2),
+        S::Fixed(size) => return reader.prefixed(1 + usize::from(size > 255)),
+        S::Varying { prefix, .. }
+        | S::Json { prefix }
+        | S::Geometry { prefix }
+        | S::Vector { prefix } => {
+            return reader.prefixed(prefix.into());
+        }
+    };
+    reader.take(size.into())
+}

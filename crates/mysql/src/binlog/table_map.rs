@@ -1,0 +1,243 @@
+//! The table map event: the storage types of a table's columns, and its optional metadata.
+
+use crate::client::Flavor;
+use crate::name::TableName;
+use crate::reader::{Malformed, Parsed, Reader, bit, lossy};
+
+/// How a column is stored in a row event. The number is a size in bytes, unless it is named.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Storage {
+    Int(u8),
+    Year,
+    Float,
+    Double,
+    Decimal {
+        precision: u8,
+        scale: u8,
+    },
+    Bit {
+        bits: u8,
+    },
+    Date,
+    Time {
+        digits: u8,
+    },
+    DateTime {
+        digits: u8,
+    },
+    Timestamp {
+        digits: u8,
+    },
+    /// The formats before MySQL 5.6.4.
+    OldTime,
+    OldDateTime,
+    OldTimestamp,
+    /// `CHAR` and `BINARY` of this size, without their padding.
+    Fixed(u16),
+    /// `VARCHAR`, `VARBINARY`, `TEXT` and `BLOB`, after a length of `prefix` bytes.
+    Varying {
+        prefix: u8,
+        is_compressed: bool,
+    },
+    Enum(u8),
+    Set(u8),
+    Json {
+        prefix: u8,
+    },
+    Geometry {
+        prefix: u8,
+    },
+    Vector {
+        prefix: u8,
+    },
+}
+
+impl Storage {
+    fn read(code: u8, meta: &mut Reader<'_>) -> Parsed<Self> {
+        let mut up_to = |most: u8| {
+            Some(meta.byte()?)
+                .filter(|it| *it <= most)
+                .ok_or(Malformed("a column has an invalid size"))
+        };
+        Ok(match code {
+            1 | 2 => Self::Int(code),
+            9 => Self::Int(3),
+            3 => Self::Int(4),
+            8 => Self::Int(8),
+            13 => Self::Year,
+            4 => up_to(4).map(|_| Self::Float)?,
+            5 => up_to(8).map(|_| Self::Double)?,
+            246 => {
+                let precision = up_to(81)?;
+                Self::Decimal { precision, scale: up_to(precision)? }
+            }
+            16 => Self::Bit { bits: up_to(7)? + 8 * up_to(8)? },
+            10 | 14 => Self::Date,
+            19 => Self::Time { digits: up_to(6)? },
+            18 => Self::DateTime { digits: up_to(6)? },
+            17 => Self::Timestamp { digits: up_to(6)? },
+            11 => Self::OldTime,
+            12 => Self::OldDateTime,
+            7 => Self::OldTimestamp,
+            252 | 140 => Self::Varying { prefix: up_to(4)?, is_compressed: code == 140 },
+            245 => Self::Json { prefix: up_to(4)? },
+            255 => Self::Geometry { prefix: up_to(4)? },
+            242 => Self::Vector { prefix: up_to(4)? },
+            15 | 141 => Self::Varying {
+                prefix: 1 + u8::from(meta.le(2)? > 255),
+                is_compressed: code == 141,
+            },
+            254 => match up_to(255)? {
+                247 => Self::Enum(up_to(2)?),
+                248 => Self::Set(up_to(8)?),
+                // Two bits of the size are stored inverted in the type.
+                real => Self::Fixed(u16::from(!real & 0x30) << 4 | u16::from(up_to(255)?)),
+            },
+            _ => return Err(Malformed("a column has a type that this release does not know")),
+        })
+    }
+
+    const fn is_numeric(self) -> bool {
+        matches!(
+            self,
+            Self::Int(_) | Self::Year | Self::Float | Self::Double | Self::Decimal { .. }
+        )
+    }
+
+    fn has_collation(self, flavor: Flavor) -> bool {
+        matches!(self, Self::Fixed(_) | Self::Varying { .. } | Self::Vector { .. })
+            || flavor == Flavor::MariaDb && matches!(self, Self::Geometry { .. })
+    }
+}
+
+/// A column. The optional parts depend on `binlog_row_metadata`.
+#[derive(Clone, Debug)]
+pub(crate) struct MappedColumn {
+    pub(crate) storage: Storage,
+    pub(crate) is_nullable: bool,
+    pub(crate) name: Option<String>,
+    pub(crate) is_unsigned: Option<bool>,
+    pub(crate) collation: Option<u64>,
+    /// The labels of an `ENUM` or a `SET`, in the column's character set.
+    pub(crate) labels: Option<Vec<Vec<u8>>>,
+    pub(crate) is_point: bool,
+}
+
+/// The columns that the row events after a table map have.
+#[derive(Clone, Debug)]
+pub(crate) struct TableMap {
+    pub(crate) columns: Vec<MappedColumn>,
+    /// The indexes of the key's columns, if the map has names.
+    pub(crate) key: Vec<usize>,
+}
+
+/// The start of a table map, which is enough to decide whether its table is captured.
+pub(crate) struct MapHead<'a> {
+    pub(crate) id: u64,
+    /// The two names in their encoded form.
+    pub(crate) names: &'a [u8],
+    database: &'a [u8],
+    table: &'a [u8],
+    rest: Reader<'a>,
+}
+
+impl<'a> MapHead<'a> {
+    pub(crate) fn read(body: &'a [u8]) -> Parsed<Self> {
+        let mut rest = Reader(body);
+        let (id, _flags) = (rest.le(6)?, rest.le(2)?);
+        let mut names = rest;
+        let (database, _, table, _) =
+            (rest.prefixed(1)?, rest.byte()?, rest.prefixed(1)?, rest.byte()?);
+        Ok(Self { id, names: names.take(database.len() + table.len() + 4)?, database, table, rest })
+    }
+
+    pub(crate) fn name(&self) -> TableName {
+        TableName { database: lossy(self.database), table: lossy(self.table) }
+    }
+
+    pub(crate) fn columns(&self, flavor: Flavor) -> Parsed<TableMap> {
+        let mut reader = self.rest;
+        let (codes, mut meta) = (reader.packed_bytes()?, Reader(reader.packed_bytes()?));
+        let nullable = reader.take(codes.len().div_ceil(8))?;
+        let column = |(index, code): (usize, &u8)| {
+            let (storage, is_nullable) = (Storage::read(*code, &mut meta)?, bit(nullable, index));
+            let (name, is_unsigned, collation, labels) = (None, None, None, None);
+            Ok(MappedColumn {
+                storage,
+                is_nullable,
+                name,
+                is_unsigned,
+                collation,
+                labels,
+                is_point: false,
+            })
+        };
+        let columns = codes.iter().enumerate().map(column).collect::<Parsed<_>>()?;
+        let mut map = TableMap { columns, key: Vec::new() };
+        while !reader.is_empty() {
+            map.add(reader.byte()?, Reader(reader.packed_bytes()?), flavor)?;
+        }
+        Ok(map)
+    }
+}
+
+impl TableMap {
+    pub(crate) fn has_names(&self) -> bool {
+        self.columns.iter().all(|column| column.name.is_some())
+    }
+
+    /// Applies one field of the optional metadata. Each field lists only the columns of its kind.
+    fn add(&mut self, field: u8, mut data: Reader<'_>, flavor: Flavor) -> Parsed<()> {
+        let applies = |storage: Storage| match field {
+            1 => storage.is_numeric(),
+            2 | 3 => storage.has_collation(flavor),
+            5 => matches!(storage, Storage::Set(_)),
+            6 => matches!(storage, Storage::Enum(_)),
+            7 => matches!(storage, Storage::Geometry { .. }),
+            10 | 11 => matches!(storage, Storage::Enum(_) | Storage::Set(_)),
+            _ => true,
+        };
+        let mut columns: Vec<_> =
+            self.columns.iter_mut().filter(|it| applies(it.storage)).collect();
+        let missing = Malformed("its metadata names a column that does not exist");
+        match field {
+            2 | 10 => {
+                let default = data.packed()?;
+                columns.iter_mut().for_each(|column| column.collation = Some(default));
+                while !data.is_empty() {
+                    let column = columns.get_mut(data.packed()? as usize).ok_or(missing)?;
+                    column.collation = Some(data.packed()?);
+                }
+            }
+            8 | 9 => {
+                while !data.is_empty() {
+                    self.key.push(
+                        Some(data.packed()? as usize)
+                            .filter(|it| *it < columns.len())
+                            .ok_or(missing)?,
+                    );
+                    if field == 9 {
+                        data.packed()?;
+                    }
+                }
+            }
+            _ => {
+                for (index, column) in columns.into_iter().enumerate() {
+                    match field {
+                        1 => column.is_unsigned = Some(bit(data.0, index ^ 7)),
+                        3 | 11 => column.collation = Some(data.packed()?),
+                        4 => column.name = Some(lossy(data.packed_bytes()?)),
+                        5 | 6 => {
+                            let labels = (0..data.packed()?)
+                                .map(|_| data.packed_bytes().map(<[u8]>::to_vec));
+                            column.labels = Some(labels.collect::<Parsed<_>>()?);
+                        }
+                        7 => column.is_point = data.packed()? == 1,
+                        _ => {}
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

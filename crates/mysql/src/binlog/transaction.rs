@@ -1,0 +1,335 @@
+//! Groups events into transactions, and follows the position in the files.
+//!
+//! Nothing is released before its transaction's last event, because the log can hold rows that a
+//! later `ROLLBACK` or `XA ROLLBACK` undoes. A transaction that is too large to keep is read twice.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::event::{Event, kind};
+use super::rows::{Action, table_id};
+use super::statement::{Control, Query};
+use super::table_map::MapHead;
+use crate::name::TableName;
+use crate::position::{Gtid, Gtids, Location};
+use crate::reader::{Malformed, Parsed, Reader, little_endian, lossy};
+
+/// The most bytes of one transaction that are kept in memory.
+const MAX_KEPT: usize = 8 << 20;
+
+const STANDALONE: u8 = 1;
+
+/// The events of a transaction that concern tables. They are numbered from 0.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Body {
+    pub(crate) start: Location,
+    /// The events that are wanted, with their numbers. `None` if they must be read again.
+    pub(crate) events: Option<Vec<(u64, Event)>>,
+    pub(crate) bytes: usize,
+    /// The number of all events, wanted or not.
+    pub(crate) count: u64,
+    /// The numbers of the events that were rolled back, in ascending order.
+    pub(crate) undone: Vec<Range<u64>>,
+}
+
+impl Body {
+    /// Returns true if an event has a number. The others delimit transactions and files.
+    pub(crate) fn counts(event: &Event) -> bool {
+        use kind::*;
+        let frames = [
+            ROTATE,
+            FORMAT,
+            XID,
+            HEARTBEAT,
+            GTID,
+            ANONYMOUS_GTID,
+            PREVIOUS_GTIDS,
+            XA_PREPARE,
+            TAGGED_GTID,
+            MARIADB_GTID,
+            GTID_LIST,
+        ];
+        !frames.contains(&event.kind) && !event.is_harmless()
+    }
+
+    pub(crate) fn is_undone(&self, number: u64) -> bool {
+        self.undone
+            .get(self.undone.partition_point(|it| it.end <= number))
+            .is_some_and(|it| it.contains(&number))
+    }
+
+    fn undo(&mut self, from: u64) {
+        self.undone.truncate(self.undone.partition_point(|it| it.start < from));
+        self.undone.push(from..self.count);
+    }
+
+    fn keep(&mut self, event: Event) {
+        self.bytes += event.body.len() + size_of::<Event>();
+        match &mut self.events {
+            // A copy, because the event shares its memory with those of other tables.
+            Some(events) if self.bytes <= MAX_KEPT => {
+                events.push((
+                    self.count - 1,
+                    Event { body: Bytes::copy_from_slice(&event.body), ..event },
+                ));
+            }
+            events => *events = None,
+        }
+    }
+}
+
+/// How a transaction ends. The text is the XID of an XA transaction.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Ending {
+    #[default]
+    Commit,
+    Prepare(String),
+    XaCommit(String),
+    XaRollback(String),
+}
+
+/// A whole transaction, or a statement outside one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Transaction {
+    pub(crate) gtid: Option<Gtid>,
+    /// The commit time in microseconds since 1970.
+    pub(crate) time_us: i64,
+    /// The connection that wrote it. MariaDB does not log it.
+    pub(crate) thread: Option<u64>,
+    pub(crate) end: Location,
+    pub(crate) ending: Ending,
+    pub(crate) body: Body,
+}
+
+#[derive(Default)]
+struct Open {
+    transaction: Transaction,
+    /// Whether it lasts until a commit, and not only for one statement.
+    is_explicit: bool,
+    savepoints: HashMap<String, u64>,
+    /// The ids of the wanted tables.
+    tables: Vec<u64>,
+}
+
+/// The result of an event.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// The event is part of an unfinished transaction.
+    Inside,
+    /// The event is between transactions. At the start of a file it may list the earlier GTIDs.
+    Between(Option<Gtids>),
+    Ended(Box<Transaction>),
+}
+
+/// Decides which tables' rows are kept.
+pub(crate) type Wanted = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
+
+/// Groups the events of one dump.
+pub(crate) struct Assembler {
+    /// The location after the last event.
+    pub(crate) at: Location,
+    /// The time at which the current file was created.
+    pub(crate) file_created: Option<u32>,
+    open: Option<Open>,
+    wanted: Wanted,
+    /// The answers of `wanted`, by the encoded names.
+    answers: HashMap<Box<[u8]>, bool>,
+}
+
+impl Assembler {
+    pub(crate) fn new(wanted: Wanted) -> Self {
+        Self {
+            at: Location::default(),
+            file_created: None,
+            open: None,
+            wanted,
+            answers: HashMap::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, event: Event) -> Parsed<Step> {
+        let mut reader = Reader(&event.body);
+        if event.kind == kind::ROTATE {
+            let offset = reader.le(8)?;
+            (self.at, self.file_created) = (Location::new(&lossy(reader.0), offset), None);
+        } else if event.end != 0
+            && (event.kind != kind::HEARTBEAT || *event.body == *self.at.file.as_bytes())
+        {
+            // Offsets wrap at 4 GiB, which a file passes if its last transaction is large.
+            let ahead = event.end.wrapping_sub(self.at.offset as u32);
+            let is_stale = ahead > u32::MAX / 2;
+            self.at.offset = self.at.offset.saturating_add(if is_stale { 0 } else { ahead.into() });
+        }
+        match event.kind {
+            // An unfinished transaction at the end of a file was rolled back in crash recovery.
+            kind::FORMAT => (self.file_created, self.open) = (Some(event.time), None),
+            kind::PREVIOUS_GTIDS => return Ok(Step::Between(Some(Gtids::decode(&event.body)?))),
+            kind::GTID_LIST if event.time != 0 => {
+                return gtid_list(reader).map(|it| Step::Between(Some(it)));
+            }
+            kind::GTID | kind::ANONYMOUS_GTID | kind::TAGGED_GTID | kind::MARIADB_GTID => {
+                let mut open = self.begin(&event);
+                read_gtid(&event, &mut open)?;
+                self.open = Some(open);
+            }
+            kind::XID => return Ok(self.end(&event, Ending::Commit)),
+            kind::XA_PREPARE => return Ok(self.end(&event, prepared(reader)?)),
+            _ if Body::counts(&event) => return self.add(event),
+            _ => {}
+        }
+        Ok(if self.open.is_some() { Step::Inside } else { Step::Between(None) })
+    }
+
+    fn begin(&self, event: &Event) -> Open {
+        let start = self.at.at(self.at.offset.saturating_sub(event.size.into()));
+        let body = Body { start, events: Some(Vec::new()), ..Body::default() };
+        Open { transaction: Transaction { body, ..Transaction::default() }, ..Open::default() }
+    }
+
+    fn end(&mut self, event: &Event, ending: Ending) -> Step {
+        let Some(Open { mut transaction, .. }) = self.open.take() else {
+            return Step::Between(None);
+        };
+        if transaction.time_us == 0 {
+            transaction.time_us = i64::from(event.time) * 1_000_000;
+        }
+        Step::Ended(Box::new(Transaction { end: self.at.clone(), ending, ..transaction }))
+    }
+
+    fn add(&mut self, event: Event) -> Parsed<Step> {
+        // Debezium's positions are after the GTID event.
+        let mut open = self.open.take().unwrap_or_else(|| self.begin(&event));
+        let body = &mut open.transaction.body;
+        body.count += 1;
+        let query = Query::read(&event)?;
+        open.transaction.thread = query.as_ref().map(|it| it.thread).or(open.transaction.thread);
+        let mut ending = None;
+        match query.and_then(|query| query.control()) {
+            Some(Control::Begin) => open.is_explicit = true,
+            Some(Control::XaEnd) => {}
+            Some(Control::Commit) => ending = Some(Ending::Commit),
+            Some(Control::Rollback) => {
+                body.undo(0);
+                ending = Some(Ending::Commit);
+            }
+            Some(Control::XaCommit(xid)) => ending = Some(Ending::XaCommit(xid)),
+            Some(Control::XaRollback(xid)) => ending = Some(Ending::XaRollback(xid)),
+            Some(Control::Savepoint(name)) => drop(open.savepoints.insert(name, body.count)),
+            // A savepoint that precedes the first change is not logged.
+            Some(Control::RollbackTo(name)) => {
+                body.undo(open.savepoints.get(&name).copied().unwrap_or(0))
+            }
+            None => {
+                let is_of_rows =
+                    matches!(event.kind, kind::TABLE_MAP | kind::ROWS_QUERY | kind::ANNOTATE_ROWS);
+                if (is_of_rows || Action::of(event.kind).is_some()) && !open.is_explicit {
+                    return Err(Malformed("it belongs to a transaction whose start was not read"));
+                }
+                if self.is_wanted(&event, &mut open.tables)? {
+                    body.keep(event.clone());
+                }
+                ending = (!open.is_explicit).then_some(Ending::Commit);
+            }
+        }
+        self.open = Some(open);
+        Ok(ending.map_or(Step::Inside, |ending| self.end(&event, ending)))
+    }
+
+    fn is_wanted(&mut self, event: &Event, tables: &mut Vec<u64>) -> Parsed<bool> {
+        if Action::of(event.kind).is_some() {
+            return Ok(tables.contains(&table_id(event)?));
+        }
+        if event.kind != kind::TABLE_MAP {
+            return Ok(true);
+        }
+        let head = MapHead::read(&event.body)?;
+        let is_wanted = self.answers.get(head.names).copied().unwrap_or_else(|| {
+            if self.answers.len() > 100_000 {
+                self.answers.clear();
+            }
+            *self.answers.entry(head.names.into()).or_insert((self.wanted)(&head.name()))
+        });
+        tables.retain(|id| *id != head.id);
+        tables.extend(is_wanted.then_some(head.id));
+        Ok(is_wanted)
+    }
+}
+
+fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
+    let (mut reader, transaction) = (Reader(&event.body), &mut open.transaction);
+    match event.kind {
+        kind::MARIADB_GTID => {
+            let (sequence, domain) = (reader.le(8)?, reader.le(4)? as u32);
+            transaction.gtid = Some(Gtid::MariaDb { domain, server: event.server_id, sequence });
+            open.is_explicit = reader.byte()? & STANDALONE == 0;
+        }
+        kind::TAGGED_GTID => read_tagged(reader, transaction)?,
+        _ => {
+            let (_flags, uuid, number) =
+                (reader.byte()?, Uuid::from_bytes(reader.array()?), reader.le(8)?);
+            transaction.gtid =
+                (event.kind == kind::GTID).then(|| Gtid::MySql(uuid, String::new(), number));
+            // The highest bit says that the time on the original server follows.
+            let own = reader.take(17).and_then(|_| reader.le(7)).unwrap_or(0);
+            transaction.time_us = if own >> 55 == 1 { reader.le(7)? } else { own }.cast_signed();
+        }
+    }
+    Ok(())
+}
+
+/// Reads numbered fields of variable-length integers, after a header of three such integers.
+fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<()> {
+    fn number(reader: &mut Reader<'_>) -> Parsed<u64> {
+        // The number of low one bits is the number of further bytes.
+        match reader.0.first().map_or(0, |first| first.trailing_ones() as usize) {
+            8 => reader.take(9).map(|bytes| little_endian(&bytes[1..])),
+            more => Ok(reader.le(more + 1)? >> (more + 1)),
+        }
+    }
+    (0..3).try_for_each(|_| number(&mut reader).map(drop))?;
+    let (mut uuid, mut tag, mut sequence) = ([0; 16], String::new(), 0);
+    while !reader.is_empty() {
+        match number(&mut reader)? {
+            1 => uuid
+                .iter_mut()
+                .try_for_each(|byte| number(&mut reader).map(|it| *byte = it as u8))?,
+            2 => sequence = number(&mut reader)? >> 1,
+            3 => {
+                let length = number(&mut reader)? as usize;
+                tag = lossy(reader.take(length)?);
+            }
+            6 | 7 => transaction.time_us = (number(&mut reader)? & ((1 << 55) - 1)).cast_signed(),
+            8.. => break,
+            _ => drop(number(&mut reader)?),
+        }
+    }
+    transaction.gtid = Some(Gtid::MySql(Uuid::from_bytes(uuid), tag, sequence));
+    Ok(())
+}
+
+/// The last entry of a domain is its latest transaction.
+fn gtid_list(mut reader: Reader<'_>) -> Parsed<Gtids> {
+    let mut gtids = Gtids::default();
+    for _ in 0..reader.le(4)? & 0xFFF_FFFF {
+        let (domain, server) = (reader.le(4)? as u32, reader.le(4)? as u32);
+        gtids.add(&Gtid::MariaDb { domain, server, sequence: reader.le(8)? });
+    }
+    Ok(gtids)
+}
+
+/// Spells the XID as `XA COMMIT` does. A one-phase commit has no second step.
+fn prepared(mut reader: Reader<'_>) -> Parsed<Ending> {
+    let (is_one_phase, format) = (reader.byte()? != 0, reader.le(4)?);
+    let sizes = [reader.le(4)?, reader.le(4)?];
+    let [global, branch] =
+        sizes.map(|size| reader.take(size as usize).map(base16ct::lower::encode_string));
+    Ok(if is_one_phase {
+        Ending::Commit
+    } else {
+        Ending::Prepare(format!("x'{}',x'{}',{format}", global?, branch?))
+    })
+}

@@ -1,0 +1,203 @@
+//! Writes stored numbers, dates and binary values as the text that `SELECT` gives.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use super::inflate;
+use super::table_map::Storage;
+use crate::reader::{Malformed, Parsed, Reader, little_endian};
+
+const INVALID: Malformed = Malformed("it is not a valid value of its type");
+
+/// Appends a number with at least `width` digits, at most 20.
+#[inline]
+fn digits(out: &mut String, number: u64, width: usize) {
+    let mut buffer = itoa::Buffer::new();
+    let text = buffer.format(number);
+    out.push_str(&"00000000000000000000"[..width.saturating_sub(text.len())]);
+    out.push_str(text);
+}
+
+#[inline]
+pub(crate) fn integer(bytes: &[u8], is_unsigned: bool, out: &mut String) {
+    let (number, unused) = (little_endian(bytes), (64 - 8 * bytes.len() as u32) % 64);
+    match is_unsigned {
+        true => digits(out, number, 0),
+        false => {
+            out.push_str(itoa::Buffer::new().format((number << unused).cast_signed() >> unused))
+        }
+    }
+}
+
+/// Appends the shortest text that reads back as the same number.
+pub(crate) fn float(number: impl std::fmt::Debug, out: &mut String) {
+    let _ = write!(out, "{number:?}");
+}
+
+/// Returns the bytes that this many digits of a decimal take. Nine digits take four.
+pub(super) const fn decimal_size(digits: u8) -> u8 {
+    digits / 9 * 4 + [0, 1, 1, 2, 2, 3, 3, 4, 4][(digits % 9) as usize]
+}
+
+pub(crate) fn decimal(bytes: &[u8], precision: u8, scale: u8, out: &mut String) -> Parsed<()> {
+    let whole = precision.checked_sub(scale).ok_or(INVALID)?;
+    let is_negative = bytes.first().is_some_and(|first| first & 0x80 == 0);
+    // The first bit is inverted, and so is every bit of a negative number.
+    let (mut reader, mut sign_bit) = (Reader(bytes), 0x80);
+    let mut group = |count: u8| {
+        let size = u32::from(decimal_size(count));
+        let flip = if is_negative { (1 << (8 * size)) - 1 } else { 0 };
+        Ok(reader.be(size as usize)? ^ flip ^ std::mem::take(&mut sign_bit) << (8 * (size - 1)))
+    };
+    out.extend(is_negative.then_some('-'));
+    let (start, nines) = (out.len(), |count: u8| std::iter::repeat_n(9, usize::from(count / 9)));
+    for count in [whole % 9].into_iter().chain(nines(whole)).filter(|count| *count > 0) {
+        match (group(count)?, out.len() == start) {
+            (0, true) => {}
+            (number, is_first) => digits(out, number, if is_first { 0 } else { 9 }),
+        }
+    }
+    out.extend((out.len() == start).then_some('0'));
+    out.extend((scale > 0).then_some('.'));
+    for count in nines(scale).chain([scale % 9]).filter(|count| *count > 0) {
+        digits(out, group(count)?, count.into());
+    }
+    Ok(())
+}
+
+pub(super) fn date(out: &mut String, [year, month, day]: [u64; 3]) {
+    digits(out, year, 4);
+    for part in [month, day] {
+        out.push('-');
+        digits(out, part, 2);
+    }
+}
+
+fn clock(out: &mut String, [hour, minute, second]: [u64; 3], micros: u64, precision: u8) {
+    digits(out, hour, 2);
+    for part in [minute, second] {
+        out.push(':');
+        digits(out, part, 2);
+    }
+    if precision > 0 {
+        out.push('.');
+        digits(out, micros / 10_u64.pow(6 - u32::from(precision)), precision.into());
+    }
+}
+
+/// Appends a time in the server's packed form: hour, minute and second, then 24 bits of microseconds.
+pub(super) fn packed_time(packed: i64, precision: u8, out: &mut String) {
+    out.extend((packed < 0).then_some('-'));
+    let (whole, micros) = (packed.unsigned_abs() >> 24, packed.unsigned_abs() & 0xFF_FFFF);
+    clock(out, [whole >> 12 & 0x3FF, whole >> 6 & 63, whole & 63], micros, precision);
+}
+
+/// Returns the year, month and day of a packed date and time.
+pub(super) const fn packed_date(packed: u64) -> [u64; 3] {
+    [(packed >> 46) / 13, (packed >> 46) % 13, packed >> 41 & 31]
+}
+
+pub(super) fn packed_date_time(packed: u64, precision: u8, out: &mut String) {
+    date(out, packed_date(packed));
+    out.push(' ');
+    packed_time((packed & ((1 << 41) - 1)).cast_signed(), precision, out);
+}
+
+fn timestamp(seconds: u64, micros: u64, precision: u8, out: &mut String) -> Parsed<()> {
+    if seconds == 0 && micros == 0 {
+        packed_date_time(0, precision, out);
+        return Ok(());
+    }
+    let instant = jiff::Timestamp::from_second(seconds.cast_signed()).map_err(|_| INVALID)?;
+    let civil = jiff::tz::Offset::UTC.to_datetime(instant);
+    let wide = |part: i8| u64::from(part.unsigned_abs());
+    date(out, [civil.year().unsigned_abs().into(), wide(civil.month()), wide(civil.day())]);
+    out.push(' ');
+    clock(out, [civil.hour(), civil.minute(), civil.second()].map(wide), micros, precision);
+    out.push_str("+00");
+    Ok(())
+}
+
+/// Appends a date or a time. A `TIMESTAMP` is in UTC, and says so unless it is the zero value.
+pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Parsed<()> {
+    let (mut reader, low_first) = (Reader(bytes), || little_endian(bytes));
+    let micros = |fraction: u64, size: usize| fraction * 100_u64.pow(3 - size.min(3) as u32);
+    let decimal_parts = |number: u64| [number / 10_000, number / 100 % 100, number % 100];
+    match storage {
+        Storage::Year => digits(out, if low_first() == 0 { 0 } else { 1900 + low_first() }, 0),
+        Storage::Date => date(out, [low_first() >> 9, low_first() >> 5 & 15, low_first() & 31]),
+        Storage::Time { digits } => {
+            // The whole value is offset, so a negative time borrows across the fraction.
+            let (size, fraction) = (bytes.len(), 8 * (bytes.len().saturating_sub(3)));
+            let signed = reader.be(size)?.cast_signed() - (0x80_0000 << fraction);
+            let (whole, part) =
+                (signed.unsigned_abs() >> fraction, signed.unsigned_abs() & ((1 << fraction) - 1));
+            packed_time(
+                signed.signum() * (whole << 24 | micros(part, fraction / 8)).cast_signed(),
+                digits,
+                out,
+            );
+        }
+        Storage::DateTime { digits } => {
+            let (whole, size) = (reader.be(5)? & 0x7F_FFFF_FFFF, reader.0.len());
+            packed_date_time(whole << 24 | micros(reader.be(size)?, size), digits, out);
+        }
+        Storage::Timestamp { digits } => {
+            let (seconds, size) = (reader.be(4)?, reader.0.len());
+            timestamp(seconds, micros(reader.be(size)?, size), digits, out)?;
+        }
+        Storage::OldTimestamp => timestamp(low_first(), 0, 0, out)?,
+        Storage::OldTime => {
+            let signed = (low_first() << 40).cast_signed() >> 40;
+            out.extend((signed < 0).then_some('-'));
+            clock(out, decimal_parts(signed.unsigned_abs()), 0, 0);
+        }
+        Storage::OldDateTime => {
+            date(out, decimal_parts(low_first() / 1_000_000));
+            out.push(' ');
+            clock(out, decimal_parts(low_first() % 1_000_000), 0, 0);
+        }
+        _ => return Err(INVALID),
+    }
+    Ok(())
+}
+
+/// Appends the last `count` bits, the highest first.
+pub(crate) fn bits(bytes: &[u8], count: u8, out: &mut String) {
+    let all = bytes
+        .iter()
+        .flat_map(|byte| (0..8).rev().map(move |at| char::from(b'0' + (byte >> at & 1))));
+    out.extend(all.skip((8 * bytes.len()).saturating_sub(count.into())));
+}
+
+/// Appends `\x` and hexadecimal digits, padded with zero bytes to `size`.
+pub(crate) fn hex(bytes: &[u8], size: usize, out: &mut String) {
+    out.push_str("\\x");
+    out.push_str(&base16ct::lower::encode_string(bytes));
+    out.extend(std::iter::repeat_n("00", size.saturating_sub(bytes.len())));
+}
+
+pub(crate) fn vector(bytes: &[u8], out: &mut String) -> Parsed<()> {
+    let (numbers, []) = bytes.as_chunks() else { return Err(INVALID) };
+    out.push('[');
+    for (index, number) in numbers.iter().enumerate() {
+        out.extend((index > 0).then_some(','));
+        float(f32::from_le_bytes(*number), out);
+    }
+    out.push(']');
+    Ok(())
+}
+
+/// Restores the zero bytes that the log leaves off the end of a fixed-size value.
+pub(crate) fn padded<const N: usize>(bytes: &[u8]) -> [u8; N] {
+    std::array::from_fn(|index| bytes.get(index).copied().unwrap_or_default())
+}
+
+/// Returns the value of a column that MariaDB compresses.
+pub(crate) fn uncompressed(bytes: &[u8]) -> Parsed<Cow<'_, [u8]>> {
+    match bytes {
+        [] => Ok(bytes.into()),
+        [0, plain @ ..] => Ok(plain.into()),
+        _ => inflate(bytes).map(Cow::Owned),
+    }
+}

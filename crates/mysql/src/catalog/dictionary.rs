@@ -1,0 +1,192 @@
+//! Reads table definitions and character sets from `information_schema`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::binlog::charset::{Charset, Charsets, CodeTable};
+use crate::client::{Connection, Flavor, Row};
+use crate::error::Result;
+use crate::name::{TableName, literal, quoted};
+use crate::schema::{Column, Definition, Kind, ROW_HASH};
+
+/// What the dictionary has under a name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Found {
+    Table(Definition),
+    /// A view or a sequence.
+    Other,
+    Missing,
+    /// The user may not read all its columns.
+    Denied,
+}
+
+/// Lists the tables and sequences that the user can see, each with whether it is a table.
+pub(crate) async fn tables(
+    session: &mut Connection,
+    folds_case: bool,
+) -> Result<Vec<(TableName, bool)>> {
+    let sql = "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES \
+               WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE')";
+    let table = |row: &Row| {
+        (TableName::new(row.text(0), row.text(1)).folded(folds_case), row.text(2) != "SEQUENCE")
+    };
+    Ok(session.query(sql).await?.iter().map(table).collect())
+}
+
+/// Reads the current definition of a table.
+pub(crate) async fn definition(session: &mut Connection, name: &TableName) -> Result<Found> {
+    // This also waits for a DDL statement that is logged and not yet visible in the dictionary.
+    match session.query(&format!("SELECT * FROM {} LIMIT 0", name.sql())).await {
+        Err(error) if error.is_missing() => return Ok(Found::Missing),
+        Err(error) if error.is_denied() => return Ok(Found::Denied),
+        probe => probe?,
+    };
+    let is_mariadb = session.flavor == Flavor::MariaDb;
+    if !is_mariadb {
+        session.optional("SET show_gipk_in_create_table_and_information_schema = ON").await?;
+    }
+    let of = |view: &str| {
+        let (database, table) = (literal(&name.database), literal(&name.table));
+        format!(
+            "information_schema.{view} WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table}"
+        )
+    };
+    let table = session.row(&format!("SELECT TABLE_TYPE, ENGINE FROM {}", of("TABLES"))).await?;
+    let columns = "SELECT COLUMN_NAME, COLUMN_TYPE, CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, IS_NULLABLE, \
+                   COLUMN_DEFAULT, EXTRA, COLUMN_KEY, GENERATION_EXPRESSION";
+    let columns = session
+        .query(&format!("{columns} FROM {} ORDER BY ORDINAL_POSITION", of("COLUMNS")))
+        .await?;
+    let parts = "SELECT INDEX_NAME, COLUMN_NAME, SUB_PART, INDEX_TYPE";
+    let parts = session
+        .query(&format!(
+            "{parts} FROM {} AND NON_UNIQUE = 0 ORDER BY SEQ_IN_INDEX",
+            of("STATISTICS")
+        ))
+        .await?;
+    Ok(match table.text(0) {
+        _ if columns.is_empty() => Found::Missing,
+        "BASE TABLE" | "SYSTEM VERSIONED" => {
+            Found::Table(described(&table, &columns, &parts, is_mariadb))
+        }
+        _ => Found::Other,
+    })
+}
+
+fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Definition {
+    let column = |row: &Row| {
+        let mut column = Column {
+            sql_type: row.text(1).to_owned(),
+            charset: charset_name(row.text(3)).trim_start_matches("binary").to_owned(),
+            is_nullable: row.text(4) == "YES",
+            ..Column::new(row.text(0), Kind::parse(row.text(1), row.text(2).parse().ok()))
+        };
+        if let Some(Some(default)) = row.0.get(5) {
+            column.set_default(default, is_mariadb, row.text(6).contains("DEFAULT_GENERATED"));
+        }
+        column
+    };
+    let mut definition =
+        Definition { columns: rows.iter().map(column).collect(), ..Definition::default() };
+    let hidden = |name: &str, kind| Column { is_hidden: true, ..Column::new(name, kind) };
+    if table.text(0) == "SYSTEM VERSIONED" {
+        let named = rows.iter().find(|row| row.text(8) == "ROW END").map(|row| row.text(0));
+        let implicit = ["row_start", "row_end"].into_iter().filter(|_| named.is_none());
+        definition.columns.extend(implicit.map(|name| hidden(name, Kind::Timestamp(6))));
+        definition.row_end = Some(named.unwrap_or("row_end").to_owned());
+    }
+    let mut indexes: HashMap<&str, Vec<&Row>> = HashMap::new();
+    for part in parts.iter().filter(|part| Some(part.text(1)) != definition.row_end.as_deref()) {
+        indexes.entry(part.text(0)).or_default().push(part);
+    }
+    let hashed = indexes
+        .values()
+        .filter(|parts| is_mariadb && parts[0].text(3) == "HASH" && table.text(1) != "MEMORY");
+    let hash = |nth| hidden(&format!("{ROW_HASH}{nth}"), Kind::Int { bytes: 8, is_unsigned: true });
+    definition.columns.extend((1..=hashed.count()).map(hash));
+    // Without a primary key, the server marks the columns of the unique key that it uses in its place.
+    let is_key =
+        |row: &&Row| row.text(7) == "PRI" && Some(row.text(0)) != definition.row_end.as_deref();
+    let marked: Vec<&str> = rows.iter().filter(is_key).map(|row| row.text(0)).collect();
+    let is_marked = |parts: &[&Row]| {
+        parts.len() == marked.len() && parts.iter().all(|it| marked.contains(&it.text(1)))
+    };
+    let key = indexes
+        .iter()
+        .filter(|it| is_marked(it.1))
+        .min_by_key(|(name, _)| (**name != "PRIMARY", **name));
+    let key = key.map(|(_, parts)| &parts[..]).unwrap_or_default();
+    definition.has_prefix_key = key.iter().any(|part| !part.text(2).is_empty());
+    definition.key = key.iter().map(|part| part.text(1).to_owned()).collect();
+    definition
+}
+
+fn charset_name(name: &str) -> &str {
+    if name == "utf8" { "utf8mb3" } else { name }
+}
+
+/// Adds the collations if `charsets` has none, and the tables of the named character sets.
+pub(crate) async fn load_charsets(
+    session: &mut Connection,
+    charsets: &mut Charsets,
+    names: Vec<String>,
+) -> Result<()> {
+    // MariaDB 10.10 lists the ids of its newer collations only in the second view.
+    for view in ["COLLATIONS", "COLLATION_CHARACTER_SET_APPLICABILITY"]
+        .iter()
+        .take(2 * usize::from(charsets.names.is_empty()))
+    {
+        let sql =
+            format!("SELECT ID, CHARACTER_SET_NAME FROM information_schema.{view} WHERE ID > 0");
+        let rows = session.optional(&sql).await?.unwrap_or_default();
+        charsets
+            .names
+            .extend(rows.iter().map(|row| (row.number(0), charset_name(row.text(1)).to_owned())));
+    }
+    for name in names {
+        if charsets.get(&name).is_none() {
+            let table = code_table(session, &name).await?;
+            charsets.tables.insert(name, Charset::Mapped(Arc::new(table)));
+        }
+    }
+    Ok(())
+}
+
+/// Has the server convert every sequence of bytes that may be a character.
+async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
+    let sql = format!(
+        "SELECT MAXLEN FROM information_schema.CHARACTER_SETS WHERE CHARACTER_SET_NAME = {}",
+        literal(name)
+    );
+    let size: usize = session.row(&sql).await?.number(0);
+    let bytes =
+        (0..256).map(|byte| format!("SELECT {byte} n")).collect::<Vec<_>>().join(" UNION ALL ");
+    let pairs = |base: u32| {
+        format!(
+            "SELECT {base} + 256 * a.n + b.n n FROM ({bytes}) a, ({bytes}) b WHERE a.n > 128 AND b.n > 63"
+        )
+    };
+    let mut table = HashMap::new();
+    // Characters of three bytes exist only in EUC-JP, after the byte 8F.
+    for codes in [bytes.clone(), pairs(0), pairs(0x8F_0000)].iter().take(size) {
+        let sql = format!(
+            "SELECT n, CONVERT(CHAR(n USING {}) USING utf8mb4) FROM ({codes}) codes",
+            quoted(name)
+        );
+        for row in session.query(&sql).await? {
+            let (code, mut letters) = (row.number::<u32>(0), row.text(1).chars());
+            // A question mark may stand for the first byte of a longer character.
+            let is_lead = |letter| {
+                letter == '?'
+                    && (code > 0x7F && code < 0x100 || code >> 8 == 0x8F && size == 3)
+                    && size > 1
+            };
+            if let (Some(letter), None) =
+                (letters.next().filter(|it| !is_lead(*it)), letters.next())
+            {
+                table.insert(code, letter);
+            }
+        }
+    }
+    Ok(CodeTable::new(table))
+}

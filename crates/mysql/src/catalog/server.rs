@@ -1,0 +1,105 @@
+//! The server's settings and the state of its binary log.
+
+use std::collections::HashMap;
+
+use crate::client::{ClientError, Connection, Flavor, Row};
+use crate::error::{Result, connection};
+use crate::position::resume::ServerLog;
+use crate::position::{Gtids, Location};
+
+const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'binlog%' OR Variable_name IN ('aurora_version', \
+    'basedir', 'expire_logs_days', 'gtid_mode', 'innodb_native_foreign_keys', 'log_bin', 'log_replica_updates', \
+    'log_slave_updates', 'lower_case_table_names', 'server_id', 'sync_binlog', 'version')";
+
+/// Global variables by name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Variables(pub(crate) HashMap<String, String>);
+
+impl Variables {
+    pub(crate) async fn read(session: &mut Connection) -> Result<Self> {
+        let pair = |row: &Row| (row.text(0).to_owned(), row.text(1).to_owned());
+        Ok(Self(session.query(VARIABLES).await?.iter().map(pair).collect()))
+    }
+
+    /// Returns an empty string for a variable that this server does not have.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    pub(crate) fn folds_case(&self) -> bool {
+        !matches!(self.get("lower_case_table_names"), "" | "0")
+    }
+}
+
+/// Returns the file, the offset, and the databases that are logged and that are not.
+pub(crate) async fn log_status(session: &mut Connection) -> Result<Row, ClientError> {
+    // MySQL 8.4 renamed the statement.
+    match session.row("SHOW MASTER STATUS").await {
+        Err(ClientError::Server(1064, _)) => session.row("SHOW BINARY LOG STATUS").await,
+        status => status,
+    }
+}
+
+pub(crate) async fn log_end(session: &mut Connection) -> Result<Location> {
+    log_status(session)
+        .await
+        .map(|row| Location::new(row.text(0), row.number(1)))
+        .map_err(Into::into)
+}
+
+fn gtids(text: &str) -> Result<Gtids> {
+    text.parse().map_err(|why| connection(format!("the server's answer {why}")))
+}
+
+pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
+    let sql = match session.flavor {
+        Flavor::MySql => {
+            "SELECT @@gtid_mode, @@GLOBAL.gtid_executed, @@GLOBAL.gtid_executed, @@gtid_purged"
+        }
+        Flavor::MariaDb => "SELECT 'ON', @@gtid_binlog_pos, @@gtid_binlog_state, ''",
+    };
+    let state = session.row(sql).await?;
+    let files = session.query("SHOW BINARY LOGS").await?;
+    let mut files: Vec<_> =
+        files.iter().map(|row| Location::new(row.text(0), row.number(1))).collect();
+    // The size of the open file can lag, and that of an encrypted one includes a header.
+    let end = log_end(session).await?;
+    files.retain(|file| file.at(0) < end.at(0));
+    files.push(end);
+    Ok(ServerLog {
+        server: session.server.clone(),
+        files,
+        gtids: Some(gtids(state.text(1))?).filter(|_| state.text(0) == "ON"),
+        history: gtids(state.text(2))?,
+        purged: gtids(state.text(3))?,
+    })
+}
+
+/// Returns MariaDB's position after the last commit that a query, or the open snapshot, sees.
+pub(crate) async fn snapshot_location(session: &mut Connection) -> Result<Location> {
+    let rows = session.query("SHOW STATUS LIKE 'Binlog\\_snapshot\\_%'").await?;
+    let named = |ending: &str| {
+        rows.iter().find(|row| row.text(0).ends_with(ending)).cloned().unwrap_or_default()
+    };
+    Ok(Location::new(named("file").text(1), named("position").number(1)))
+}
+
+/// Returns true if queries see every transaction up to `location`, which have these GTIDs. A
+/// transaction is in the binary log before it is visible, and can stay so while it waits for a
+/// replica. `later` is the number of transactions that have been read after `location`.
+pub(crate) async fn is_visible(
+    session: &mut Connection,
+    (location, seen): (&Location, &Gtids),
+    later: u64,
+) -> Result<bool> {
+    if session.flavor == Flavor::MariaDb {
+        return Ok(snapshot_location(session).await? >= *location);
+    }
+    let state = session.row("SELECT @@GLOBAL.gtid_executed, @@binlog_order_commits").await?;
+    // Without GTIDs, these are the transactions that are logged and not committed. With ordered
+    // commits they are the last ones in the log.
+    let ongoing =
+        session.row("SHOW GLOBAL STATUS LIKE 'Ongoing\\_anonymous\\_transaction\\_count'").await?;
+    Ok(seen.is_within(&gtids(state.text(0))?)
+        && ongoing.number::<u64>(1) <= later * state.number::<u64>(1))
+}

@@ -1,0 +1,280 @@
+//! Packets and text queries.
+
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use super::Flavor;
+use crate::error::{code, connection};
+use crate::reader::{Malformed, Parsed, Reader, little_endian, lossy};
+
+/// The length of a packet that the next packet continues.
+pub(crate) const MAX_PACKET: usize = 0xFF_FFFF;
+
+/// The largest `max_allowed_packet`, with room for the lengths of a row's fields.
+const MAX_MESSAGE: usize = (1 << 30) + (1 << 20);
+
+const READ_BYTES: usize = 256 << 10;
+const COM_QUERY: u8 = 3;
+const MORE_RESULTS: u64 = 8;
+
+/// Errors that clear by themselves: connection limits, shutdown, lock waits and killed queries.
+const TRANSIENT: [u16; 20] = [
+    1021, 1037, 1038, 1040, 1041, 1053, 1135, 1152, 1158, 1159, 1160, 1161, 1203, 1205, 1213, 1226,
+    1317, 1412, 1927, 4031,
+];
+
+/// Errors that report a missing privilege.
+const DENIED: [u16; 5] = [1044, 1045, 1142, 1143, 1227];
+
+pub(super) trait Transport: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
+
+/// A row of a query as text. NULL is `None`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Row(pub(crate) Vec<Option<String>>);
+
+impl Row {
+    /// Returns a field, or an empty string for NULL.
+    pub(crate) fn text(&self, index: usize) -> &str {
+        self.0.get(index).and_then(Option::as_deref).unwrap_or_default()
+    }
+
+    pub(crate) fn number<T: std::str::FromStr + Default>(&self, index: usize) -> T {
+        self.text(index).parse().unwrap_or_default()
+    }
+}
+
+/// A request failed.
+#[derive(Debug)]
+pub(crate) enum ClientError {
+    /// The server's error number and message. The connection is still usable.
+    Server(u16, String),
+    /// Any other error. The connection may be broken.
+    Broken(ConnectorError),
+}
+
+impl ClientError {
+    /// Reads an error packet.
+    pub(crate) fn of(packet: &[u8]) -> Self {
+        let number = little_endian(packet.get(1..3).unwrap_or_default()) as u16;
+        let message = packet.get(if packet.get(3) == Some(&b'#') { 9 } else { 3 }..);
+        Self::Server(number, lossy(message.unwrap_or_default()))
+    }
+
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Server(number, _) if DENIED.contains(number))
+    }
+
+    /// Returns true if the table or its database does not exist.
+    pub(crate) const fn is_missing(&self) -> bool {
+        matches!(self, Self::Server(1049 | 1146, _))
+    }
+}
+
+impl From<ConnectorError> for ClientError {
+    fn from(error: ConnectorError) -> Self {
+        Self::Broken(error)
+    }
+}
+
+impl From<Malformed> for ClientError {
+    fn from(Malformed(why): Malformed) -> Self {
+        Self::Broken(connection(format!("a response of the server cannot be decoded: {why}")))
+    }
+}
+
+impl From<ClientError> for ConnectorError {
+    fn from(error: ClientError) -> Self {
+        let is_denied = error.is_denied();
+        let (number, message) = match error {
+            ClientError::Server(number, message) => (number, message),
+            ClientError::Broken(error) => return error,
+        };
+        let what = format!("the server reported error {number}: {message}");
+        let restart = format!("highwater connector restart {CONNECTOR_NAME}");
+        let (code, remedy) = match is_denied {
+            _ if TRANSIENT.contains(&number) => return connection(what),
+            true => (code::PRIVILEGE, format!("grant what highwater doctor lists; {restart}")),
+            false => (code::STATEMENT, format!("fix the cause in the database; {restart}")),
+        };
+        Self::stop(code, ErrorKind::Source, what, remedy)
+    }
+}
+
+type Answer<T> = Result<T, ClientError>;
+
+/// An open connection.
+pub(crate) struct Connection {
+    pub(super) stream: Box<dyn Transport>,
+    pub(super) buffer: BytesMut,
+    pub(super) sequence: u8,
+    /// How long the server may be silent.
+    pub(crate) timeout: Duration,
+    pub(crate) flavor: Flavor,
+    /// `server_uuid`, or for MariaDB `server-` and its `server_id`.
+    pub(crate) server: String,
+}
+
+impl Connection {
+    /// Returns the next packet if it has arrived whole.
+    #[inline]
+    pub(crate) fn buffered(&mut self) -> Option<Bytes> {
+        let header = self.buffer.first_chunk::<4>()?;
+        let (length, sequence) = (little_endian(&header[..3]) as usize, header[3]);
+        if self.buffer.len() < 4 + length {
+            self.buffer.reserve(4 + length - self.buffer.len());
+            return None;
+        }
+        self.sequence = sequence.wrapping_add(1);
+        self.buffer.advance(4);
+        Some(self.buffer.split_to(length).freeze())
+    }
+
+    /// Reads more bytes, without a timeout. Cancelling it loses nothing.
+    pub(crate) async fn fill(&mut self) -> Answer<()> {
+        if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 16 {
+            self.buffer.reserve(READ_BYTES);
+        }
+        match self.stream.read_buf(&mut self.buffer).await {
+            Ok(0) => Err(broken("the server closed the connection")),
+            Ok(_) => Ok(()),
+            Err(error) => Err(broken(format!("the connection broke: {error}"))),
+        }
+    }
+
+    pub(crate) fn silence(&self) -> ClientError {
+        broken(format!("the server sent nothing for {} s", self.timeout.as_secs()))
+    }
+
+    async fn packet(&mut self) -> Answer<Bytes> {
+        loop {
+            if let Some(packet) = self.buffered() {
+                return Ok(packet);
+            }
+            tokio::time::timeout(self.timeout, self.fill()).await.map_err(|_| self.silence())??;
+        }
+    }
+
+    /// Reads a message, which may span packets. An error packet is an error.
+    pub(super) async fn message(&mut self) -> Answer<Bytes> {
+        let first = self.packet().await?;
+        if first.first() == Some(&0xFF) {
+            return Err(ClientError::of(&first));
+        }
+        if first.len() < MAX_PACKET {
+            return Ok(first);
+        }
+        let mut whole = BytesMut::from(first);
+        while whole.len() <= MAX_MESSAGE {
+            let next = self.packet().await?;
+            whole.extend_from_slice(&next);
+            if next.len() < MAX_PACKET {
+                return Ok(whole.freeze());
+            }
+        }
+        Err(Malformed("it is larger than 1 GiB").into())
+    }
+
+    pub(super) async fn send(&mut self, message: &[u8]) -> Answer<()> {
+        let mut framed = Vec::with_capacity(message.len() + 4);
+        let end = message.len().is_multiple_of(MAX_PACKET).then_some(&[][..]);
+        for packet in message.chunks(MAX_PACKET).chain(end) {
+            framed.extend(&packet.len().to_le_bytes()[..3]);
+            framed.push(self.sequence);
+            framed.extend(packet);
+            self.sequence = self.sequence.wrapping_add(1);
+        }
+        let write = async {
+            self.stream.write_all(&framed).await?;
+            self.stream.flush().await
+        };
+        let written =
+            tokio::time::timeout(self.timeout, write).await.map_err(|_| self.silence())?;
+        written.map_err(|error| broken(format!("the connection broke: {error}")))
+    }
+
+    pub(crate) async fn command(&mut self, command: u8, arguments: &[u8]) -> Answer<()> {
+        self.sequence = 0;
+        self.send(&[&[command], arguments].concat()).await
+    }
+
+    /// Sends a statement. Returns true if rows follow, which [`Self::next_row`] must read to the end.
+    pub(crate) async fn start(&mut self, sql: &str) -> Answer<bool> {
+        self.command(COM_QUERY, sql.as_bytes()).await?;
+        self.result_header().await
+    }
+
+    async fn result_header(&mut self) -> Answer<bool> {
+        let columns = Reader(&self.message().await?).packed()?;
+        // The column definitions end with an EOF packet.
+        for _ in (0..=columns).filter(|_| columns > 0) {
+            self.message().await?;
+        }
+        Ok(columns > 0)
+    }
+
+    /// Returns the next row, for [`fields`].
+    pub(crate) async fn next_row(&mut self) -> Answer<Option<Bytes>> {
+        loop {
+            let row = self.message().await?;
+            if row.first() != Some(&0xFE) || row.len() > 8 {
+                return Ok(Some(row));
+            }
+            // A procedure sends a further result.
+            let has_more = little_endian(row.get(3..).unwrap_or_default()) & MORE_RESULTS != 0;
+            if !has_more || !self.result_header().await? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Runs a statement and returns its rows.
+    pub(crate) async fn query(&mut self, sql: &str) -> Answer<Vec<Row>> {
+        let (mut rows, has_rows) = (Vec::new(), self.start(sql).await?);
+        while has_rows && let Some(row) = self.next_row().await? {
+            let texts = fields(&row).map(|field| Ok(field?.map(lossy)));
+            rows.push(Row(texts.collect::<Parsed<_>>()?));
+        }
+        Ok(rows)
+    }
+
+    /// Runs a query and returns its first row, which is empty if there is none.
+    pub(crate) async fn row(&mut self, sql: &str) -> Answer<Row> {
+        Ok(self.query(sql).await?.into_iter().next().unwrap_or_default())
+    }
+
+    /// Runs a statement that this server or this user may not have. Returns `None` if it is rejected.
+    pub(crate) async fn optional(&mut self, sql: &str) -> Answer<Option<Vec<Row>>> {
+        match self.query(sql).await {
+            Err(ClientError::Server(number, _)) if !TRANSIENT.contains(&number) => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+}
+
+impl Drop for Connection {
+    /// Sends `COM_QUIT` if that needs no waiting, so that the server logs no aborted connection.
+    fn drop(&mut self) {
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        let _ = std::pin::Pin::new(&mut self.stream).poll_write(&mut context, &[1, 0, 0, 0, 1]);
+    }
+}
+
+/// Splits a row of a text result.
+pub(crate) fn fields(row: &[u8]) -> impl Iterator<Item = Parsed<Option<&[u8]>>> {
+    let mut reader = Reader(row);
+    std::iter::from_fn(move || {
+        Some(match reader.0.first()? {
+            0xFB => reader.byte().map(|_| None),
+            _ => reader.packed_bytes().map(Some).inspect_err(|_| reader.0 = &[]),
+        })
+    })
+}
+
+fn broken(what: impl Into<String>) -> ClientError {
+    ClientError::Broken(connection(what))
+}

@@ -1,0 +1,292 @@
+//! Connects, negotiates TLS, authenticates and prepares the session.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_net::tls::rustls::pki_types::ServerName;
+use highwater_net::tls::{self, ClientTls, Password, TlsConnector};
+use mysql_common::auth::plugins::{ChallengeResponsePlugin as _, Context};
+use mysql_common::constants::CapabilityFlags;
+use mysql_common::io::ParseBuf;
+use mysql_common::packets::{AuthPlugin, HandshakePacket, HandshakeResponse, SslRequest};
+use mysql_common::proto::MySerialize;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
+
+use super::{ClientError, Connection, Flavor};
+use crate::error::{Result, code, connection};
+use crate::reader::{Reader, lossy};
+
+const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_LONG_PASSWORD
+    .union(CapabilityFlags::CLIENT_PROTOCOL_41)
+    .union(CapabilityFlags::CLIENT_TRANSACTIONS)
+    .union(CapabilityFlags::CLIENT_SECURE_CONNECTION)
+    .union(CapabilityFlags::CLIENT_MULTI_RESULTS)
+    .union(CapabilityFlags::CLIENT_PLUGIN_AUTH)
+    .union(CapabilityFlags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA);
+
+const MAX_ALLOWED_PACKET: u32 = 1 << 30;
+const UTF8MB4: u8 = 45;
+
+/// Values arrive in their column's character set, as in the binary log. A full log may stall the
+/// reader for a long time, which must not make the server drop it.
+const SESSION: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', \
+    sql_mode = 'ALLOW_INVALID_DATES', autocommit = 1, sql_big_selects = 1, lock_wait_timeout = 60, \
+    sql_select_limit = 18446744073709551615, net_write_timeout = 86400, wait_timeout = 86400";
+
+/// `database.ssl.mode`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum SslMode {
+    Disabled,
+    Preferred,
+    Required,
+    /// `verify_ca` or `verify_identity`.
+    Verified,
+}
+
+/// Where and as whom to connect.
+#[derive(Clone, Debug)]
+pub(crate) struct Login {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) user: String,
+    pub(crate) password: Password,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) answer_timeout: Duration,
+    pub(crate) ssl_mode: SslMode,
+    pub(crate) tls: ClientTls,
+}
+
+/// What an authentication method needs to know.
+#[derive(Clone, Copy)]
+struct Exchange<'a> {
+    password: &'a str,
+    nonce: &'a [u8],
+    is_encrypted: bool,
+}
+
+impl Context for Exchange<'_> {
+    fn pass(&self) -> &[u8] {
+        self.password.as_bytes()
+    }
+
+    fn is_ipc_transport(&self) -> bool {
+        false
+    }
+
+    fn is_tls_transport(&self) -> bool {
+        self.is_encrypted
+    }
+
+    fn scramble(&self) -> &[u8] {
+        self.nonce
+    }
+
+    fn server_key_pem(&self) -> Option<&[u8]> {
+        None
+    }
+}
+
+impl Login {
+    pub(crate) fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    /// Opens a connection.
+    pub(crate) async fn connect(&self) -> Result<Connection> {
+        let late = |_| {
+            let (address, millis) = (self.address(), self.connect_timeout.as_millis());
+            connection(format!("the login to {address} did not finish within {millis} ms"))
+        };
+        let mut opened =
+            tokio::time::timeout(self.connect_timeout, self.open()).await.map_err(late)??;
+        // An expired password is reported only now.
+        opened.query(SESSION).await.map_err(|error| self.rejected(error))?;
+        let identity = match opened.flavor {
+            Flavor::MySql => "SELECT @@server_uuid",
+            Flavor::MariaDb => "SELECT CONCAT('server-', @@GLOBAL.server_id)",
+        };
+        opened.server = opened.row(identity).await?.text(0).to_owned();
+        Ok(opened)
+    }
+
+    /// Opens a further connection, which must reach the same server as the first.
+    pub(crate) async fn connect_to(&self, server: &str) -> Result<Connection> {
+        let opened = self.connect().await?;
+        if opened.server != server {
+            let (address, other) = (self.address(), &opened.server);
+            return Err(connection(format!(
+                "{address} led to server {server} and then to {other}"
+            )));
+        }
+        Ok(opened)
+    }
+
+    async fn open(&self) -> Result<Connection> {
+        let address = self.address();
+        let socket = TcpStream::connect((self.host.as_str(), self.port)).await;
+        let socket =
+            socket.map_err(|error| connection(format!("cannot connect to {address}: {error}")))?;
+        // Both only speed things up.
+        let _ = socket.set_nodelay(true);
+        let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));
+        let _ = SockRef::from(&socket)
+            .set_tcp_keepalive(&probes.with_interval(Duration::from_secs(10)));
+        let mut opened = Connection {
+            stream: Box::new(socket),
+            buffer: BytesMut::new(),
+            sequence: 0,
+            timeout: self.answer_timeout,
+            flavor: Flavor::MySql,
+            server: String::new(),
+        };
+        let greeting = opened.message().await.map_err(|error| self.rejected(error))?;
+        let greeting = ParseBuf(&greeting).parse::<HandshakePacket<'_>>(()).ok();
+        let greeting = greeting.filter(|it| it.protocol_version() == 10);
+        let greeting =
+            greeting.ok_or_else(|| connection(format!("{address} is not a MySQL server")))?;
+        if greeting.server_version_str().contains("MariaDB") {
+            opened.flavor = Flavor::MariaDb;
+        }
+        let mut capabilities =
+            CAPABILITIES & (greeting.capabilities() | CapabilityFlags::CLIENT_LONG_PASSWORD);
+        let has_tls = greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL);
+        if has_tls && self.ssl_mode > SslMode::Disabled {
+            capabilities |= CapabilityFlags::CLIENT_SSL;
+            self.encrypt(&mut opened, capabilities).await?;
+        } else if self.ssl_mode > SslMode::Preferred {
+            let remedy = "enable TLS on the server, or set database.ssl.mode=preferred";
+            return Err(tls_error(format!("{address} does not offer TLS"), remedy));
+        }
+        let outcome = self.authenticate(&mut opened, &greeting, capabilities).await;
+        outcome.map(|()| opened).map_err(|error| self.rejected(error))
+    }
+
+    async fn encrypt(&self, opened: &mut Connection, capabilities: CapabilityFlags) -> Result<()> {
+        let files = "set database.ssl.truststore to a PEM file with the server's CA, and \
+                     database.ssl.keystore to one with the client's certificate and key";
+        let config = match self.ssl_mode {
+            SslMode::Verified => self.tls.config(),
+            _ => self.tls.unverified_config(),
+        };
+        let connector =
+            TlsConnector::from(Arc::new(config.map_err(|what| tls_error(what, files))?));
+        let name = ServerName::try_from(self.host.clone()).map_err(|_| {
+            tls_error(format!("{} is not a valid name for TLS", self.host), "fix database.hostname")
+        })?;
+        opened
+            .send(&serialized(&SslRequest::new(capabilities, MAX_ALLOWED_PACKET, UTF8MB4)))
+            .await?;
+        // Bytes that arrived before the handshake would be taken for encrypted ones.
+        opened.buffer.clear();
+        let plain = std::mem::replace(&mut opened.stream, Box::new(tokio::io::empty()));
+        let encrypted = connector.connect(name, plain).await.map_err(|error| {
+            let what = format!("the TLS handshake with {} failed: {error}", self.address());
+            let remedy = format!(
+                "{files}. The certificate that a server generates for itself names no host, so it \
+                 needs database.ssl.mode=verify_ca"
+            );
+            match tls::cause(&error) {
+                Some(_) => tls_error(what, &remedy),
+                None => connection(what),
+            }
+        })?;
+        opened.stream = Box::new(encrypted);
+        Ok(())
+    }
+
+    async fn authenticate(
+        &self,
+        opened: &mut Connection,
+        greeting: &HandshakePacket<'_>,
+        capabilities: CapabilityFlags,
+    ) -> Result<(), ClientError> {
+        let (password, is_encrypted) =
+            (self.password.reveal(), capabilities.contains(CapabilityFlags::CLIENT_SSL));
+        // The server asks for another method if the account has one.
+        let mut plugin = match greeting.auth_plugin() {
+            Some(AuthPlugin::CachingSha2Password) => AuthPlugin::CachingSha2Password,
+            _ => AuthPlugin::MysqlNativePassword,
+        };
+        let mut nonce = greeting.nonce();
+        let (mut challenge, mut method) = (nonce.clone(), plugin.init().ok());
+        for round in 0..8 {
+            let exchange = Exchange { password, nonce: &nonce, is_encrypted };
+            let response = method.as_mut().and_then(|it| it.run(exchange, &challenge).ok());
+            let response = response.ok_or_else(|| self.unsupported(&plugin))?;
+            if round == 0 {
+                let (user, plugin) = (Some(self.user.as_bytes()), Some(plugin.borrow()));
+                let login = HandshakeResponse::new(
+                    response.data(),
+                    (8, 0, 0),
+                    user,
+                    None::<&[u8]>,
+                    plugin,
+                    capabilities,
+                    None,
+                    MAX_ALLOWED_PACKET,
+                );
+                opened.send(&serialized(&login)).await?;
+            } else if let Some(data) = response.data() {
+                opened.send(data).await?;
+            }
+            match &opened.message().await?[..] {
+                [0, ..] => return Ok(()),
+                [0xFE, switch @ ..] => {
+                    let mut reader = Reader(switch);
+                    plugin = AuthPlugin::from_bytes(reader.terminated()?).into_owned();
+                    nonce = reader.0.iter().copied().take(20).collect();
+                    let is_safe = match plugin {
+                        AuthPlugin::MysqlClearPassword => is_encrypted,
+                        _ => plugin != AuthPlugin::MysqlOldPassword && !nonce.is_empty(),
+                    };
+                    (challenge, method) = (nonce.clone(), plugin.init().ok().filter(|_| is_safe));
+                }
+                [1, more @ ..] | more => challenge = more.to_vec(),
+            }
+        }
+        Err(self.unsupported(&plugin))
+    }
+
+    fn unsupported(&self, plugin: &AuthPlugin<'_>) -> ClientError {
+        ClientError::Broken(self.login_error(
+            &format!("authentication with {} is not possible", lossy(plugin.as_bytes())),
+            "use an account with caching_sha2_password, mysql_native_password or sha256_password. \
+             mysql_clear_password, and a password of more than 200 bytes, need TLS",
+        ))
+    }
+
+    /// A rejected login is not retried, because that could lock the account (rule R8).
+    fn rejected(&self, error: ClientError) -> ConnectorError {
+        let error = ConnectorError::from(error);
+        match error.code {
+            code::PRIVILEGE | code::STATEMENT => self.login_error(
+                &error.what,
+                "check database.user, database.password, database.ssl.mode and the account's host",
+            ),
+            _ => error,
+        }
+    }
+
+    fn login_error(&self, why: &str, remedy: &str) -> ConnectorError {
+        ConnectorError::stop(
+            code::LOGIN,
+            ErrorKind::Source,
+            format!("user {} cannot log in to {}: {why}", self.user, self.address()),
+            format!("{remedy}; highwater connector restart {CONNECTOR_NAME}"),
+        )
+    }
+}
+
+fn serialized(packet: &impl MySerialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    packet.serialize(&mut bytes);
+    bytes
+}
+
+fn tls_error(what: String, remedy: &str) -> ConnectorError {
+    ConnectorError::stop(code::TLS, ErrorKind::Source, what, remedy)
+        .keeping("the stored position and everything already in the log; no password was sent")
+}

@@ -1,0 +1,233 @@
+//! Checks the server, finds the start position, and lists the tables.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use highwater_cdc::settings::{signals_topic, state_topic};
+use highwater_cdc::task::Signals;
+use highwater_connector::{
+    self as connector, CONNECTOR_NAME, ConnectorError, ErrorKind, Position as _, Severity,
+    TaskStore,
+};
+use tokio::time::Instant;
+
+use super::status::Heartbeat;
+use super::{Engine, Outlet, Status};
+use crate::catalog::{self, Dump, Lookahead, Source, load_charsets, server_log};
+use crate::delivery::Output;
+use crate::delivery::state::{Known, State, StoredRecords};
+use crate::error::{Result, code, while_stopped};
+use crate::name::TableName;
+use crate::position::resume::ServerLog;
+use crate::position::{Offset, Start};
+use crate::preflight;
+use crate::settings::{Settings, SnapshotMode};
+
+impl Engine {
+    /// Opens the source. Returns `None` if the only snapshot is already complete.
+    pub(crate) async fn start(
+        settings: &Arc<Settings>,
+        connector::Start { offset, mut generation, tables }: connector::Start,
+        store: Arc<dyn TaskStore>,
+        outlet: Outlet,
+    ) -> Result<Option<Self>> {
+        let stored = preflight::stored_offset(settings, offset.as_ref())?;
+        let mut state = load_state(settings, store.as_ref(), stored.as_ref()).await?;
+        let is_listed = stored.as_ref().is_some_and(|it| it.state.is_some());
+        if settings.snapshot == SnapshotMode::InitialOnly && is_listed && state.waiting().len() == 0
+        {
+            outlet.status.send_replace(Status::complete());
+            return Ok(None);
+        }
+        let mut session = settings.login.connect().await?;
+        let report = preflight::inspect(settings, &mut session, stored.is_none()).await?;
+        report.check()?;
+        let (server, flavor, folds_case) =
+            (session.server.clone(), session.flavor, report.variables.folds_case());
+        let source = Source { settings: Arc::clone(settings), server, flavor, folds_case };
+        let log = server_log(&mut session).await?;
+        let (mut offset, start, dump) = open(&source, &log, stored.as_ref()).await?;
+        if stored.is_none() {
+            store.store(&offset.offset()).await?;
+        } else if stored
+            .as_ref()
+            .is_some_and(|it| it.server != offset.server || it.is_first != offset.is_first)
+        {
+            // Positions of another log do not continue the old ones (rule P5).
+            offset.partial = None;
+            generation = store.start_generation(&offset.offset()).await?;
+            state = load_state(settings, store.as_ref(), Some(&offset)).await?;
+        }
+        let mut lookahead = Lookahead::default();
+        load_charsets(&mut session, &mut lookahead.charsets, Vec::new()).await?;
+        drop(session);
+        let mut output = Output::new(settings, generation, tables);
+        output.is_tolerant = store.tolerates_errors();
+        let mut engine = Self {
+            settings: Arc::clone(settings),
+            at: dump.assembler.at.clone(),
+            skips_until: matches!(start, Start::After(_)).then(|| log.end()),
+            seen: offset.gtids.clone().unwrap_or_default(),
+            heartbeat: Heartbeat::start(settings),
+            source,
+            store,
+            outlet,
+            dump,
+            lookahead,
+            state,
+            output,
+            offset,
+            session: None,
+            is_advanced: false,
+            maps: HashMap::new(),
+            prepared: Default::default(),
+            reading: None,
+            window: None,
+            signals: Vec::new(),
+            next_tick: Instant::now(),
+            is_busy: false,
+            warnings: BTreeSet::new(),
+        };
+        for finding in report.findings.iter().filter(|it| it.severity > Severity::Note) {
+            engine.warn(format!("{}: {}", finding.code, finding.what));
+        }
+        engine.recover().await?;
+        engine.list_tables(&start, report.variables.get("binlog_row_metadata") == "FULL").await?;
+        engine.follow_signals().await?;
+        engine.report();
+        Ok(Some(engine))
+    }
+
+    /// Brings the stored tables in line with the settings, and queues the snapshots of a start.
+    async fn list_tables(&mut self, start: &Start, has_names: bool) -> Result<()> {
+        let (settings, is_resumed) = (Arc::clone(&self.settings), self.offset.state.is_some());
+        if self.state.header().fingerprint != settings.fingerprint || self.offset.is_moved {
+            self.state.header_mut().fingerprint.clone_from(&settings.fingerprint);
+            let stored: Vec<TableName> =
+                self.state.tables().keys().chain(self.state.snapshots().keys()).cloned().collect();
+            for name in stored.iter().filter(|name| !settings.filter.matches(name)) {
+                self.state.set_table(name, None);
+                self.state.change_snapshots(name, |it| *it = Default::default());
+            }
+            let folds_case = self.source.folds_case;
+            let visible = catalog::tables(self.session().await?, folds_case)
+                .await?
+                .into_iter()
+                .map(|it| it.0);
+            let names: BTreeSet<TableName> =
+                visible.chain(stored).filter(|name| settings.filter.matches(name)).collect();
+            for name in names {
+                let is_new = !self.state.tables().contains_key(&name);
+                if is_new || self.offset.is_moved {
+                    let known =
+                        self.resolve(&name, start, has_names).await?.unwrap_or(Known::Unknown);
+                    // After an import, consumers have the rows already.
+                    if is_new && known != Known::Sequence && (self.offset.is_first || is_resumed) {
+                        self.queue_first(&name);
+                    }
+                    self.state.set_table(&name, Some(known));
+                }
+            }
+            if self.offset.is_first && self.state.waiting().len() > 0 {
+                self.notify(None, "STARTED", Vec::new(), &self.position());
+            }
+        }
+        if settings.snapshot == SnapshotMode::Always && self.state.waiting().len() == 0 {
+            let tables = self.state.tables().iter().filter(|it| *it.1 != Known::Sequence);
+            for name in tables.map(|it| it.0.clone()).collect::<Vec<_>>() {
+                self.queue_again(&name, "snapshot.mode is always");
+            }
+        }
+        Ok(())
+    }
+
+    /// Signals that are older than the first start, or than the setting that names their topic, do not count.
+    async fn follow_signals(&mut self) -> Result<()> {
+        for topic in self
+            .settings
+            .options
+            .signal_topic
+            .clone()
+            .into_iter()
+            .chain([signals_topic(&self.settings.prefix)])
+        {
+            let mut next = 0;
+            match self.state.header().signals.get(&topic) {
+                Some(stored) => next = *stored,
+                None => {
+                    if self.store.topic_id(&topic).await?.is_some() {
+                        self.store
+                            .read_back(&topic, 0, &mut |record| next = record.offset + 1)
+                            .await?;
+                    }
+                    self.state.header_mut().signals.insert(topic.clone(), next);
+                }
+            }
+            self.signals
+                .push((topic.clone(), Signals::follow(topic, Arc::clone(&self.store), next)));
+        }
+        Ok(())
+    }
+}
+
+/// Opens the binary log at the stored offset, or at its end for a first start.
+async fn open(
+    source: &Source,
+    log: &ServerLog,
+    stored: Option<&Offset>,
+) -> Result<(Offset, Start, Dump)> {
+    let at = async |offset: &Offset| {
+        let start = log.start(offset)?;
+        let dump = source.follow(&start).await?;
+        let location = offset.location.clone().filter(|_| matches!(start, Start::File(..)));
+        Ok::<_, ConnectorError>((
+            Offset { server: Some(log.server.as_str().into()), location, ..offset.clone() },
+            start,
+            dump,
+        ))
+    };
+    let may_start_over =
+        matches!(source.settings.snapshot, SnapshotMode::WhenNeeded | SnapshotMode::Always);
+    if let Some(stored) = stored {
+        match at(stored).await {
+            // Nothing was delivered before the tables were listed.
+            Err(error)
+                if [code::PURGED, code::RESET].contains(&error.code)
+                    && (may_start_over || stored.is_first) =>
+            {
+                tracing::warn!(
+                    code = error.code,
+                    "{}; starting over with a new snapshot",
+                    error.what
+                );
+            }
+            opened => return opened,
+        }
+    }
+    at(&log.first_offset()).await
+}
+
+async fn load_state(
+    settings: &Settings,
+    store: &dyn TaskStore,
+    offset: Option<&Offset>,
+) -> Result<State> {
+    let (topic, mark, mut records) =
+        (state_topic(&settings.prefix), offset.and_then(|it| it.state), StoredRecords::default());
+    store.read_back(&topic, 0, &mut |record| records.add(&record)).await?;
+    let state = State::load(records, mark);
+    if mark.is_none_or(|mark| mark.entries == state.mark().entries) {
+        return Ok(state);
+    }
+    let commands = while_stopped(&format!(
+        "offsets set {CONNECTOR_NAME} --remove state --reason 'state lost'"
+    ));
+    Err(ConnectorError::stop(
+        code::STATE,
+        ErrorKind::Position,
+        format!("topic {topic} is missing table state that the stored offset depends on"),
+        format!(
+            "restore the topic; or forget unfinished snapshots and accept the tables as they are now: {commands}"
+        ),
+    ))
+}

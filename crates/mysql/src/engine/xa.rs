@@ -1,0 +1,112 @@
+//! Holds prepared XA transactions until their outcome is logged.
+//!
+//! Nothing is stored for them. After a restart or a failover, or if a transaction was prepared before
+//! the first start, its rows are looked up in the server's files when it commits.
+
+use std::collections::HashMap;
+
+use highwater_connector::{ConnectorError, ErrorKind};
+
+use super::Engine;
+use crate::binlog::transaction::{Body, Ending, Transaction};
+use crate::catalog::server_log;
+use crate::error::{Result, code};
+use crate::position::resume::skip_to;
+use crate::position::{Location, Start};
+
+/// The memory for the events of all prepared transactions. Others are read again at their commit.
+const MAX_BYTES: usize = 16 << 20;
+
+/// The prepared transactions by XID.
+#[derive(Default)]
+pub(super) struct Prepared {
+    bodies: HashMap<String, Body>,
+    bytes: usize,
+}
+
+impl Prepared {
+    fn insert(&mut self, xid: String, mut body: Body) {
+        self.remove(&xid);
+        if self.bytes + body.bytes > MAX_BYTES {
+            (body.events, body.bytes) = (None, 0);
+        }
+        self.bytes += body.bytes;
+        self.bodies.insert(xid, body);
+    }
+
+    fn remove(&mut self, xid: &str) -> Option<Body> {
+        self.bodies.remove(xid).inspect(|body| self.bytes -= body.bytes)
+    }
+}
+
+impl Engine {
+    /// Returns the events that take effect with a transaction, if there are any.
+    pub(super) async fn committed_body(
+        &mut self,
+        transaction: &mut Transaction,
+    ) -> Result<Option<Body>> {
+        let start = transaction.body.start.clone();
+        let body = std::mem::replace(&mut transaction.body, Body { start, ..Body::default() });
+        match std::mem::take(&mut transaction.ending) {
+            Ending::Commit => return Ok(Some(body)),
+            Ending::Prepare(xid) => self.prepared.insert(xid, body),
+            Ending::XaRollback(xid) => drop(self.prepared.remove(&xid)),
+            Ending::XaCommit(xid) => {
+                if !self.prepared.bodies.contains_key(&xid) {
+                    self.search(&xid, &transaction.end).await?;
+                }
+                return self
+                    .prepared
+                    .remove(&xid)
+                    .map(Some)
+                    .ok_or_else(|| unknown(&xid, &transaction.end));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the files from the newest to the oldest until one has the transaction, and notes where
+    /// the other unfinished ones are.
+    async fn search(&mut self, wanted: &str, commit: &Location) -> Result<()> {
+        let files = server_log(self.session().await?).await?.files;
+        for file in files.iter().rev().filter(|file| file.at(0) <= *commit) {
+            let mut dump = self.source.scan(&Start::File(file.at(Location::FIRST), None)).await?;
+            let mut unfinished = HashMap::new();
+            while let Some(found) = dump
+                .next_transaction()
+                .await?
+                .filter(|it| it.end < *commit && it.end.file == file.file)
+            {
+                match found.ending {
+                    Ending::Prepare(xid) => {
+                        drop(unfinished.insert(xid, Body { events: None, bytes: 0, ..found.body }))
+                    }
+                    Ending::XaCommit(xid) | Ending::XaRollback(xid) => {
+                        drop(unfinished.remove(&xid))
+                    }
+                    Ending::Commit => {}
+                }
+            }
+            let has_wanted = unfinished.contains_key(wanted);
+            for (xid, body) in unfinished {
+                self.prepared.bodies.entry(xid).or_insert(body);
+            }
+            if has_wanted {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn unknown(xid: &str, end: &Location) -> ConnectorError {
+    ConnectorError::stop(
+        code::XA,
+        ErrorKind::Data,
+        format!("XA transaction {xid} committed at {end}, but the file with its rows was purged"),
+        format!(
+            "skip the commit, and then request a snapshot of the tables that it changed: {}",
+            skip_to(end)
+        ),
+    )
+}

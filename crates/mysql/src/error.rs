@@ -1,0 +1,77 @@
+//! The error codes of this connector, and the errors that several parts share.
+
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+
+use crate::reader::Malformed;
+
+/// Stable codes. `highwater explain CODE` describes each.
+#[expect(missing_docs, reason = "each code has a page in the manual")]
+pub mod code {
+    pub const CONFIG: &str = "MYSQL_CONFIG";
+    pub const CONNECTION: &str = "MYSQL_CONNECTION";
+    pub const LOGIN: &str = "MYSQL_LOGIN_REFUSED";
+    pub const TLS: &str = "MYSQL_TLS";
+    pub const STATEMENT: &str = "MYSQL_STATEMENT_FAILED";
+    pub const SETTING: &str = "MYSQL_SERVER_SETTING";
+    pub const PRIVILEGE: &str = "MYSQL_PRIVILEGE";
+    pub const TABLE: &str = "MYSQL_TABLE_MISSING";
+    pub const CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
+    pub const OFFSET: &str = "MYSQL_OFFSET_UNREADABLE";
+    pub const PURGED: &str = "MYSQL_LOG_PURGED";
+    pub const RESET: &str = "MYSQL_LOG_RESET";
+    pub const OTHER_SERVER: &str = "MYSQL_OTHER_SERVER";
+    pub const AHEAD: &str = "MYSQL_POSITION_AHEAD";
+    pub const SERVER_ID: &str = "MYSQL_SERVER_ID_CLASH";
+    pub const UNREADABLE: &str = "MYSQL_LOG_UNREADABLE";
+    pub const STATEMENT_LOGGED: &str = "MYSQL_STATEMENT_LOGGED";
+    pub const LAYOUT: &str = "MYSQL_LAYOUT_UNKNOWN";
+    pub const TABLE_CHANGED: &str = "MYSQL_TABLE_CHANGED";
+    pub const XA: &str = "MYSQL_XA_UNKNOWN";
+    pub const VALUE: &str = "MYSQL_VALUE_UNREADABLE";
+    pub const STATE: &str = "MYSQL_TABLE_STATE_LOST";
+    pub const TOO_LARGE: &str = "RECORD_TOO_LARGE";
+}
+
+pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
+
+/// Returns the commands that run `step` while the connector is stopped.
+pub(crate) fn while_stopped(step: &str) -> String {
+    format!(
+        "highwater connector stop {CONNECTOR_NAME}; highwater {step}; highwater connector resume \
+         {CONNECTOR_NAME}"
+    )
+}
+
+pub(crate) fn start_over() -> String {
+    let commands = while_stopped(&format!("offsets delete {CONNECTOR_NAME}"));
+    format!("start over with a new snapshot: {commands}")
+}
+
+pub(crate) fn patch(setting: &str) -> String {
+    format!("highwater connector patch {CONNECTOR_NAME} {setting}")
+}
+
+pub(crate) fn wrong_config(what: impl Into<String>) -> ConnectorError {
+    let remedy = "fix the configuration and restart the connector";
+    ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy)
+}
+
+pub(crate) fn connection(what: impl Into<String>) -> ConnectorError {
+    ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
+}
+
+/// Returns the error for a part of the binary log that cannot be decoded.
+pub(crate) fn unreadable(
+    place: impl std::fmt::Display,
+    Malformed(why): Malformed,
+) -> ConnectorError {
+    ConnectorError::stop(
+        code::UNREADABLE,
+        ErrorKind::Data,
+        format!("the binary log event at {place} cannot be decoded: {why}"),
+        format!(
+            "read it again: highwater connector restart {CONNECTOR_NAME}; if the error remains, {}",
+            start_over()
+        ),
+    )
+}

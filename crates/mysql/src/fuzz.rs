@@ -1,0 +1,118 @@
+//! Fuzz entries (rule T5). Each takes any bytes; a panic, or much memory for little input, is a fault.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_connector::{Position as _, SourceOffset};
+
+use crate::binlog::charset::Charsets;
+use crate::binlog::event::{Event, EventReader, kind};
+use crate::binlog::json;
+use crate::binlog::rows::{Action, Rows};
+use crate::binlog::statement::Query;
+use crate::binlog::table_map::MapHead;
+use crate::binlog::transaction::{Assembler, Step};
+use crate::client::Flavor;
+use crate::position::{Gtids, Offset};
+use crate::reader::{Parsed, Reader, little_endian, lossy};
+use crate::schema::{Definition, Kind, Layout};
+
+/// A parser's name, and the function that gives it any bytes.
+pub type FuzzEntry = (&'static str, fn(&[u8]));
+
+/// Names and functions.
+pub const ENTRIES: &[FuzzEntry] = &[
+    ("mysql-binlog", binlog),
+    ("mysql-json", document),
+    ("mysql-statement", statement),
+    ("mysql-offset", offset),
+];
+
+/// Takes the events of a binary log file. Their checksums are recomputed, so that damage gets past them.
+fn binlog(mut bytes: &[u8]) {
+    let flavor =
+        if bytes.windows(7).any(|it| it == b"MariaDB") { Flavor::MariaDb } else { Flavor::MySql };
+    let (mut reader, mut assembler) =
+        (EventReader::new(1 << 16), Assembler::new(Arc::new(|_| true)));
+    let names = (0..4_096).map(|id| {
+        (
+            id,
+            ["utf8mb4", "utf16", "binary", "gb18030"]
+                [(id == 54) as usize + 2 * (id == 63) as usize]
+                .to_owned(),
+        )
+    });
+    let (charsets, mut layout) =
+        (Charsets { names: names.collect(), tables: HashMap::new() }, None);
+    while let Some(size) = bytes.get(9..13).map(|it| little_endian(it).max(23) as usize)
+        && let Some(event) = bytes.split_off(..size)
+    {
+        let checked = &event[..size - 4];
+        if reader
+            .push(Bytes::from([checked, &crc32fast::hash(checked).to_le_bytes()].concat()), true)
+            .is_err()
+        {
+            return;
+        }
+        while let Some(event) = reader.next().transpose() {
+            let Ok(event) = event else { return };
+            if let Ok(Step::Ended(transaction)) = assembler.push(event) {
+                for (_, event) in transaction.body.events.iter().flatten() {
+                    let _ = decode(event, &mut layout, (flavor, &charsets));
+                }
+            }
+        }
+    }
+}
+
+fn decode(
+    event: &Event,
+    layout: &mut Option<Layout>,
+    (flavor, charsets): (Flavor, &Charsets),
+) -> Parsed<()> {
+    if let Some(query) = Query::read(event)? {
+        query.effects(&lossy(&query.text), false);
+    } else if event.kind == kind::TABLE_MAP {
+        let map = MapHead::read(&event.body)?.columns(flavor)?;
+        let storage = map.columns.iter().map(|it| it.storage).collect();
+        *layout =
+            Definition::of_map(&map, None, charsets).map(|it| Layout::new(it, storage, charsets));
+    } else if let (Some(action), Some(layout)) = (Action::of(event.kind), layout) {
+        let rows = Rows::read(event, action)?;
+        let (mut reader, mut images) = (rows.images(), [Vec::new(), Vec::new()]);
+        while !reader.is_empty() {
+            rows.next(&layout.storage, &mut reader, &mut images)?;
+            images
+                .iter()
+                .flat_map(|it| it.iter().enumerate())
+                .for_each(|(at, field)| drop(layout.owned(at, field)));
+        }
+    }
+    Ok(())
+}
+
+/// Takes a document after its length, and then the edits of a partial update.
+fn document(bytes: &[u8]) {
+    let mut reader = Reader(bytes);
+    if let Ok(document) = reader.packed_bytes() {
+        let mut text = String::new();
+        assert_eq!(json::write(document, &mut text).map(|()| text), json::edited(document, &[]));
+        let _ = json::edited(document, reader.0);
+    }
+}
+
+fn statement(bytes: &[u8]) {
+    Query::default().effects(&lossy(bytes), true);
+    Kind::parse(&lossy(bytes), None);
+}
+
+fn offset(bytes: &[u8]) {
+    let _ = Gtids::decode(bytes);
+    if let Ok(Ok(offset)) =
+        serde_json::from_slice::<SourceOffset>(bytes).map(|it| Offset::read(&it))
+    {
+        offset.explain();
+        assert_eq!(Offset::read(&offset.offset()).map(|it| it.offset()), Ok(offset.offset()));
+    }
+}

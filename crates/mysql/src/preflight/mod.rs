@@ -1,0 +1,164 @@
+//! Checks the server, the grants and the tables before a start and for the doctor, and checks an
+//! operator's change to the offset. Changes nothing in the database. Uses `catalog` and `delivery`.
+
+mod offset_edit;
+mod server_settings;
+mod tables;
+
+use std::sync::Arc;
+
+use highwater_connector::{
+    CONNECTOR_NAME, ConnectorError, ErrorKind, Finding, Severity, SourceOffset,
+};
+
+use crate::catalog::{Source, Variables, log_status, server_log};
+use crate::client::Connection;
+use crate::error::{Result, code, start_over, wrong_config};
+use crate::name::{TableName, literal};
+use crate::position::{Offset, is_debeziums};
+use crate::settings::Settings;
+pub(crate) use offset_edit::check_offset_change;
+
+/// The result of the checks.
+pub(crate) struct Report {
+    pub(crate) variables: Variables,
+    errors: Vec<ConnectorError>,
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl Report {
+    /// Returns one error that names every reason against a start.
+    pub(crate) fn check(&self) -> Result<()> {
+        let Some(first) = self.errors.first() else { return Ok(()) };
+        let joined = |part: fn(&ConnectorError) -> &str| {
+            self.errors.iter().map(part).collect::<Vec<_>>().join("; ")
+        };
+        let sql: Vec<&str> = self.errors.iter().filter_map(|it| it.sql.as_deref()).collect();
+        Err(ConnectorError {
+            what: joined(|it| &it.what),
+            remedy: format!(
+                "{}; highwater connector restart {CONNECTOR_NAME}",
+                joined(|it| &it.remedy)
+            ),
+            sql: (!sql.is_empty()).then(|| sql.join("\n").into()),
+            ..first.clone()
+        })
+    }
+}
+
+/// Checks the server and the grants. With `is_first`, every table is checked, and a selection that
+/// captures nothing is an error.
+pub(crate) async fn inspect(
+    settings: &Arc<Settings>,
+    session: &mut Connection,
+    is_first: bool,
+) -> Result<Report> {
+    let variables = Variables::read(session).await?;
+    let mut report = Report { variables, errors: Vec::new(), findings: Vec::new() };
+    let status = match log_status(session).await {
+        Err(error) if error.is_denied() => None,
+        status => Some(status?),
+    };
+    let mut missing = Vec::from_iter(status.is_none().then_some("REPLICATION CLIENT"));
+    let source = source(settings, session, &report.variables);
+    // A dump is the only test that covers roles and both kinds of server.
+    let nowhere = crate::position::Start::File(crate::position::Location::new("none.0", 4), None);
+    if source.scan(&nowhere).await.is_err_and(|error| error.code == code::PRIVILEGE) {
+        missing.push("REPLICATION SLAVE");
+    }
+    if !missing.is_empty() {
+        let privileges = missing.join(", ");
+        let what = format!("user {} lacks {privileges}", settings.login.user);
+        report.errors.push(denied(session, what, [format!("{privileges} ON *.*")]).await?);
+    }
+    let facts = server_settings::Facts::read(session, &report.variables).await?;
+    server_settings::check(&facts, settings.server_id, &mut report);
+    tables::check(&source, session, (is_first, status.unwrap_or_default()), &mut report).await?;
+    Ok(report)
+}
+
+fn source(settings: &Arc<Settings>, session: &Connection, variables: &Variables) -> Source {
+    Source {
+        settings: Arc::clone(settings),
+        server: session.server.clone(),
+        flavor: session.flavor,
+        folds_case: variables.folds_case(),
+    }
+}
+
+/// Returns the error for missing privileges, with a `GRANT` for each of `grants`.
+async fn denied(
+    session: &mut Connection,
+    what: String,
+    grants: impl IntoIterator<Item = String> + Send,
+) -> Result<ConnectorError> {
+    let current = session.row("SELECT CURRENT_USER()").await?;
+    let (user, host) = current.text(0).rsplit_once('@').unwrap_or((current.text(0), "%"));
+    let statements: Vec<String> = grants
+        .into_iter()
+        .map(|it| format!("GRANT {it} TO {}@{}", literal(user), literal(host)))
+        .collect();
+    let remedy = format!("as an administrator: {}", statements.join("; "));
+    Ok(ConnectorError::stop(code::PRIVILEGE, ErrorKind::Source, what, remedy).fixed_by(statements))
+}
+
+/// Returns the error for tables that the user may not read.
+pub(crate) async fn cannot_select(
+    session: &mut Connection,
+    tables: &[TableName],
+) -> Result<ConnectorError> {
+    let names = tables.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let grants: Vec<String> = tables.iter().map(|it| format!("SELECT ON {}", it.sql())).collect();
+    denied(session, format!("the user may not read all columns of {names}"), grants).await
+}
+
+/// Reads the stored offset. Returns `None` if there is none.
+pub(crate) fn stored_offset(
+    settings: &Settings,
+    offset: Option<&SourceOffset>,
+) -> Result<Option<Offset>> {
+    let Some(offset) = offset.filter(|it| !it.0.is_empty()) else { return Ok(None) };
+    // Other keys would put a row's later changes into another partition (rule R6).
+    if is_debeziums(offset) && settings.modes.is_none() {
+        let what = "the offset was written by Debezium, but the configuration does not specify the formats that Debezium used";
+        return Err(ConnectorError {
+            remedy: "set debezium.defaults=true".to_owned(),
+            ..wrong_config(what)
+        });
+    }
+    Offset::read(offset).map(Some).map_err(|why| {
+        ConnectorError::stop(
+            code::OFFSET,
+            ErrorKind::Position,
+            format!("the offset cannot be read: {why}"),
+            start_over(),
+        )
+    })
+}
+
+/// Returns the doctor's findings.
+pub(crate) async fn examine(
+    settings: &Arc<Settings>,
+    offset: Option<&SourceOffset>,
+) -> Result<Vec<Finding>> {
+    let stored = stored_offset(settings, offset)?;
+    let mut session = settings.login.connect().await?;
+    let mut report = inspect(settings, &mut session, stored.is_none()).await?;
+    if let Some(stored) = stored.filter(|_| report.errors.is_empty()) {
+        let (log, source) =
+            (server_log(&mut session).await?, source(settings, &session, &report.variables));
+        let opened = async { source.scan(&log.start(&stored)?).await };
+        report.errors.extend(opened.await.err());
+    }
+    report.findings.sort_by_key(|it| std::cmp::Reverse(it.severity));
+    Ok(report.errors.iter().map(Finding::from_error).chain(report.findings).collect())
+}
+
+fn warning(
+    code: &'static str,
+    what: impl Into<String>,
+    reason: &str,
+    remedy: impl Into<String>,
+) -> Finding {
+    Finding::new(Severity::Warning, code, what, reason, remedy)
+}

@@ -1,0 +1,117 @@
+//! Decides whether an operator may move the stored offset (rule P8).
+
+use std::sync::Arc;
+
+use highwater_connector::{
+    ConnectorError, ErrorKind, OffsetChange, OffsetVerdict, Position as _, Retry, SourceOffset,
+};
+
+use super::{source, stored_offset};
+use crate::catalog::{Variables, server_log};
+use crate::client::Flavor;
+use crate::error::{Result, code};
+use crate::name::literal;
+use crate::position::{FIELDS, Offset, Start, is_debeziums};
+use crate::settings::Settings;
+
+const HOW: &str = "specify file=NAME pos=OFFSET at the end of a transaction, or gtids=SET";
+
+pub(crate) async fn check_offset_change(
+    settings: &Arc<Settings>,
+    change: &OffsetChange,
+) -> Result<OffsetVerdict> {
+    let Some(wanted) = &change.wanted else { return Ok(OffsetVerdict::Accepted(None)) };
+    match checked(settings, change, wanted).await {
+        Ok(offset) => Ok(OffsetVerdict::Accepted(Some(offset.offset()))),
+        Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
+        Err(ConnectorError { what, kind: ErrorKind::Position | ErrorKind::Data, code, .. })
+            if code != code::CONFIG =>
+        {
+            Ok(OffsetVerdict::Refused { what, remedy: HOW.to_owned() })
+        }
+        Err(ConnectorError { what, remedy, .. }) => Ok(OffsetVerdict::Refused { what, remedy }),
+    }
+}
+
+fn refusal(what: impl Into<String>, remedy: &str) -> ConnectorError {
+    ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy)
+}
+
+async fn checked(
+    settings: &Arc<Settings>,
+    change: &OffsetChange,
+    given: &SourceOffset,
+) -> Result<Offset> {
+    if let Some(stray) =
+        given.stray_field(&FIELDS, change.current.as_ref()).filter(|_| !is_debeziums(given))
+    {
+        return Err(refusal(stray, HOW));
+    }
+    let wanted =
+        stored_offset(settings, Some(given))?.ok_or_else(|| refusal("the offset is empty", HOW))?;
+    // An offset that cannot be read is no reason against a better one.
+    let current = change.current.as_ref().and_then(|it| Offset::read(it).ok());
+    let mut session = settings.login.connect().await?;
+    let (variables, log) = (Variables::read(&mut session).await?, server_log(&mut session).await?);
+    let mut offset = settled(wanted, current.as_ref(), &log.server)?;
+    let start = log.start(&offset)?;
+    // This fails inside an event or a transaction.
+    source(settings, &session, &variables).scan(&start).await?.next_transaction().await?;
+    if let (Start::File(location, _), Flavor::MariaDb, None) =
+        (&start, session.flavor, &offset.gtids)
+    {
+        let sql =
+            format!("SELECT BINLOG_GTID_POS({}, {})", literal(&location.file), location.offset);
+        offset.gtids = session.row(&sql).await?.0.pop().flatten().and_then(|it| it.parse().ok());
+    }
+    if let Some(current) =
+        current.filter(|it| !change.allow_skip && offset.is_moved && !is_at_or_before(&offset, it))
+    {
+        let what =
+            format!("moving from {} to {} may skip changes", current.place(), offset.place());
+        return Err(refusal(what, "add --allow-skip to accept that they are never delivered"));
+    }
+    Ok(offset)
+}
+
+/// Keeps the half of the position that the operator changed, since the other half is then wrong.
+fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Offset> {
+    let Some(current) = current else { return Ok(Offset { state: None, partial: None, ..wanted }) };
+    if wanted.state.is_some_and(|it| Some(it) != current.state)
+        || wanted.partial.is_some() && wanted.partial != current.partial
+    {
+        return Err(refusal("state, transaction and event_index can be removed but not set", HOW));
+    }
+    let is_new_location = wanted.location.as_ref().map(ToString::to_string)
+        != current.location.as_ref().map(ToString::to_string);
+    let (location, gtids) = match (
+        is_new_location && wanted.location.is_some(),
+        wanted.gtids != current.gtids && wanted.gtids.is_some(),
+    ) {
+        // The change starts a new generation, which delivers an open transaction whole (rule P4).
+        (false, false) => return Ok(Offset { partial: None, ..wanted }),
+        (true, false) => (wanted.location, None),
+        (false, true) => (None, wanted.gtids),
+        (true, true) => (wanted.location, wanted.gtids),
+    };
+    let server = Some(server.into());
+    Ok(Offset {
+        server,
+        location,
+        gtids,
+        state: current.state,
+        is_first: current.is_first,
+        is_moved: true,
+        ..Offset::default()
+    })
+}
+
+fn is_at_or_before(offset: &Offset, current: &Offset) -> bool {
+    match (
+        offset.location.as_ref().zip(current.location.as_ref()),
+        offset.gtids.as_ref().zip(current.gtids.as_ref()),
+    ) {
+        (Some((new, old)), _) if offset.server == current.server => new <= old,
+        (_, gtids) => gtids.is_some_and(|(new, old)| new.is_within(old)),
+    }
+}

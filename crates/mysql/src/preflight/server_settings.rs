@@ -1,0 +1,265 @@
+//! Checks the server's variables. A fix is worded for the place where the server keeps them.
+
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+
+use super::{Report, warning};
+use crate::catalog::Variables;
+use crate::client::{Connection, Flavor};
+use crate::error::{Result, code, patch};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Hosting {
+    Own(Flavor),
+    Rds,
+    Aurora,
+}
+
+/// What the variables do not tell.
+#[derive(Clone, Debug)]
+pub(super) struct Facts {
+    hosting: Hosting,
+    is_replica: bool,
+    /// Amazon's `binlog retention hours`, if the user may read it. 0 stands for NULL.
+    retention_hours: Option<u64>,
+}
+
+impl Facts {
+    pub(super) async fn read(session: &mut Connection, variables: &Variables) -> Result<Self> {
+        let hosting = match variables.get("basedir").starts_with("/rdsdbbin") {
+            _ if !variables.get("aurora_version").is_empty() => Hosting::Aurora,
+            true => Hosting::Rds,
+            false => Hosting::Own(session.flavor),
+        };
+        let replication = match session.flavor {
+            Flavor::MySql => "SHOW REPLICA STATUS",
+            Flavor::MariaDb => "SHOW STATUS WHERE Variable_name = 'Slave_running' AND Value = 'ON'",
+        };
+        let is_replica = session.optional(replication).await?.is_some_and(|rows| !rows.is_empty());
+        let mut retention_hours = None;
+        if !matches!(hosting, Hosting::Own(_)) {
+            let rows =
+                session.optional("CALL mysql.rds_show_configuration").await?.unwrap_or_default();
+            retention_hours = rows
+                .iter()
+                .find(|row| row.text(0) == "binlog retention hours")
+                .map(|row| row.number(1));
+        }
+        Ok(Self { hosting, is_replica, retention_hours })
+    }
+
+    /// Returns how to set a variable, and the statement if one can.
+    fn fix(&self, name: &str, value: &str, is_dynamic: bool) -> (String, Option<String>) {
+        let (scope, lasting) = match self.hosting {
+            Hosting::Rds => {
+                return (format!("set {name} to {value} in the instance's parameter group"), None);
+            }
+            Hosting::Aurora => {
+                return (
+                    format!(
+                        "set {name} to {value} in the cluster's parameter group, and reboot the writer"
+                    ),
+                    None,
+                );
+            }
+            Hosting::Own(_) if !is_dynamic => {
+                return (
+                    format!(
+                        "add {name}={value} to the server's option file, and restart the server"
+                    ),
+                    None,
+                );
+            }
+            Hosting::Own(Flavor::MySql) => ("PERSIST", String::new()),
+            Hosting::Own(Flavor::MariaDb) => {
+                ("GLOBAL", format!("; add {name}={value} to the server's option file"))
+            }
+        };
+        let statement = format!("SET {scope} {name} = {value}");
+        (format!("as an administrator: {statement}{lasting}"), Some(statement))
+    }
+}
+
+pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) {
+    let Report { variables, errors, .. } = report;
+    let mut error = |what: String, (remedy, sql): (String, Option<String>)| {
+        let error = ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy);
+        errors.push(if sql.is_some() { error.fixed_by(sql) } else { error });
+    };
+    let mut release = variables.get("version").split('.').map(|it| it.parse().unwrap_or(0));
+    if !matches!(
+        (release.next(), release.next()),
+        (Some(8 | 9 | 11..), _) | (Some(10), Some(5_u32..))
+    ) {
+        let what = format!("the server's version is {}", variables.get("version"));
+        error(what, ("upgrade to MySQL 8.0 or MariaDB 10.5, or later".to_owned(), None));
+    }
+    if variables.get("log_bin") != "ON" {
+        let fix = match facts.hosting {
+            Hosting::Rds => ("turn on automated backups for the instance".to_owned(), None),
+            Hosting::Aurora => (
+                facts.fix("binlog_format", "ROW", false).0 + "; connect to the writer's endpoint",
+                None,
+            ),
+            Hosting::Own(_) => facts.fix("log_bin", "binlog", false),
+        };
+        error("the binary log is off (log_bin)".to_owned(), fix);
+    }
+    if variables.get("binlog_format") != "ROW" {
+        let (remedy, sql) = facts.fix("binlog_format", "ROW", true);
+        error(
+            format!("binlog_format is {}, not ROW", variables.get("binlog_format")),
+            (remedy + "; reconnect the applications", sql),
+        );
+    }
+    if facts.is_replica
+        && ![variables.get("log_slave_updates"), variables.get("log_replica_updates")]
+            .contains(&"ON")
+    {
+        let name = if variables.get("log_replica_updates").is_empty() {
+            "log_slave_updates"
+        } else {
+            "log_replica_updates"
+        };
+        error(
+            "the server is a replica that does not log what it replicates".to_owned(),
+            facts.fix(name, "ON", false),
+        );
+    }
+    if server_id.is_some_and(|id| id.to_string() == variables.get("server_id")) {
+        let what = format!(
+            "database.server.id is {}, which is the server's own id",
+            variables.get("server_id")
+        );
+        errors.push(ConnectorError::stop(
+            code::SERVER_ID,
+            ErrorKind::Configuration,
+            what,
+            patch("database.server.id=0"),
+        ));
+    }
+    advise(facts, report);
+}
+
+fn advise(facts: &Facts, Report { variables, findings, .. }: &mut Report) {
+    let mut advice = |severity, name: &str, wanted: &str, reason: &str| {
+        let (found, (remedy, sql)) = (variables.get(name), facts.fix(name, wanted, true));
+        if !found.is_empty() && found != wanted {
+            let finding = Finding::new(
+                severity,
+                code::SETTING,
+                format!("{name} is {found}, not {wanted}"),
+                reason,
+                remedy,
+            );
+            findings.push(Finding { sql: sql.map(|it| (it + ";").into()), ..finding });
+        }
+    };
+    let (warn, note) = (Severity::Warning, Severity::Note);
+    advice(
+        warn,
+        "binlog_row_metadata",
+        "FULL",
+        "rows that are logged between two quick changes of a table's columns cannot be decoded, and the table is then read again",
+    );
+    advice(
+        warn,
+        "binlog_row_image",
+        "FULL",
+        "changes lack the columns that a statement did not set, and a partial JSON update stops the task",
+    );
+    advice(
+        note,
+        "sync_binlog",
+        "1",
+        "if the server's machine fails, committed changes can be missing from the binary log",
+    );
+    let seconds = |name: &str, unit: f64| {
+        variables.get(name).parse::<f64>().ok().filter(|it| *it > 0.0).map(|it| it * unit)
+    };
+    let kept = seconds("binlog_expire_logs_seconds", 1.0).or(seconds("expire_logs_days", 86_400.0));
+    let purges = "if the connector stops for longer than the server keeps its binary logs, it needs a new snapshot";
+    if let Hosting::Own(_) = facts.hosting {
+        if kept.is_some_and(|seconds| seconds < 86_400.0) {
+            advice(warn, "binlog_expire_logs_seconds", "604800", purges);
+        }
+    } else if facts.retention_hours.is_none_or(|hours| hours < 24) {
+        let what = match facts.retention_hours {
+            Some(hours) => format!(
+                "binlog retention hours is {}",
+                if hours == 0 { "NULL".to_owned() } else { hours.to_string() }
+            ),
+            None => "binlog retention hours cannot be read by this user, and is NULL by default"
+                .to_owned(),
+        };
+        let statement = "CALL mysql.rds_set_configuration('binlog retention hours', 168)";
+        let finding =
+            warning(code::SETTING, what, purges, format!("as an administrator: {statement}"));
+        findings.push(Finding { sql: Some(format!("{statement};").into()), ..finding });
+    }
+    if !matches!(variables.get("gtid_mode"), "" | "ON") {
+        let (what, reason) = (
+            format!("gtid_mode is {}, not ON", variables.get("gtid_mode")),
+            "the connector cannot continue on a replica after a failover",
+        );
+        let remedy =
+            facts.fix("gtid_mode", "ON", false).0 + "; it needs enforce_gtid_consistency=ON";
+        findings.push(Finding::new(note, code::SETTING, what, reason, remedy));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn remedies(
+        hosting: Hosting,
+        retention_hours: Option<u64>,
+        changed: &[(&str, &str)],
+    ) -> String {
+        let good = [
+            ("version", "8.0.39"),
+            ("log_bin", "ON"),
+            ("binlog_format", "ROW"),
+            ("binlog_row_metadata", "FULL"),
+        ];
+        let pairs = good
+            .iter()
+            .chain(changed)
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let mut report = Report {
+            variables: Variables(pairs.collect()),
+            errors: Vec::new(),
+            findings: Vec::new(),
+        };
+        check(&Facts { hosting, is_replica: false, retention_hours }, None, &mut report);
+        report
+            .errors
+            .iter()
+            .map(|it| &*it.remedy)
+            .chain(report.findings.iter().map(|it| &*it.remedy))
+            .collect()
+    }
+
+    #[test]
+    fn amazons_servers_get_fixes_that_they_allow() {
+        assert_eq!(remedies(Hosting::Rds, Some(24), &[]), "");
+        assert!(remedies(Hosting::Rds, Some(0), &[]).contains("rds_set_configuration"));
+        assert!(
+            remedies(Hosting::Rds, Some(24), &[("log_bin", "OFF")]).contains("automated backups")
+        );
+        let aurora = remedies(Hosting::Aurora, Some(24), &[("binlog_format", "MIXED")]);
+        assert!(
+            aurora.contains("cluster's parameter group") && !aurora.contains("SET "),
+            "{aurora}"
+        );
+    }
+
+    #[test]
+    fn old_servers_are_rejected() {
+        let is_rejected = |version| {
+            remedies(Hosting::Own(Flavor::MySql), None, &[("version", version)]).contains("upgrade")
+        };
+        let versions = ["5.7.44-log", "10.4.1-MariaDB", "10.11.2-MariaDB", "9.6.0", "26.7.0"];
+        assert_eq!(versions.map(is_rejected), [true, true, false, false, false]);
+    }
+}

@@ -1,0 +1,212 @@
+//! Checks that the selected tables exist, can be read, and have all their changes logged.
+
+use std::collections::BTreeSet;
+
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+
+use super::{Report, cannot_select, denied, warning};
+use crate::catalog::{self, Found, Source};
+use crate::client::{Connection, Row};
+use crate::delivery::describe;
+use crate::error::{Result, code};
+use crate::name::{TableName, quoted};
+use crate::schema::Kind;
+
+/// The number of names that a message lists.
+const LISTED: usize = 10;
+
+fn list(names: impl IntoIterator<Item = String>) -> String {
+    let names: Vec<String> = names.into_iter().collect();
+    let more =
+        names.len().checked_sub(LISTED).filter(|it| *it > 0).map(|it| format!(" and {it} more"));
+    names[..names.len().min(LISTED)].join(", ") + &more.unwrap_or_default()
+}
+
+/// `status` is the row of `SHOW BINARY LOG STATUS`.
+pub(super) async fn check(
+    source: &Source,
+    session: &mut Connection,
+    (is_first, status): (bool, Row),
+    report: &mut Report,
+) -> Result<()> {
+    let filter = &source.settings.filter;
+    let visible = catalog::tables(session, source.folds_case)
+        .await?
+        .into_iter()
+        .filter(|it| it.1)
+        .map(|it| it.0);
+    let visible: Vec<TableName> =
+        visible.filter(|name| filter.has_database(&name.database)).collect();
+    let captured: Vec<&TableName> = visible.iter().filter(|name| filter.matches(name)).collect();
+    let databases: Vec<String> =
+        session.query("SHOW DATABASES").await?.iter().map(|row| row.text(0).to_owned()).collect();
+    let names: Vec<String> = visible.iter().map(TableName::plain).collect();
+    let lists = [
+        ("database.include.list", filter.databases.include.unmatched(&databases)),
+        ("table.include.list", filter.tables.include.unmatched(&names)),
+        ("database.exclude.list", filter.databases.exclude.unmatched(&databases)),
+        ("table.exclude.list", filter.tables.exclude.unmatched(&names)),
+        ("the snapshot's filter", source.settings.options.snapshot.unmatched(&names)),
+    ];
+    for (key, patterns) in lists.into_iter().filter(|it| !it.1.is_empty()) {
+        let what = format!(
+            "{key} has {}, which matches nothing that the user can see",
+            list(patterns.iter().map(|it| (*it).to_owned()))
+        );
+        // A pattern that is a plain name tells what to grant.
+        let plain = |it: &&str| {
+            it.replace('\\', "")
+                .split('.')
+                .next()
+                .filter(|it| !it.contains(['*', '+', '(', '[', '|', '?']))
+                .map(quoted)
+        };
+        let hidden: BTreeSet<String> = patterns
+            .iter()
+            .filter_map(plain)
+            .filter(|it| databases.iter().all(|seen| quoted(seen) != *it))
+            .collect();
+        let mut error = ConnectorError::stop(
+            code::TABLE,
+            ErrorKind::Configuration,
+            what.clone(),
+            "check the spelling and the user's grants",
+        );
+        if !hidden.is_empty() && key.contains("include") {
+            let grant =
+                denied(session, what, hidden.into_iter().map(|it| format!("SELECT ON {it}.*")))
+                    .await?;
+            error = ConnectorError {
+                code: code::TABLE,
+                remedy: format!("check the spelling; {}", grant.remedy),
+                ..grant
+            };
+        }
+        match is_first && key.contains("include") && captured.is_empty() {
+            true => report.errors.push(error),
+            false => report.findings.push(warning(
+                code::TABLE,
+                error.what,
+                "the item has no effect until such a table exists",
+                error.remedy,
+            )),
+        }
+    }
+    let [only, ignored] =
+        [2, 3].map(|at| status.text(at).split(',').filter(|it| !it.is_empty()).collect::<Vec<_>>());
+    let is_unlogged = |database: &&str| {
+        ignored.contains(database) && only.is_empty()
+            || !only.is_empty() && !only.contains(database)
+    };
+    let unlogged: BTreeSet<&str> =
+        captured.iter().map(|it| it.database.as_str()).filter(is_unlogged).collect();
+    if !unlogged.is_empty() {
+        let what = format!(
+            "the server does not log the changes of {}",
+            list(unlogged.into_iter().map(str::to_owned))
+        );
+        let remedy = "remove binlog_do_db and binlog_ignore_db from the server's option file, and restart the server";
+        report.errors.push(ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy));
+    }
+    let work = list(visible.iter().filter(|it| filter.is_work_table(it)).map(ToString::to_string));
+    report.findings.extend((!work.is_empty()).then(|| {
+        let (what, reason) = (
+            format!("{work} is not captured"),
+            "online schema changes use such names for their work tables",
+        );
+        Finding::new(
+            Severity::Note,
+            code::TABLE,
+            what,
+            reason,
+            "to capture it, set table.include.list",
+        )
+    }));
+    cascades(source, session, report).await?;
+    if is_first { columns(source, session, &captured, report).await } else { Ok(()) }
+}
+
+/// Checks that every table can be read, and that the rules for columns fit.
+async fn columns(
+    source: &Source,
+    session: &mut Connection,
+    captured: &[&TableName],
+    report: &mut Report,
+) -> Result<()> {
+    let (mut unreadable, mut columns, mut inexact) = (Vec::new(), Vec::new(), Vec::new());
+    for name in captured {
+        match catalog::definition(session, name).await? {
+            Found::Table(definition) => {
+                report.errors.extend(describe(&source.settings, name, &definition).err());
+                for column in &definition.columns {
+                    columns.push(format!("{}.{}", name.plain(), column.name));
+                    if matches!(&column.kind, Kind::Enum(labels) | Kind::Set(labels) if labels.iter().any(|it| it.contains('?')))
+                    {
+                        inexact.extend(columns.last().cloned());
+                    }
+                }
+            }
+            Found::Denied => unreadable.push((*name).clone()),
+            Found::Missing | Found::Other => {}
+        }
+    }
+    if !unreadable.is_empty() {
+        report.errors.push(cannot_select(session, &unreadable).await?);
+    }
+    let unmatched =
+        list(source.settings.options.columns.unmatched(&columns).into_iter().map(str::to_owned));
+    report.findings.extend((!unmatched.is_empty()).then(|| {
+        let what = format!("the rule for {unmatched} matches no captured column");
+        warning(
+            code::CONFIG,
+            what,
+            "a column that was meant to be hidden is delivered",
+            "write the pattern as database.table.column",
+        )
+    }));
+    if !inexact.is_empty() && report.variables.get("binlog_row_metadata") != "FULL" {
+        let what =
+            format!("the dictionary shows a label of {} with a question mark", list(inexact));
+        let reason =
+            "if it stands for a character such as an emoji, changes have the question mark too";
+        report.findings.push(warning(
+            code::SETTING,
+            what,
+            reason,
+            "set binlog_row_metadata to FULL",
+        ));
+    }
+    Ok(())
+}
+
+/// InnoDB changes child rows without logging them. MySQL 9.6 logs them by default.
+async fn cascades(source: &Source, session: &mut Connection, report: &mut Report) -> Result<()> {
+    if report.variables.get("innodb_native_foreign_keys") == "OFF" {
+        return Ok(());
+    }
+    // MariaDB shows the rules only to users who may change the table.
+    let sql = "SELECT DISTINCT k.TABLE_SCHEMA, k.TABLE_NAME FROM information_schema.KEY_COLUMN_USAGE k WHERE k.REFERENCED_TABLE_NAME IS NOT NULL";
+    let children =
+        session.query(sql).await?.into_iter().map(|row| TableName::new(row.text(0), row.text(1)));
+    let mut keys = Vec::new();
+    for name in children.filter(|name| source.settings.filter.matches(name)) {
+        let created = session
+            .optional(&format!("SHOW CREATE TABLE {}", name.sql()))
+            .await?
+            .unwrap_or_default();
+        let acts = |line: &&str| [" CASCADE", " SET NULL"].iter().any(|it| line.contains(it));
+        let constraints = created.iter().flat_map(|row| row.text(1).lines()).filter(acts);
+        let constraints = constraints
+            .filter_map(|line| line.trim().strip_prefix("CONSTRAINT ")?.split_once(" FOREIGN KEY"));
+        keys.extend(constraints.map(|(key, _)| format!("{} of {name}", key.trim_matches('`'))));
+    }
+    report.findings.extend((!keys.is_empty()).then(|| {
+        warning(
+            code::CASCADE,
+            format!("foreign key {} changes rows without logging them", list(keys)),
+            "consumers keep the child rows that a cascade deletes or updates",
+            "change the child rows in the application first, or give the consumer's copy the same foreign keys",
+        )
+    }));
+    Ok(())
+}

@@ -1,0 +1,242 @@
+//! Turns the fields of a row, from the binary log or from a query, into the same text.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use highwater_cdc::{Cell, Row, Scratch, ValueError};
+
+use super::{Definition, Kind};
+use crate::binlog::charset::{Charset, Charsets};
+use crate::binlog::rows::Field;
+use crate::binlog::table_map::Storage;
+use crate::binlog::{json, value};
+use crate::reader::{Malformed, Parsed, Reader, little_endian};
+
+/// A definition with what is needed to decode its rows.
+#[derive(Debug)]
+pub(crate) struct Layout {
+    pub(crate) definition: Definition,
+    /// Empty for the rows of a query.
+    pub(crate) storage: Vec<Storage>,
+    charsets: Vec<Charset>,
+    row_end: Option<usize>,
+}
+
+impl Layout {
+    /// The character sets of the columns must have been loaded.
+    pub(crate) fn new(definition: Definition, storage: Vec<Storage>, charsets: &Charsets) -> Self {
+        let charsets = definition
+            .columns
+            .iter()
+            .map(|it| charsets.get(&it.charset).unwrap_or_default())
+            .collect();
+        let row_end = definition.row_end.as_ref().and_then(|name| definition.index_of(name));
+        Self { definition, storage, charsets, row_end }
+    }
+
+    /// Returns the text of a field of a row event.
+    #[inline]
+    fn stored<'s>(
+        &'s self,
+        index: usize,
+        bytes: &'s [u8],
+        scratch: &'s mut Scratch,
+    ) -> Parsed<&'s str> {
+        let (storage, out) = (self.storage[index], &mut scratch.text);
+        let bytes = match storage {
+            Storage::Varying { is_compressed: true, .. } => {
+                scratch.bytes = value::uncompressed(bytes)?.into_owned();
+                &scratch.bytes
+            }
+            _ => bytes,
+        };
+        out.clear();
+        let unlisted = Malformed("it is not among the column's labels");
+        match &self.definition.columns[index].kind {
+            Kind::Text(_) => return self.charsets[index].decode(bytes, out),
+            Kind::Int { is_unsigned, .. } => value::integer(bytes, *is_unsigned, out),
+            Kind::Float => value::float(f32::from_le_bytes(Reader(bytes).array()?), out),
+            Kind::Double => value::float(f64::from_le_bytes(Reader(bytes).array()?), out),
+            Kind::Decimal { precision, scale } => value::decimal(bytes, *precision, *scale, out)?,
+            Kind::Year | Kind::Date | Kind::Time(_) | Kind::DateTime(_) | Kind::Timestamp(_) => {
+                value::temporal(storage, bytes, out)?;
+            }
+            // Index 0 is the empty string that replaces an invalid value.
+            Kind::Enum(labels) => match (little_endian(bytes) as usize).checked_sub(1) {
+                Some(index) => return labels.get(index).map(String::as_str).ok_or(unlisted),
+                None => return Ok(""),
+            },
+            Kind::Set(labels) => {
+                let members = little_endian(bytes);
+                for bit in (0..64).filter(|bit| members >> bit & 1 == 1) {
+                    out.extend((!out.is_empty()).then_some(','));
+                    out.push_str(labels.get(bit).ok_or(unlisted)?);
+                }
+            }
+            Kind::Json => json::write(bytes, out)?,
+            Kind::Uuid => out.push_str(&uuid::Uuid::from_bytes(value::padded(bytes)).to_string()),
+            Kind::Inet4 => out.push_str(&Ipv4Addr::from(value::padded::<4>(bytes)).to_string()),
+            Kind::Inet6 => out.push_str(&Ipv6Addr::from(value::padded::<16>(bytes)).to_string()),
+            kind => binary(kind, bytes, out)?,
+        }
+        Ok(out)
+    }
+
+    /// Returns a field of a query's row. Floating-point numbers must have been selected as doubles.
+    pub(crate) fn selected(&self, index: usize, bytes: &[u8]) -> Parsed<String> {
+        let (mut out, invalid) = (String::new(), Malformed("it is not a valid value of its type"));
+        let text = || str::from_utf8(bytes).map_err(|_| invalid);
+        match &self.definition.columns[index].kind {
+            Kind::Text(_) | Kind::Enum(_) | Kind::Set(_) => {
+                return self.charsets[index].decode(bytes, &mut out).map(str::to_owned);
+            }
+            // ZEROFILL pads numbers.
+            Kind::Int { .. } | Kind::Year | Kind::Decimal { .. } => {
+                let digits = text()?.trim_start_matches('0');
+                out.extend((digits.is_empty() || digits.starts_with('.')).then_some('0'));
+                out.push_str(digits);
+            }
+            Kind::Float => {
+                value::float(text()?.parse::<f64>().map_err(|_| invalid)? as f32, &mut out)
+            }
+            Kind::Double => value::float(text()?.parse::<f64>().map_err(|_| invalid)?, &mut out),
+            Kind::Timestamp(_) => {
+                out.extend([text()?, if bytes.starts_with(b"0000") { "" } else { "+00" }])
+            }
+            Kind::Inet6 => {
+                out.push_str(&text()?.parse::<Ipv6Addr>().map_err(|_| invalid)?.to_string())
+            }
+            Kind::Date
+            | Kind::Time(_)
+            | Kind::DateTime(_)
+            | Kind::Json
+            | Kind::Uuid
+            | Kind::Inet4 => out.push_str(text()?),
+            kind => binary(kind, bytes, &mut out)?,
+        }
+        Ok(out)
+    }
+
+    /// Returns a field that no longer borrows from its event.
+    pub(crate) fn owned(&self, index: usize, field: &Field<'_>) -> Field<'static> {
+        match field {
+            Field::Absent => Field::Absent,
+            Field::Null => Field::Null,
+            Field::Text(text) => Field::Text(text.clone()),
+            Field::Invalid(why) => Field::Invalid(*why),
+            Field::Stored(bytes) => {
+                let text = self.stored(index, bytes, &mut Scratch::default()).map(str::to_owned);
+                text.map_or_else(Field::Invalid, Field::Text)
+            }
+        }
+    }
+
+    /// Returns true for an old version of a row in a system-versioned table.
+    #[inline]
+    pub(crate) fn is_history(&self, fields: &[Field<'_>]) -> bool {
+        // A current row ends at the greatest timestamp, in 2038 or in 2106, or at the greatest id.
+        let is_current = |end: &[u8]| {
+            end.get(..4).is_some_and(|it| matches!(it, [0x7F | 0xFF, 0xFF, 0xFF, 0xFF]))
+        };
+        matches!(self.row_end.and_then(|at| fields.get(at)), Some(Field::Stored(end)) if !is_current(end))
+    }
+}
+
+/// Appends a value that a query and the binary log send in the same form.
+fn binary(kind: &Kind, bytes: &[u8], out: &mut String) -> Parsed<()> {
+    match kind {
+        Kind::Bit(count) => value::bits(bytes, *count, out),
+        Kind::Vector => value::vector(bytes, out)?,
+        Kind::Binary(size) => value::hex(bytes, (*size).into(), out),
+        _ => value::hex(bytes, 0, out),
+    }
+    Ok(())
+}
+
+/// The reason that a row cannot be delivered. It quotes no value.
+#[derive(Clone, Debug)]
+pub(crate) struct RowError(pub(crate) String);
+
+impl From<ValueError> for RowError {
+    fn from(error: ValueError) -> Self {
+        Self(match error {
+            ValueError::Unrepresentable(column, _) => {
+                format!(
+                    "the value of column {column} cannot be represented in the configured modes"
+                )
+            }
+            ValueError::SchemaMismatch(_) => {
+                format!(
+                    "{error}; BIGINT UNSIGNED above 2^63 needs bigint.unsigned.handling.mode=precise"
+                )
+            }
+        })
+    }
+}
+
+/// A row image.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Image<'a> {
+    pub(crate) layout: &'a Layout,
+    pub(crate) fields: &'a [Field<'a>],
+    /// The meaning of a field that the image does not have.
+    pub(crate) absent: Cell<'static>,
+    /// Whether dates become numbers, which a date such as `0000-00-00` cannot.
+    pub(crate) has_modes: bool,
+}
+
+impl Image<'_> {
+    #[inline]
+    fn text<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, RowError> {
+        let text = match self.fields.get(index) {
+            Some(Field::Stored(bytes)) => self.layout.stored(index, bytes, scratch),
+            Some(Field::Text(text)) => Ok(text.as_str()),
+            Some(Field::Invalid(why)) => Err(*why),
+            Some(Field::Null) => return Ok(Cell::Null),
+            Some(Field::Absent) | None => return Ok(self.absent),
+        };
+        text.map(Cell::Text).map_err(|Malformed(why)| {
+            let name = &self.layout.definition.columns[index].name;
+            RowError(format!("the value of column {name} cannot be read: {why}"))
+        })
+    }
+
+    /// Returns Debezium's stand-in for a date that is not in the calendar.
+    fn epoch_for(&self, index: usize, cell: Cell<'_>) -> Option<Cell<'static>> {
+        let epoch = match self.layout.definition.columns[index].kind {
+            Kind::Date => "1970-01-01",
+            Kind::DateTime(_) | Kind::Timestamp(_) => "1970-01-01 00:00:00",
+            _ => return None,
+        };
+        let is_invalid =
+            |text: &str| text.get(..10).is_none_or(|it| it.parse::<jiff::civil::Date>().is_err());
+        matches!(cell, Cell::Text(text) if is_invalid(text)).then_some(Cell::Text(epoch))
+    }
+}
+
+impl Row for Image<'_> {
+    type Error = RowError;
+
+    #[inline]
+    fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, RowError> {
+        let cell = self.text(index, scratch)?;
+        let column = &self.layout.definition.columns[index];
+        Ok(match self.has_modes.then(|| self.epoch_for(index, cell)).flatten() {
+            // Only the zero value of a TIMESTAMP is invalid, and no other value is the epoch.
+            Some(epoch) if !column.is_nullable && matches!(column.kind, Kind::Timestamp(_)) => {
+                epoch
+            }
+            // The column becomes null or the epoch, as in Debezium, and `hw.states` lists it.
+            Some(_) => Cell::Unavailable,
+            None => cell,
+        })
+    }
+
+    fn key_cell<'s>(
+        &'s self,
+        index: usize,
+        scratch: &'s mut Scratch,
+    ) -> Result<Cell<'s>, RowError> {
+        let cell = self.text(index, scratch)?;
+        Ok(self.has_modes.then(|| self.epoch_for(index, cell)).flatten().unwrap_or(cell))
+    }
+}

@@ -1,0 +1,228 @@
+//! The configuration keys, with their defaults and documentation.
+
+use highwater_cdc::debezium::keys::{self as common, Ignored, Restricted};
+use highwater_cdc::settings::{RECORD_LIMIT, topic_keys};
+use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
+
+const JAVA: &str = "Java code cannot be loaded. Remove the key.";
+const WHOLE_SETS: &str =
+    "Every transaction of the server is read. Select tables with the include lists.";
+
+const RESTRICTED: &[Restricted] = &[
+    (
+        "topic.naming.strategy",
+        &["io.debezium.schema.DefaultTopicNamingStrategy"],
+        "Topics are named prefix.database.table. Rename them with RegexRouter.",
+    ),
+    (
+        "snapshot.locking.mode",
+        &["minimal", "minimal_percona", "minimal_percona_no_table_locks", "none"],
+        "Snapshots never hold a lock while they read. Remove the key.",
+    ),
+    (
+        "inconsistent.schema.handling.mode",
+        &["fail"],
+        "Use table.change.handling.mode for rows whose columns are unknown.",
+    ),
+    (
+        "event.deserialization.failure.handling.mode",
+        &["fail"],
+        "An event that cannot be decoded stops the task, because it may hold rows.",
+    ),
+    ("gtid.source.includes", &[], WHOLE_SETS),
+    ("gtid.source.excludes", &[], WHOLE_SETS),
+    (
+        "gtid.ignore.on.recovery",
+        &["false"],
+        "GTIDs are used only if the file position cannot be. Remove the key.",
+    ),
+    (
+        "sourceinfo.struct.maker",
+        &[
+            "io.debezium.connector.mysql.MySqlSourceInfoStructMaker",
+            "io.debezium.connector.mariadb.MariaDbSourceInfoStructMaker",
+        ],
+        JAVA,
+    ),
+    ("database.whitelist", &[], "This is Debezium 1's name. Use database.include.list."),
+    ("database.blacklist", &[], "This is Debezium 1's name. Use database.exclude.list."),
+    ("database.useSSL", &["false"], "Use database.ssl.mode."),
+];
+
+const IGNORED: &[Ignored] = &[
+    (
+        &[
+            "schema.history.internal",
+            "schema.history.internal.<setting>",
+            "database.history",
+            "database.history.<setting>",
+        ],
+        "Ignored: there is no schema history. Columns come from the binary log and the dictionary.",
+    ),
+    (
+        &[
+            "connect.keep.alive",
+            "connect.keep.alive.interval.ms",
+            "use.nongraceful.disconnect",
+            "database.query.timeout.ms",
+            "binlog.net.read.timeout",
+            "binlog.net.write.timeout",
+        ],
+        "Ignored: database.answer.timeout.ms limits how long a connection may be silent.",
+    ),
+    (
+        &["binlog.buffer.size"],
+        "Ignored: rows that were rolled back are never delivered, whatever their number.",
+    ),
+    (
+        &["snapshot.max.threads", "snapshot.fetch.size", "min.row.count.to.stream.results"],
+        "Ignored: one connection reads a snapshot, in chunks of incremental.snapshot.chunk.size.",
+    ),
+    (
+        &["database.connectionTimeZone", "database.serverTimezone", "driver.connectionTimeZone"],
+        "Ignored: a TIMESTAMP is always read in UTC.",
+    ),
+    (&["enable.time.adjuster"], "Ignored: years below 100 are delivered as they are stored."),
+    (
+        &[
+            "database.allowPublicKeyRetrieval",
+            "driver.allowPublicKeyRetrieval",
+            "database.jdbc.driver",
+            "database.protocol",
+            "connector.adapter",
+        ],
+        "Ignored: there is no JDBC driver, and the kind of server is detected.",
+    ),
+    (
+        &["database.ssl.keystore.password", "database.ssl.truststore.password"],
+        "Ignored: the stores are PEM files without a password.",
+    ),
+    (&["gtid.source.filter.dml.events"], "Ignored: no transaction is filtered by its GTID."),
+    (&["database.dbname"], "Ignored: select databases with database.include.list."),
+];
+
+/// The restricted and the ignored keys that only MySQL and MariaDB have, for the manual.
+pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
+
+pub(super) fn restricted() -> Vec<Restricted> {
+    let shared =
+        common::RESTRICTED.iter().filter(|key| RESTRICTED.iter().all(|own| own.0 != key.0));
+    RESTRICTED.iter().chain(shared).copied().collect()
+}
+
+/// Returns the connector's keys. An own key replaces a shared one of the same name.
+pub(crate) fn definition() -> ConfigDef {
+    let unimplemented = common::unimplemented(&restricted(), &[IGNORED, common::IGNORED].concat());
+    let mut keys: Vec<ConfigKey> = Vec::new();
+    for key in
+        [login_keys(), capture_keys(), topic_keys(), common::common(), unimplemented].concat()
+    {
+        if keys.iter().all(|known| known.name != key.name) {
+            keys.push(key);
+        }
+    }
+    ConfigDef::new(keys)
+}
+
+fn login_keys() -> Vec<ConfigKey> {
+    use Importance::{High, Low, Medium};
+    use KeyType::{Choice, Int, Password, Path, String};
+    const SSL_MODES: &[&str] = &[
+        "disabled",
+        "preferred",
+        "required",
+        "verify_ca",
+        "verify_identity",
+        "disable",
+        "trust",
+        "verify-ca",
+        "verify-full",
+    ];
+    keys! {
+        /// Host name or address of the server.
+        "database.hostname": String, None, High;
+        /// Port of the server.
+        "database.port": Int { min: 1, max: 65_535 }, Some("3306"), High;
+        /// Database user. Requires REPLICATION SLAVE, REPLICATION CLIENT, and SELECT on the captured tables.
+        "database.user": String, None, High;
+        /// Password of the user.
+        "database.password": Password, Some(""), High;
+        /// The id under which the connector reads the binary log. It must differ from the id of the server and
+        /// of its other readers. 0: a random id at each start.
+        "database.server.id": Int { min: 0, max: 4_294_967_295 }, Some("0"), Low;
+        /// disabled: no TLS. preferred: TLS if the server offers it. required: TLS without verifying the server.
+        /// verify_ca: the certificate must be signed by a trusted CA. verify_identity: it must also name
+        /// database.hostname. The other four values are MariaDB's names of these modes.
+        "database.ssl.mode": Choice(SSL_MODES), Some("preferred"), Medium;
+        /// PEM file of trusted CA certificates, for the two verifying modes. Empty: those of the operating system.
+        "database.ssl.truststore": Path, Some(""), Medium;
+        /// PEM file with the client's certificate chain and its unencrypted key.
+        "database.ssl.keystore": Path, Some(""), Medium;
+        /// Time limit for connecting and logging in, in milliseconds.
+        "connect.timeout.ms": Int { min: 100, max: 2_147_483_647 }, Some("30000"), Low;
+        /// How long the server may be silent before the task retries, in milliseconds.
+        "database.answer.timeout.ms": Int { min: 2_000, max: 86_400_000 }, Some("120000"), Low;
+        /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server name in
+        /// offsets and records. At most 200 letters, digits, '.', '_' and '-'.
+        "topic.prefix": String, None, High;
+    }
+    .into()
+}
+
+fn capture_keys() -> Vec<ConfigKey> {
+    use Importance::{High, Low, Medium};
+    use KeyType::{Boolean, Choice, Int, List, String};
+    const MODES: &[&str] = &[
+        "initial",
+        "initial_only",
+        "always",
+        "when_needed",
+        "no_data",
+        "never",
+        "schema_only",
+        "recovery",
+        "schema_only_recovery",
+    ];
+    keys! {
+        /// Databases to capture, as comma-separated regular expressions. Each is matched case-insensitively
+        /// against the entire name. Empty: all but the server's own.
+        "database.include.list": List, Some(""), High;
+        /// Databases to exclude. Cannot be combined with database.include.list.
+        "database.exclude.list": List, Some(""), Medium;
+        /// Tables to capture, in the same format, matched against database.table. Empty: all but the work
+        /// tables of gh-ost and pt-online-schema-change.
+        "table.include.list": List, Some(""), High;
+        /// Tables to exclude. Cannot be combined with table.include.list.
+        "table.exclude.list": List, Some(""), Medium;
+        /// Operations that are not delivered, separated by commas: c (insert), u (update), d (delete), t
+        /// (truncate), or none.
+        "skipped.operations": List, Some("none"), Low;
+        /// initial: each table is read when it becomes captured. initial_only: the connector stops reading
+        /// when that is done. when_needed: as initial, and a purged or reset binary log causes a new snapshot.
+        /// always: as when_needed, and the tables are read at every start. no_data, and the other values:
+        /// tables are read only on request.
+        "snapshot.mode": Choice(MODES), Some("initial"), High;
+        /// Rows in one chunk of a snapshot. A chunk also ends at 16 MB.
+        "incremental.snapshot.chunk.size": Int { min: 1, max: 1_000_000 }, Some("10000"), Low;
+        /// The response when a table changes without rows that can be delivered. snapshot: the table is read
+        /// again. warn: the status reports the table as stale. fail: the task stops. Empty: snapshot, or warn
+        /// with snapshot.mode no_data or with transforms; but a write in statement format stops the task.
+        "table.change.handling.mode": Choice(&["", "snapshot", "warn", "fail"]), Some(""), Medium;
+        /// long: BIGINT UNSIGNED is a number. A converter cannot write one above 2^63 - 1, so such a value
+        /// stops the task. precise: it is a decimal.
+        "bigint.unsigned.handling.mode": Choice(&["long", "precise"]), Some("long"), Low;
+        /// Whether DDL on captured tables goes to the topic named topic.prefix, when each table has its own
+        /// topic. A trail always has it.
+        "include.schema.changes": Boolean, Some("false"), Low;
+        /// Whether source.query holds the statement of each change. Needs binlog_rows_query_log_events or
+        /// binlog_annotate_row_events, and cannot be combined with rules for columns.
+        "include.query": Boolean, Some("false"), Low;
+        /// With converters: the placeholder for a value that binlog_row_image left out. The hw.states header
+        /// lists the affected columns.
+        "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
+        /// Largest record in bytes, with key and headers. A larger one stops the task, unless errors.tolerance
+        /// is all. The trail is created with this limit.
+        RECORD_LIMIT: Int { min: 1_024, max: 1 << 30 }, Some("10485760"), Medium;
+    }
+    .into()
+}
