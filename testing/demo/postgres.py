@@ -170,7 +170,7 @@ class Session:
         lines = []
         while (line := self.child.stdout.readline()) != mark + "\n":
             if not line:
-                raise RuntimeError(f"psql ended: {self.child.stderr.read().strip()}")
+                raise RuntimeError(f"{os.path.basename(self.child.args[0])} ended: {self.child.stderr.read().strip()}")
             lines.append(line.rstrip("\n"))
         return lines
 
