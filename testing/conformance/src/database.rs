@@ -23,6 +23,36 @@ pub enum Change {
     Delete { table: &'static str, id: u32 },
 }
 
+impl Change {
+    /// Returns the statement in standard SQL.
+    pub fn sql(&self) -> String {
+        let literal = |value: &Option<String>| {
+            value
+                .as_ref()
+                .map_or("NULL".to_owned(), |text| format!("'{}'", text.replace('\'', "''")))
+        };
+        match self {
+            Self::Insert { table, row } => {
+                let (columns, values): (Vec<_>, Vec<_>) =
+                    row.iter().map(|(name, value)| (name.as_str(), literal(value))).unzip();
+                format!(
+                    "INSERT INTO {table} ({}) VALUES ({})",
+                    columns.join(", "),
+                    values.join(", ")
+                )
+            }
+            Self::Update { table, id, set } => {
+                let set: Vec<_> = set
+                    .iter()
+                    .map(|(name, value)| format!("{name} = {}", literal(value)))
+                    .collect();
+                format!("UPDATE {table} SET {} WHERE {KEY} = {id}", set.join(", "))
+            }
+            Self::Delete { table, id } => format!("DELETE FROM {table} WHERE {KEY} = {id}"),
+        }
+    }
+}
+
 /// The end of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {

@@ -48,7 +48,8 @@ impl Database for Postgres {
 
     async fn transact(&mut self, changes: &[Change], outcome: Outcome) {
         let end = if outcome == Outcome::Commit { "COMMIT" } else { "ROLLBACK" };
-        self.execute(&format!("BEGIN; {}; {end}", join(changes.iter().map(statement), "; "))).await;
+        self.execute(&format!("BEGIN; {}; {end}", join(changes.iter().map(Change::sql), "; ")))
+            .await;
     }
 
     async fn truncate(&mut self, table: &str) {
@@ -107,26 +108,6 @@ impl Database for Postgres {
         self.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
         UNUSED.lock().unwrap().push(self);
     }
-}
-
-fn statement(change: &Change) -> String {
-    match change {
-        Change::Insert { table, row } => {
-            let columns = join(row.keys().cloned(), ", ");
-            let values = join(row.values().map(|value| literal(value.as_deref())), ", ");
-            format!("INSERT INTO {table} ({columns}) VALUES ({values})")
-        }
-        Change::Update { table, id, set } => {
-            let set =
-                set.iter().map(|(name, value)| format!("{name} = {}", literal(value.as_deref())));
-            format!("UPDATE {table} SET {} WHERE {KEY} = {id}", join(set, ", "))
-        }
-        Change::Delete { table, id } => format!("DELETE FROM {table} WHERE {KEY} = {id}"),
-    }
-}
-
-fn literal(value: Option<&str>) -> String {
-    value.map_or("NULL".to_owned(), |text| format!("'{}'", text.replace('\'', "''")))
 }
 
 fn join(parts: impl Iterator<Item = String>, separator: &str) -> String {

@@ -1,0 +1,20 @@
+//! Tests against real servers: MariaDB, or the MySQL release that `MYSQL_RELEASE` names.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test that cannot be set up must fail"
+)]
+
+mod conformance;
+mod convergence;
+mod login;
+mod mariadb_only;
+mod mysql_only;
+mod pipeline;
+mod positions;
+mod schema_changes;
+mod server;
+mod snapshots;
+mod transactions;
+mod values;

@@ -1,0 +1,125 @@
+//! DDL never stops the stream, and never puts a value under another column's name.
+
+use highwater_mysql::code;
+
+use crate::pipeline::Pipeline;
+use crate::server::Server;
+
+const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY, z INT, a INT)";
+
+fn rows(pipeline: &Pipeline) -> Vec<String> {
+    pipeline.changes().into_iter().filter(|it| !it.starts_with("ddl")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_that_the_task_missed_are_followed() {
+    for has_names in [true, false] {
+        let mut pipeline = Pipeline::started(Server::shared(has_names), TABLE, &[]).await;
+        pipeline.stop();
+        pipeline.db.run(
+            "INSERT INTO t VALUES (1, 2, 3); ALTER TABLE t DROP z, COMMENT 'x;y''z'; INSERT INTO t VALUES (2, 3); \
+             ALTER TABLE t ADD f INT FIRST; INSERT INTO t VALUES (9, 3, 3); CREATE INDEX i ON t (a); \
+             ALTER TABLE t ADD h INT DEFAULT 4 INVISIBLE AFTER id, ADD g INT AS (a * 2) VIRTUAL; INSERT INTO t (id, a) VALUES (4, 3); \
+             CREATE TABLE `s p` SELECT id FROM t WHERE id = 1; TRUNCATE t",
+        );
+        pipeline.sync().await.unwrap();
+        let expected = [
+            "c t {id:1,z:2,a:3}",
+            "c t {id:2,a:3}",
+            "c t {f:9,id:3,a:3}",
+            "c t {f:null,id:4,h:4,a:3,g:6}",
+            "c s p {id:1}",
+            "t t",
+        ];
+        assert_eq!(rows(&pipeline), expected, "{has_names}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_between_two_reorderings_are_never_guessed() {
+    let statements = "ALTER TABLE t MODIFY a INT AFTER id; INSERT INTO t (id, z, a) VALUES (1, 2, 3); ALTER TABLE t MODIFY z INT AFTER id";
+    for (has_names, expected) in
+        [(true, &["c t {id:1,a:3,z:2}"][..]), (false, &["gap t", "r t {id:1,z:2,a:3}"])]
+    {
+        let mut pipeline = Pipeline::started(Server::shared(has_names), TABLE, &[]).await;
+        pipeline.set("table.change.handling.mode", "fail");
+        pipeline.db.run(statements);
+        assert_eq!(
+            pipeline.sync().await.err().map(|it| it.code),
+            (!has_names).then_some(code::LAYOUT)
+        );
+        pipeline.set("table.change.handling.mode", "snapshot");
+        pipeline.sync().await.unwrap();
+        assert_eq!(rows(&pipeline), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_may_be_turned_off_between_two_rows() {
+    let server = Server::start(&[]);
+    let mut pipeline = Pipeline::started(&server, TABLE, &[]).await;
+    pipeline.db.run("INSERT INTO t VALUES (1, 2, 3); SET GLOBAL binlog_row_metadata = MINIMAL; INSERT INTO t VALUES (4, 5, 6)");
+    pipeline.sync().await.unwrap();
+    assert_eq!(rows(&pipeline), ["c t {id:1,z:2,a:3}", "c t {id:4,z:5,a:6}"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_online_schema_change_swaps_the_table() {
+    for (has_names, routing) in [(true, "trail"), (false, "trail"), (false, "table")] {
+        let setup = format!("{TABLE}; INSERT INTO t VALUES (1, 1, 1), (2, 2, 2)");
+        let mut pipeline =
+            Pipeline::started(Server::shared(has_names), &setup, &[("topic.routing", routing)])
+                .await;
+        pipeline.db.run(
+            "CREATE TABLE _t_gho LIKE t; ALTER TABLE _t_gho ADD b INT DEFAULT 7 AFTER id; INSERT INTO _t_gho (id, z, a) SELECT * FROM t WHERE id = 1; \
+             RENAME TABLE t TO _t_del, _t_gho TO t; INSERT INTO t VALUES (3, 8, 3, 3); DROP TABLE _t_del",
+        );
+        pipeline.sync().await.unwrap();
+        pipeline.assert_copied("t", &["id", "b", "z", "a"]);
+        assert!(pipeline.changes().contains(&"c t {id:3,b:8,z:3,a:3}".to_owned()));
+        assert!(pipeline.events().iter().all(|it| it["table"] == "t"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_without_rows_cause_a_snapshot_and_others_do_not() {
+    let setup = "SET sql_mode = ''; CREATE TABLE t (id INT PRIMARY KEY, a DECIMAL(5,2)) PARTITION BY RANGE (id) \
+                 (PARTITION p VALUES LESS THAN (5), PARTITION q VALUES LESS THAN MAXVALUE); INSERT INTO t VALUES (1, 1.25), (9, 9.75)";
+    let mut pipeline = Pipeline::started(Server::shared(false), setup, &[]).await;
+    for (statements, snapshots) in [
+        (
+            "ALTER TABLE t MODIFY a DECIMAL(9,2), MODIFY id BIGINT; UPDATE t SET id = 6 WHERE id = 1; CREATE TABLE IF NOT EXISTS t (x INT)",
+            1,
+        ),
+        ("ALTER TABLE t MODIFY a DECIMAL(9,1)", 2),
+        ("INSERT INTO t VALUES (2, 0); ALTER TABLE t TRUNCATE PARTITION q", 3),
+        (
+            "DROP TABLE t; CREATE TABLE t (a INT, id INT PRIMARY KEY); INSERT INTO t VALUES (7, 8)",
+            4,
+        ),
+    ] {
+        pipeline.db.run(statements);
+        pipeline.sync().await.unwrap();
+        pipeline.assert_copied("t", &["id", "a"]);
+        assert_eq!(
+            pipeline.events().iter().filter(|it| it["op"] == "snapshot_end").count(),
+            snapshots,
+            "{statements}"
+        );
+    }
+    pipeline.set("snapshot.mode", "no_data");
+    pipeline.db.run("CREATE TABLE u LIKE t; RENAME TABLE t TO v, u TO t");
+    pipeline.sync().await.unwrap();
+    assert!(pipeline.fact("warnings").contains(".t is stale"), "{}", pipeline.fact("warnings"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_are_compared_as_the_server_does() {
+    let server = Server::start(&["--lower-case-table-names=1", "--binlog-row-metadata=MINIMAL"]);
+    let mut pipeline =
+        Pipeline::started(&server, "CREATE TABLE `Or.d'ers` (id INT PRIMARY KEY, a INT)", &[])
+            .await;
+    pipeline.db.run("SET sql_mode = ANSI_QUOTES; ALTER TABLE \"OR.D'ERS\" RENAME COLUMN a TO `ä b`; INSERT INTO `or.D'ers` VALUES (1, 2)");
+    pipeline.sync().await.unwrap();
+    assert_eq!(rows(&pipeline), ["c or.d'ers {id:1,ä b:2}"]);
+}
