@@ -1,4 +1,4 @@
-.PHONY: help demo demo-oracle demo-servicenow test test-full release-build test-oracle-server soak bench-postgres bench-log bench-worker bench-oracle bench-servicenow bench-streams compat compat-connect compat-debezium compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
+.PHONY: help demo demo-mysql demo-oracle demo-servicenow test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams compat compat-connect compat-debezium compat-debezium-mysql compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -10,6 +10,7 @@ help:
 	@echo "                   source; keeps running so that you can experiment"
 	@echo "ONCE=1 make demo   the same, but exit after the comparison"
 	@echo "KAFKA=apache make demo  the same on Apache Kafka; KAFKA=apache-sasl: over TLS and with a SCRAM login"
+	@echo "make demo-mysql    the same for MariaDB; MYSQL_RELEASE=8.4 make demo-mysql: for that MySQL, which needs micromamba"
 	@echo "make demo-oracle   the same for the Oracle source, on a SIMULATED Oracle with two redo threads"
 	@echo "make demo-servicenow  capture a SIMULATED ServiceNow into the log and a stream, and write back through the sink"
 	@echo "make test          what CI runs: lints, tests with fixed seeds, the demos, the tutorials, the release checks"
@@ -24,6 +25,7 @@ help:
 	@echo "make compat        run the compatibility matrix of third-party Kafka clients against the log"
 	@echo "make compat-connect  compare Kafka Connect's and Highwater's responses; ON=apache runs each on Apache Kafka"
 	@echo "make compat-debezium  compare Debezium's records with Highwater's for the same configurations; CASES=a,b selects cases"
+	@echo "make compat-debezium-mysql  the same for MariaDB, or for MySQL with MYSQL_RELEASE"
 	@echo "make compat-pipelines  compare file pipelines in Kafka Connect and Highwater, byte for byte"
 	@echo "make compat-streams TEMPLATE=DIR  test clients generated from a checkout of oracle-samples/websocket-client-template"
 	@echo "make bench-log     benchmark the embedded log against Apache Kafka, in the same run"
@@ -32,6 +34,7 @@ help:
 	@echo "make bench-servicenow  measure requests, bytes, memory and speed of the source and sink, on a SIMULATED instance"
 	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
 	@echo "make bench-postgres  measure the cost per change against pg_recvlogical and Debezium Engine, in the same run"
+	@echo "make bench-mysql   benchmark the source for MariaDB, or for MySQL with MYSQL_RELEASE"
 	@echo
 	@echo "Targets install missing dependencies if apt-get can be used, and otherwise list what to install."
 	@echo "The demo's variables (SEED, DEMO_EXACTLY_ONCE, DEMO_BREAK, DEMO_KEEP) are explained in testing/demo/demo.py."
@@ -39,6 +42,10 @@ help:
 demo:
 	@testing/install/install.sh $(if $(KAFKA),test)
 	@python3 testing/demo/demo.py
+
+demo-mysql:
+	@testing/install/install.sh $(if $(KAFKA),test,mysql)
+	@python3 testing/mysql/mysql_demo.py
 
 demo-oracle:
 	@testing/install/install.sh
@@ -98,6 +105,9 @@ release-build:
 bench-postgres: release-build
 	@$(RELEASE) python3 testing/bench/drain.py
 
+bench-mysql: release-build
+	@$(RELEASE) python3 testing/mysql/bench.py
+
 bench-log: release-build
 	@$(RELEASE) python3 testing/bench/log.py
 
@@ -120,6 +130,10 @@ compat:
 compat-debezium:
 	@testing/install/install.sh test compat
 	@python3 testing/debezium/compat/run.py
+
+compat-debezium-mysql:
+	@testing/install/install.sh test compat
+	@python3 testing/mysql/referee.py
 
 compat-pipelines:
 	@testing/install/install.sh test compat

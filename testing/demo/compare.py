@@ -39,8 +39,10 @@ import gc
 import json
 import os
 import sys
+from bisect import bisect_left
 from collections import Counter
 from dataclasses import dataclass, field, replace
+from functools import cache
 from itertools import count
 
 import delivered
@@ -72,21 +74,22 @@ class Truth:
     tables: dict = field(default_factory=dict)
 
 
-def point_of(ranges, key):
-    """Returns the point at which a key was read. `ranges` has (the key before the range, its point)."""
-    numbers = [int(part) for part in key]
-    return [point for after, point in ranges if after is None or numbers > [int(part) for part in after]][-1]
+def point_finder(ranges):
+    """Returns a function from a key to the point at which it was read. `ranges` has (the key before the range, its point)."""
+    edges = [[int(part) for part in after] for after, _ in ranges[1:]]
+    return cache(lambda key: ranges[bisect_left(edges, [int(part) for part in key])][1])
 
 
 def tell_truth(history, catalog, points):
     """Replays the source's history; `points` has the ranges of each table's snapshot."""
     truth = Truth(tables={name: {} for name in catalog}, snapshots={name: {} for name in points})
     waiting = {(name, point) for name, ranges in points.items() for _, point in ranges}
+    finders = {name: point_finder(points.get(name, [(None, 0)])) for name in catalog}
 
     def read(due):
         for name, point in due:
-            rows = truth.tables[name].items()
-            truth.snapshots[name] |= {key: row for key, row in rows if point_of(points[name], key) == point}
+            rows, point_of = truth.tables[name].items(), finders[name]
+            truth.snapshots[name] |= {key: row for key, row in rows if point_of(key) == point}
         waiting.difference_update(due)
 
     for transaction in history:
@@ -95,9 +98,8 @@ def tell_truth(history, catalog, points):
         for change in transaction.changes:
             table = catalog[change.table]
             expected = tell_change(change, table, truth.tables[change.table])
-            ranges = points.get(change.table, [(None, 0)])
             keys = [table.key_of(image) for image in (change.old or change.new, change.new or change.old)]
-            has_old, has_new = (transaction.end > point_of(ranges, key) for key in keys)
+            has_old, has_new = (transaction.end > finders[change.table](key) for key in keys)
             # A row that moves between two ranges arrives as the half that the snapshot lacks.
             if has_old and not has_new:
                 expected = replace(expected, op="DELETE", after={})
@@ -265,16 +267,30 @@ def count_kills(path):
     }
 
 
-def compare(folder):
+class Reader:
+    """The parts of the comparison that depend on the kind of database."""
+
+    position = staticmethod(source.lsn)
+
+    def history(self, folder, catalog):
+        """Returns the committed transactions in commit order."""
+        return source.read_history(os.path.join(folder, "truth.txt"))
+
+    def resumed(self, folder, snapshots):
+        """Returns how often a snapshot continued after a kill."""
+        return sum(len(s.resumptions) for s in snapshots)
+
+
+def compare(folder, reader=Reader()):
     """Compares one recorded run; returns the last line's object and the remarks."""
     catalog = read_catalog(os.path.join(folder, "columns.txt"))
-    history = source.read_history(os.path.join(folder, "truth.txt"))
+    history = reader.history(folder, catalog)
     contradictions = source.contradictions(history, source.read_ledger(os.path.join(folder, "ledger.txt")))
     if contradictions:
         raise ValueError(f"the witnesses contradict each other: {contradictions[:SHOWN]}")
     delivery = delivered.read_delivery(os.path.join(folder, "client.jsonl"), catalog)
     points = {
-        name: [(after, source.lsn(point)) for after, point in [(None, s.point), *s.resumptions]]
+        name: [(after, reader.position(point)) for after, point in [(None, s.point), *s.resumptions]]
         for name, s in delivery.snapshots.items()
         if name in catalog
     }
@@ -294,7 +310,7 @@ def compare(folder):
         "reappended": reappended,
         "rolled_back": count_reappended(os.path.join(folder, "trail-all.txt")) - reappended,
         "reread": delivery.reread,
-        "resumed": sum(len(s.resumptions) for s in delivery.snapshots.values()),
+        "resumed": reader.resumed(folder, delivery.snapshots.values()),
     }
     return result, verdict.remarks
 
@@ -335,16 +351,16 @@ def is_good(result, exactly_once=False):
     )
 
 
-def main():
+def main(reader=Reader(), description=__doc__):
     """Command line."""
     parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("folder", help="a recorded run, as collect.py and the client leave it")
     parser.add_argument("--exactly-once", action="store_true", help="no record may stand twice in the log")
     arguments = parser.parse_args()
     gc.disable()  # millions of rows stay alive to the end, so collecting only costs time
-    result, remarks = compare(arguments.folder)
+    result, remarks = compare(arguments.folder, reader)
     for remark in remarks:
         print(f"  {remark}")
     print(json.dumps(result, separators=(",", ":")), flush=True)

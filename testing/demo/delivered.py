@@ -36,6 +36,8 @@ class Snapshot:
     # After each interruption: the last key before it, and the point at which the reading went on.
     resumptions: list = field(default_factory=list)
     position: str = None
+    # The times at which its records were read.
+    times: set = field(default_factory=set)
 
     def note_position(self, record, table):
         """Starts another range if a record was read at another point than the one before it."""
@@ -43,6 +45,7 @@ class Snapshot:
         if self.rows and position != self.position:
             self.resumptions.append((table.key_of(self.rows[-1].after), position))
         self.position = position
+        self.times.add(record.get("op_ts"))
 
 
 @dataclass

@@ -65,6 +65,10 @@ class Client:
 class Demo:
     """One run, from the empty folder to the comparison."""
 
+    comparator = "compare.py"
+    killer_class = Killer
+    lines_each = LINES_EACH
+
     def __init__(self, folder, broken, log):
         self.folder = folder
         self.name = NAME
@@ -97,13 +101,8 @@ class Demo:
         """The source, the server, the connector, the stream, and all that is to run beside them."""
         say("Building the binary")
         self.server.binary = build()
-        say("Starting PostgreSQL and filling the shop")
-        self.postgres.start()
-        self.postgres.run(f"CREATE DATABASE {DATABASE};", database="postgres")
-        with open(os.path.join(HERE, "schema.sql"), encoding="utf-8") as file:
-            sizes = f"\\set customers {CUSTOMERS}\n\\set orders {ORDERS}\n\\set lines_each {LINES_EACH}\n"
-            self.postgres.run(sizes + file.read())
-        detail(f"{CUSTOMERS} customers, {ORDERS} orders, {ORDERS * LINES_EACH} order lines")
+        source = self.start_source()
+        detail(f"{CUSTOMERS} customers, {ORDERS} orders, {ORDERS * self.lines_each} order lines")
         if not isinstance(self.kafka, kafka.Embedded):
             say("Starting Apache Kafka")
             self.kafka.start()
@@ -113,7 +112,17 @@ class Demo:
         self.server.rest("POST", "/connectors", {"name": NAME, "config": self.connector()})
         self.create_stream()
         self.client.start()
-        self.killer = Killer(self.path("kills.jsonl"), self.postgres, self.server, self.client, self.rng)
+        self.killer = self.killer_class(self.path("kills.jsonl"), source, self.server, self.client, self.rng)
+
+    def start_source(self):
+        """Starts and fills the database, and returns it."""
+        say("Starting PostgreSQL and filling the shop")
+        self.postgres.start()
+        self.postgres.run(f"CREATE DATABASE {DATABASE};", database="postgres")
+        with open(os.path.join(HERE, "schema.sql"), encoding="utf-8") as file:
+            sizes = f"\\set customers {CUSTOMERS}\n\\set orders {ORDERS}\n\\set lines_each {LINES_EACH}\n"
+            self.postgres.run(sizes + file.read())
+        return self.postgres
 
     def connector(self):
         """The connector's configuration."""
@@ -122,7 +131,11 @@ class Demo:
             "exactly.once.support": "required",
             "transaction.boundary": "interval", "transaction.boundary.interval.ms": "500",
         }  # fmt: skip
-        return (once if self.exactly_once else {}) | {
+        return (once if self.exactly_once else {}) | self.source_settings()
+
+    def source_settings(self):
+        """Returns the connector's class, login and tables."""
+        return {
             "connector.class": "postgres",
             "database.hostname": "127.0.0.1",
             "database.port": str(self.postgres.port),
@@ -154,11 +167,15 @@ class Demo:
 
     def start_workload(self):
         """The two writers."""
-        command = [sys.executable, os.path.join(HERE, "workload.py"), "--seed", self.seed]
-        sizes = {"port": self.postgres.port, "customers": CUSTOMERS, "orders": ORDERS}
-        for name, value in (sizes | {"lines-each": LINES_EACH, "rate": RATE}).items():
+        command = [sys.executable, *self.workload_script(), "--seed", self.seed]
+        sizes = {"customers": CUSTOMERS, "orders": ORDERS}
+        for name, value in (sizes | {"lines-each": self.lines_each, "rate": RATE}).items():
             command += [f"--{name}", str(value)]
         self.workload = processes.start(command, self.path("workload.log"))
+
+    def workload_script(self):
+        """Returns the workload's script and the arguments that locate the database."""
+        return [os.path.join(HERE, "workload.py"), "--port", str(self.postgres.port)]
 
     def kill_inside_snapshot(self):
         """Kills the server inside the big table's snapshot, and waits for the snapshot's end.
@@ -258,12 +275,16 @@ class Demo:
         say("Asking the witnesses, and comparing")
         record = os.environ.get("DEMO_KEEP") or self.path("record")
         os.makedirs(record, exist_ok=True)
-        collect(record, self.postgres, self.kafka.address, NAME)
+        self.collect(record)
         for name in ("client.jsonl", "kills.jsonl", "server.log", "client.log"):
             shutil.copyfile(self.path(name), os.path.join(record, name))
         if self.broken in DAMAGES:
             run_script("damage.py", self.broken, os.path.join(record, "client.jsonl"))
-        return run_script("compare.py", record, *(["--exactly-once"] if self.exactly_once else []))
+        return run_script(self.comparator, record, *(["--exactly-once"] if self.exactly_once else []))
+
+    def collect(self, record):
+        """Writes the source's history and the trail's listing to the folder `record`."""
+        collect(record, self.postgres, self.kafka.address, NAME)
 
     def committed(self):
         """Transactions that stand in the ledger."""

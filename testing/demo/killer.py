@@ -35,8 +35,7 @@ class Killer:
         deadline = time.monotonic() + patience
         while True:
             seen = time.monotonic()
-            rows = [row.split("|") for row in self.session.run(IN_FLIGHT)]
-            behind = bool(rows) and rows[0][0] == "t"
+            behind, confirmed, committed = self.positions()
             fresh = time.monotonic() - seen < FRESH_SECONDS
             if (behind and fresh) or time.monotonic() > deadline:
                 break
@@ -46,11 +45,15 @@ class Killer:
         in_flight = behind and age < FRESH_SECONDS
         self.server_kills += 1
         self.in_flight += in_flight
-        confirmed, committed = rows[0][1:] if rows else ("none", "none")
         self.note(
             "server", in_flight=in_flight, confirmed=confirmed, committed=committed, age_ms=round(age * 1000)
         )
         return in_flight
+
+    def positions(self):
+        """Returns whether a commit is unconfirmed, the confirmed position and the last committed one."""
+        rows = [row.split("|") for row in self.session.run(IN_FLIGHT)]
+        return (rows[0][0] == "t", *rows[0][1:]) if rows else (False, "none", "none")
 
     def kill_client(self):
         """Kills the client wherever it is."""

@@ -119,13 +119,18 @@ class Planner:
         sql = f"DELETE FROM customers WHERE id = {old};"
         return [sql], 1, lambda: self.shop.customers.remove(old)
 
+    def order_values(self):
+        """Returns SQL expressions for an order's rating, document and tags."""
+        rating = self.rng.choice(["NULL", "'NaN'", "1e300", "0.1", "-0.5", str(self.rng.random())])
+        doc = self.rng.choice(["NULL", f"jsonb_build_object('k', {self.big(80)})", "'{\"ä\": [1, null]}'"])
+        tags = self.rng.choice(["NULL", "'{}'", "ARRAY['x', NULL, 'y,z']"])
+        return rating, doc, tags
+
     def insert_order(self):
         """An order with its lines, for a customer whose balance changes with it."""
         new, lines = self.shop.new_order(), self.rng.randrange(1, 6)
         columns = "id, customer_id, status, total, rating, tags, doc, placed"
-        rating = self.rng.choice(["NULL", "'NaN'", "1e300", "0.1", "-0.5", str(self.rng.random())])
-        doc = self.rng.choice(["NULL", f"jsonb_build_object('k', {self.big(80)})", "'{\"ä\": [1, null]}'"])
-        tags = self.rng.choice(["NULL", "'{}'", "ARRAY['x', NULL, 'y,z']"])
+        rating, doc, tags = self.order_values()
         values = f"{new}, {self.customer()}, 'new', {self.rng.randrange(10**6)}.50, {rating}, {tags}, {doc}, current_date"
         if self.column_added:
             columns += ", coupon"
@@ -195,14 +200,23 @@ class Planner:
 class Writer(threading.Thread):
     """One session; plans transactions, runs them, and keeps a steady pace."""
 
+    planner_class = Planner
+    sleep_sql = "DO $$ BEGIN PERFORM pg_sleep({}); END $$;"
+    ledger_sql = "INSERT INTO ledger VALUES ({}, {}, {}, pg_current_wal_insert_lsn());"
+
+    @staticmethod
+    def connect(arguments):
+        """Opens a session."""
+        return Postgres(".", arguments.port).session()
+
     def __init__(self, index, arguments, stopping, column_added):
         super().__init__(name=f"writer {index}")
         self.index = index
         self.rng = random.Random(f"{arguments.seed}/{index}")
         shop = Shop(index, arguments.customers, arguments.orders, arguments.lines_each)
-        self.planner = Planner(self.rng, shop)
+        self.planner = self.planner_class(self.rng, shop)
         self.pause = 2 / arguments.rate
-        self.session = Postgres(".", arguments.port).session()
+        self.session = self.connect(arguments)
         self.stopping = stopping
         self.column_added = column_added
         self.failure = None
@@ -255,7 +269,7 @@ class Writer(threading.Thread):
             statements += more
             events += count
             if self.rng.random() < 0.05:
-                statements.append(f"DO $$ BEGIN PERFORM pg_sleep({self.rng.random() / 50}); END $$;")
+                statements.append(self.sleep_sql.format(self.rng.random() / 50))
         return statements, events
 
     def with_savepoints(self):
@@ -264,17 +278,17 @@ class Writer(threading.Thread):
         undone = [line for _ in range(self.rng.randrange(1, 4)) for line in self.planner.change()[0]]
         statements += ["SAVEPOINT undone;", *undone, "ROLLBACK TO undone;"]
         more, count = self.plain(1)
-        return [*statements, "SAVEPOINT kept;", *more, "RELEASE kept;"], events + count
+        return [*statements, "SAVEPOINT kept;", *more, "RELEASE SAVEPOINT kept;"], events + count
 
     def commit(self, number, statements, events):
         """Runs a transaction that commits, its line of the ledger last."""
-        ledger = f"INSERT INTO ledger VALUES ({self.index}, {number}, {events}, pg_current_wal_insert_lsn());"
+        ledger = self.ledger_sql.format(self.index, number, events)
         self.session.run("\n".join(["BEGIN;", *statements, ledger, "COMMIT;"]))
 
     def roll_back(self, number):
         """Runs a transaction that is undone, its line of the ledger with it."""
         statements = [line for _ in range(self.rng.randrange(1, 4)) for line in self.planner.change()[0]]
-        ledger = f"INSERT INTO ledger VALUES ({self.index}, {number}, -1, pg_current_wal_insert_lsn());"
+        ledger = self.ledger_sql.format(self.index, number, -1)
         self.session.run("\n".join(["BEGIN;", *statements, ledger, "ROLLBACK;"]))
 
     def add_column(self, number):
@@ -288,26 +302,25 @@ class Writer(threading.Thread):
         self.column_added.set()
 
 
-def finish(port):
+def finish(writer_class, arguments):
     """The last transaction, by which everybody knows that nothing follows."""
-    session = Postgres(".", port).session()
+    session = writer_class.connect(arguments)
     session.run(
         f"BEGIN; INSERT INTO customers (id, name) VALUES ({LAST_CUSTOMER}, 'the last');"
-        "INSERT INTO ledger VALUES (-1, 4, 1, pg_current_wal_insert_lsn()); COMMIT;"
+        f"{writer_class.ledger_sql.format(-1, 4, 1)} COMMIT;"
     )
     session.close()
 
 
-def main():
-    """Command line."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    for name in ("port", "customers", "orders", "lines-each", "rate"):
+def main(writer_class, parser):
+    """Command line; `parser` has the arguments that locate the database."""
+    for name in ("customers", "orders", "lines-each", "rate"):
         parser.add_argument(f"--{name}", type=int, required=True)
     parser.add_argument("--seed", required=True)
     arguments = parser.parse_args()
     stopping, column_added = threading.Event(), threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
-    writers = [Writer(index, arguments, stopping, column_added) for index in (0, 1)]
+    writers = [writer_class(index, arguments, stopping, column_added) for index in (0, 1)]
     for writer in writers:
         writer.start()
     for writer in writers:
@@ -315,8 +328,10 @@ def main():
     failures = [f"{writer.name}: {writer.failure}" for writer in writers if writer.failure]
     if failures:
         sys.exit("\n".join(failures))
-    finish(arguments.port)
+    finish(writer_class, arguments)
 
 
 if __name__ == "__main__":
-    main()
+    command_line = argparse.ArgumentParser(description=__doc__)
+    command_line.add_argument("--port", type=int, required=True)
+    main(Writer, command_line)

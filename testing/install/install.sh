@@ -2,7 +2,7 @@
 # Installs what the demo and the tests need and this machine lacks: by apt-get where that is allowed
 # (as root, or with sudo that asks for no password), else it says what to install and ends with 1.
 # `install.sh test` also asks for what tests and benches need, `install.sh test compat` for what all of
-# other people's clients need besides.
+# other people's clients need besides. `install.sh mysql` asks for MariaDB instead of PostgreSQL.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -54,7 +54,24 @@ if [ "${2:-}" = compat ]; then
     want npm npm
     want shellcheck shellcheck
 fi
-have_postgres || missing+=(postgresql)
+[ "${1:-}" = mysql ] || have_postgres || missing+=(postgresql)
+
+want_mariadb() { # program, MySQL's name for it, package
+    local PATH=$PATH:/usr/sbin
+    have "$1" && return 0
+    # apt-get would remove MySQL's package, because the two conflict.
+    if have dpkg-query && dpkg-query --search "/usr/*bin/$2" >&2 2>/dev/null; then
+        echo "Missing: $3. It was not installed, because it would replace the package above." >&2
+        echo "Install it yourself, or put MariaDB's programs on PATH. For the demo, you can set MYSQL_RELEASE=8.4 instead." >&2
+        exit 1
+    fi
+    missing+=("$3")
+}
+
+if [ "${1:-}" = test ] || { [ "${1:-}" = mysql ] && [ -z "${MYSQL_RELEASE:-}" ]; }; then
+    want_mariadb mariadbd mysqld mariadb-server-core
+    want_mariadb mariadb mysql mariadb-client-core
+fi
 
 quietly() { # shows a command's output only when it fails
     local output

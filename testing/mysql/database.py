@@ -1,15 +1,17 @@
 """A throw-away MariaDB or MySQL from server.sh, and its client program. MYSQL_RELEASE selects MySQL."""
 
+from __future__ import annotations
+
 import subprocess
 import sys
 from pathlib import Path
 from typing import IO
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "demo"))
+
+from postgres import Session
+
 HERE = Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent / "demo"))
-
-from postgres import Session  # noqa: E402
-
 CAPTURE, CAPTURE_PASSWORD = "highwater", "capture-password"
 
 

@@ -9,6 +9,8 @@ from pathlib import Path
 from runner import REPOSITORY, Result
 
 DEMO = REPOSITORY / "testing" / "demo"
+# The prefix of the MySQL demo's scripts, relative to DEMO.
+MYSQL = "../mysql/mysql_"
 # The comparator's counter that each kind of damage must raise.
 COUNTERS = {"drop": "missing", "dup": "duplicates", "swap": "out_of_order"}
 
@@ -27,9 +29,9 @@ def run_demo(result: Result, prefix: str = "", **env: str) -> tuple[int, dict[st
     return code, verdict_of(output)
 
 
-def passes(result: Result, **env: str) -> None:
-    """Checks that a variant of the PostgreSQL demo passes."""
-    code, verdict = run_demo(result, "", **env)
+def passes(result: Result, prefix: str = "", **env: str) -> None:
+    """Checks that a variant of a demo passes. Without a prefix it is the PostgreSQL demo."""
+    code, verdict = run_demo(result, prefix, **env)
     result.check(code == 0, f"the demo with {env}: {verdict}")
 
 

@@ -63,6 +63,14 @@ def debezium(result: Result, arguments: Sequence[str]) -> None:
     print_left_out(result)
 
 
+def mysql_demo(result: Result) -> None:
+    """Runs the demo on MySQL 8.4, if that release is installed or micromamba can install it."""
+    if shutil.which("micromamba") or result.run([TESTING / "mysql" / "server.sh", "find", "8.4"])[0] == 0:
+        demos.passes(result, demos.MYSQL, MYSQL_RELEASE="8.4")
+    else:
+        print("Left out, because micromamba is not installed: the demo on MySQL 8.4.", flush=True)
+
+
 def print_left_out(result: Result) -> None:
     """Prints the lines in which a part reports what it could not test."""
     for line in result.output.splitlines():
@@ -91,6 +99,7 @@ BUILT = [
     ),
     Part("demo", demos.passes),
     Part("demo-apache", partial(demos.passes, KAFKA="apache-sasl")),
+    Part("demo-mysql", partial(demos.passes_and_notices_damage, prefix=demos.MYSQL)),
     Part("demo-oracle", partial(demos.passes_and_notices_damage, prefix="oracle_")),
     Part("demo-servicenow", partial(demos.passes_and_notices_damage, prefix="servicenow_")),
     commands("tutorial", script("docs/tutorial.py")),
@@ -113,6 +122,9 @@ BUILT = [
     Part("demo-damage", partial(demos.passes_and_notices_damage, prefix=""), full=True),
     Part("nosuppress", demos.fails_without_suppression, full=True),
     Part("demo-exactly-once", partial(demos.passes, DEMO_EXACTLY_ONCE="1"), full=True),
+    Part("demo-mysql-8.4", mysql_demo, full=True),
+    Part("demo-mysql-exactly-once", partial(demos.passes, prefix=demos.MYSQL, DEMO_EXACTLY_ONCE="1"), full=True),
+    commands("debezium-mysql", script("mysql/referee.py"), full=True),
     commands("node18", ["env", "HW_NODE=18", *script("streams/libraries/check.py", "-k", "typescript")], full=True),
     commands("patterns", script("streams/patterns.py"), full=True),
     commands("oracle-drivers", script("oracle/drivers.py"), full=True),
@@ -125,4 +137,13 @@ BUILT = [
 ]
 
 # The longest parts start first, so that no core is idle at the end.
-LONGEST = ["cargo/oracle/replay", "clippy", "demo-apache", "demo", "demo-oracle", "cargo/log/model", "cargo/postgres"]
+LONGEST = [
+    "cargo/oracle/replay",
+    "clippy",
+    "demo-mysql",
+    "demo-apache",
+    "demo",
+    "demo-oracle",
+    "cargo/log/model",
+    "cargo/postgres",
+]
