@@ -38,6 +38,7 @@ SQL_CRATE = "oracle-driver"
 NOT_CODES = {
     # Environment variables.
     "CARGO_MANIFEST_DIR", "CARGO_PKG_VERSION", "CARGO_BIN_EXE", "NOTIFY_SOCKET", "XDG_STATE_HOME", "DATABASE_URL",
+    "MYSQL_PWD",
     # Words of Debezium, and an argument's name.
     "IN_PROGRESS", "LOGICAL_DECODING_MESSAGE", "SQL_EXCEPTION", "TABLE_SCAN_COMPLETED", "CONNECT_URL",
     # Words of Kafka.
@@ -47,6 +48,8 @@ NOT_CODES = {
     "POSITIVE_INFINITY", "NEGATIVE_INFINITY", "XX000",
     "EXPORT_SNAPSHOT", "NOEXPORT_SNAPSHOT", "IDENTIFY_SYSTEM", "SNAPSHOT_BEGIN", "SNAPSHOT_END",
     "OBJECT_METADATA", "STREAM_METADATA", "TOPIC_DESCRIPTION", "CAUGHT_UP",
+    # Words of MySQL.
+    "COLLATION_CHARACTER_SET_APPLICABILITY", "DEFAULT_GENERATED",
     # Classifications in the reports of the ServiceNow sink.
     "RECORD_ERROR", "NOT_FOUND", "RETRIES_EXHAUSTED", "NOT_APPLIED",
     # Search terms in ServiceNow's encoded queries.
