@@ -1,0 +1,20 @@
+"""Gives a new connector its first offset, as an operator does when Highwater takes over from Debezium."""
+
+from collections.abc import Mapping
+
+import processes
+from server import Server
+
+
+def create_at(server: Server, config: Mapping[str, str], offset: Mapping[str, object]) -> None:
+    """Creates a stopped connector that is named after its topic prefix, and sets its offset."""
+    name = config["topic.prefix"]
+    server.rest("POST", "/connectors", {"name": name, "config": config, "initial_state": "STOPPED"})
+
+    # The status is reported asynchronously, and the offset is rejected until then.
+    def is_stopped() -> bool:
+        return bool(server.rest("GET", f"/connectors/{name}/status")["connector"]["state"] == "STOPPED")
+
+    processes.wait_until(f"connector {name} is stopped", 90, is_stopped)
+    offsets = [{"partition": {"server": name}, "offset": offset}]
+    server.rest("PATCH", f"/connectors/{name}/offsets", {"offsets": offsets})
