@@ -25,7 +25,7 @@ help:
 	@echo "make compat        run the compatibility matrix of third-party Kafka clients against the log"
 	@echo "make compat-connect  compare Kafka Connect's and Highwater's responses; ON=apache runs each on Apache Kafka"
 	@echo "make compat-debezium  compare Debezium's records with Highwater's for the same configurations; CASES=a,b selects cases"
-	@echo "make compat-debezium-mysql  the same for MariaDB, or for MySQL with MYSQL_RELEASE"
+	@echo "make compat-debezium-mysql  the same for MySQL 9.6, or the release in MYSQL_RELEASE"
 	@echo "make compat-pipelines  compare file pipelines in Kafka Connect and Highwater, byte for byte"
 	@echo "make compat-streams TEMPLATE=DIR  test clients generated from a checkout of oracle-samples/websocket-client-template"
 	@echo "make bench-log     benchmark the embedded log against Apache Kafka, in the same run"
@@ -34,7 +34,7 @@ help:
 	@echo "make bench-servicenow  measure requests, bytes, memory and speed of the source and sink, on a SIMULATED instance"
 	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
 	@echo "make bench-postgres  measure the cost per change against pg_recvlogical and Debezium Engine, in the same run"
-	@echo "make bench-mysql   benchmark the source for MariaDB, or for MySQL with MYSQL_RELEASE"
+	@echo "make bench-mysql   measure the cost per change against mysqlbinlog and Debezium Engine, in the same run"
 	@echo
 	@echo "Targets install missing dependencies if apt-get can be used, and otherwise list what to install."
 	@echo "The demo's variables (SEED, DEMO_EXACTLY_ONCE, DEMO_BREAK, DEMO_KEEP) are explained in testing/demo/demo.py."

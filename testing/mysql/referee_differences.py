@@ -65,4 +65,12 @@ LISTED = [
         "changes", "changes", "*.ddl", '"DROP TABLE `changes`.`created`"', '"DROP TABLE `created` *"',
         "Debezium rewrites DROP TABLE. Highwater delivers the statement as it is in the binary log.",
     ),
+    Listed(
+        "*", "changes|*", "*tableChanges*", "*", "*",
+        "The schema change topic has the statements, but not the parsed definitions.",
+    ),
+    Listed(
+        "metadata_by_file", "*", "*.id|*bytes*", "*file=*", "*file=*",
+        "Without GTIDs, Debezium names a transaction by its BEGIN event and Highwater by its first event.",
+    ),
 ]  # fmt: skip

@@ -35,6 +35,7 @@ SHARDS = {
     ],
     "kafka": [Shard("apache", ["apache"], full=True)],
     "log": [Shard("model", ["model::"], background=True)],
+    "mysql": [Shard("mysql-only", ["mysql_only::"], full=True), Shard("conformance", ["conformance::"])],
     "oracle": [Shard("replay", ["replay::"], background=True)],
     "postgres": [Shard("debezium", ["debezium::"], full=True)],
     "worker": [Shard("apache", ["apache"], full=True)],
@@ -42,6 +43,8 @@ SHARDS = {
 
 # The full tier repeats the PostgreSQL connector's tests on these releases.
 POSTGRES_RELEASES = ("13", "15", "17", "18")
+# The MySQL connector's tests run on MariaDB, and in the full tier also on these releases of MySQL.
+MYSQL_RELEASES = ("8.0.33", "8.4", "9.6")
 
 
 def build(*targets: str) -> list[dict[str, Any]]:
@@ -85,6 +88,17 @@ def parts_of(program: dict[str, Any]) -> Iterator[Part]:
         yield Part(name, partial(Result.test, command=command, cwd=folder))
     for release in POSTGRES_RELEASES if name == "cargo/postgres" else ():
         yield Part(f"{name}/{release}", partial(test_on_postgres, release, command, folder), full=True)
+    for release in MYSQL_RELEASES if name == "cargo/mysql" else ():
+        on_mysql = [program["executable"], "--test-threads", THREADS, "--skip=mariadb_only::"]
+        yield Part(f"{name}/{release}", partial(test_on_mysql, release, on_mysql, folder), full=True)
+
+
+def test_on_mysql(release: str, command: Sequence[str], folder: Path, result: Result) -> None:
+    """Runs tests against a release of MySQL, which is installed if it is missing."""
+    if result.run([REPOSITORY / "testing" / "mysql" / "server.sh", "fetch", release])[0]:
+        result.check(False, f"MySQL {release} is not installed; it needs micromamba")
+    else:
+        result.test(command, folder, {"MYSQL_RELEASE": release})
 
 
 def test_on_postgres(release: str, command: Sequence[str], folder: Path, result: Result) -> None:

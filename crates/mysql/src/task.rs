@@ -8,7 +8,7 @@ use highwater_cdc::task::Background;
 use highwater_connector::{Fact, Position, SourceItem, SourceTask, Start, TaskStore};
 use tokio::sync::{mpsc, watch};
 
-use crate::engine::{Engine, Message, Outlet, Status};
+use crate::engine::{Channels, Engine, Message, Status};
 use crate::error::{Result, connection};
 use crate::settings::Settings;
 
@@ -40,8 +40,8 @@ impl MySqlTask {
 impl SourceTask for MySqlTask {
     async fn start(&mut self, start: Start, store: Arc<dyn TaskStore>) -> Result<()> {
         let (sender, messages) = mpsc::channel(2);
-        let outlet = Outlet { messages: sender, status: self.status.clone() };
-        let engine = Engine::start(&self.settings, start, Arc::clone(&store), outlet).await?;
+        let channels = Channels { messages: sender, status: self.status.clone() };
+        let engine = Engine::start(&self.settings, start, Arc::clone(&store), channels).await?;
         self.running = engine.map(|engine| Running {
             messages,
             store,

@@ -44,6 +44,9 @@ pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Sch
             debezium(Type::Bytes, "data.Bits").parameter("length", length.to_string())
         }
         T::Decimal { .. } | T::VariableDecimal | T::Money => decimal(kind, modes.decimal),
+        T::PreciseInteger { precision } => {
+            decimal(&T::Decimal { precision: *precision, scale: 0 }, DecimalMode::Precise)
+        }
         T::Date => time(Logical::Date, "Date", modes.time_unit(kind)),
         T::Time { .. } | T::SignedTime { .. } => time(Logical::Time, "Time", modes.time_unit(kind)),
         T::Timestamp { .. } => time(Logical::Timestamp, "Timestamp", modes.time_unit(kind)),

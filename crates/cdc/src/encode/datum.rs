@@ -243,6 +243,7 @@ pub(super) fn debezium<'a>(
         T::Decimal { .. } | T::VariableDecimal if modes.covers(kind) => {
             decimal(text.into(), *kind == T::VariableDecimal, modes.decimal)?
         }
+        T::PreciseInteger { .. } => decimal(text.into(), false, DecimalMode::Precise)?,
         T::Money => {
             let amount = text.chars().filter(|c| c.is_ascii_digit() || matches!(c, '-' | '.'));
             decimal(amount.collect(), false, modes.decimal)?

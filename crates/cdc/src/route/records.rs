@@ -197,7 +197,11 @@ impl RecordFactory {
         (change, statement): (&Change<'_, R, S>, &str),
         position: Arc<dyn Position>,
     ) -> Result<SourceRecord, ValueError> {
-        let record = self.side(topic, self.values.schema_change(change, statement)?, position);
+        let mut record = self.side(topic, self.values.schema_change(change, statement)?, position);
+        match &mut record.values {
+            Some(values) => values.headers.clone_from(&self.context.1),
+            None => record.headers.clone_from(&self.context.0),
+        }
         Ok(SourceRecord { partition: Some(0), ..record })
     }
 

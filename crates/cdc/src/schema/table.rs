@@ -32,6 +32,8 @@ pub enum LogicalType {
     Float64,
     /// `-1.50`, with exactly `scale` fractional digits.
     Decimal { precision: i32, scale: i32 },
+    /// `-7`, as a decimal in bytes whatever the decimal mode.
+    PreciseInteger { precision: i32 },
     /// A decimal without a declared scale: `-1.5`.
     VariableDecimal,
     /// `-$1,234.50`.

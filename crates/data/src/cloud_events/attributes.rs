@@ -17,17 +17,18 @@ pub(super) fn source_text(source: &Struct, name: &str) -> Result<String, DataErr
 }
 
 /// Returns the fields of `source` that identify an event of this connector.
-pub(super) fn id_fields(connector: &str) -> Result<[&'static str; 4], DataError> {
+pub(super) fn id_fields(connector: &str) -> Result<&'static [&'static str], DataError> {
     match connector {
-        "postgresql" => Ok(["name", "lsn", "txId", "sequence"]),
-        "oracle" => Ok(["name", "scn", "commit_scn", "lcr_position"]),
+        "postgresql" => Ok(&["name", "lsn", "txId", "sequence"]),
+        "mysql" | "mariadb" => Ok(&["name", "file", "pos"]),
+        "oracle" => Ok(&["name", "scn", "commit_scn", "lcr_position"]),
         _ => Err(DataError::unfit(format!(
-            "CloudEventsConverter supports postgresql and oracle events, not {connector:?}"
+            "CloudEventsConverter supports postgresql, mysql, mariadb and oracle events, not {connector:?}"
         ))),
     }
 }
 
-pub(super) fn id(source: &Struct, fields: [&str; 4]) -> Result<Value, DataError> {
+pub(super) fn id(source: &Struct, fields: &[&str]) -> Result<Value, DataError> {
     let mut id = String::new();
     for name in fields {
         let separator = if id.is_empty() { "" } else { ";" };

@@ -81,7 +81,7 @@ struct Change<'a> {
     operation: &'a Value,
     transaction: Option<&'a Struct>,
     connector: String,
-    id_fields: [&'static str; 4],
+    id_fields: &'static [&'static str],
 }
 
 impl CloudEventsConverter {

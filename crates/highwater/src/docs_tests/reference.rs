@@ -146,17 +146,27 @@ fn debezium_classes() -> (Vec<Restricted>, Vec<Ignored>) {
     ([restricted, RESTRICTED].concat(), [ignored, IGNORED].concat())
 }
 
-fn implemented(keys: &[ConfigKey]) -> Vec<ConfigKey> {
-    let (restricted, ignored) = debezium_classes();
-    let others = unimplemented(&restricted, &ignored);
-    keys.iter().filter(|key| others.iter().all(|other| other.name != key.name)).cloned().collect()
+fn implemented(
+    keys: &[ConfigKey],
+    (restricted, ignored): (&[Restricted], &[Ignored]),
+) -> Vec<ConfigKey> {
+    let others = unimplemented(&[restricted, RESTRICTED].concat(), &[ignored, IGNORED].concat());
+    let is_same = |key: &ConfigKey, other: &ConfigKey| {
+        (key.name, key.documentation) == (other.name, other.documentation)
+    };
+    keys.iter().filter(|key| !others.iter().any(|other| is_same(key, other))).cloned().collect()
 }
 
 #[test]
 fn the_reference_of_debeziums_keys_says_what_the_code_says() {
+    let (restricted, ignored) = debezium_classes();
+    holds_unimplemented("debezium.md", (&restricted, &ignored));
+    holds_unimplemented("mysql.md", highwater_mysql::UNIMPLEMENTED_KEYS);
+}
+
+fn holds_unimplemented(name: &str, (restricted, ignored): (&[Restricted], &[Ignored])) {
     let quoted =
         |names: &[&str]| names.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>().join(", ");
-    let (restricted, ignored) = debezium_classes();
     let rejected = restricted.iter().map(|(key, values, why)| {
         format!(
             "| `{key}` | {} | {why} |\n",
@@ -169,7 +179,7 @@ fn the_reference_of_debeziums_keys_says_what_the_code_says() {
     );
     let ignored: String =
         ignored.iter().map(|(keys, why)| format!("| {} | {why} |\n", quoted(keys))).collect();
-    let path = page().with_file_name("debezium.md");
+    let path = page().with_file_name(name);
     let fresh = with_section(
         &std::fs::read_to_string(&path).expect("the page is there"),
         "rejected",
@@ -190,8 +200,15 @@ fn the_configuration_reference_says_what_the_code_says() {
     let fresh = with_section(&fresh, "worker keys", &table(&highwater_worker::worker_keys()));
     let fresh = with_section(&fresh, "record keys", &table(&highwater_worker::record_keys()));
     let fresh = with_section(&fresh, "sink keys", &table(&highwater_worker::sink_keys()));
-    let fresh =
-        with_section(&fresh, "postgres keys", &table(&implemented(postgres.config().keys())));
+    let postgres = implemented(postgres.config().keys(), highwater_postgres::UNIMPLEMENTED_KEYS);
+    let fresh = with_section(&fresh, "postgres keys", &table(&postgres));
+    let mut mysql = implemented(
+        highwater_mysql::MySqlConnector::default().config().keys(),
+        highwater_mysql::UNIMPLEMENTED_KEYS,
+    );
+    let shared = highwater_cdc::debezium::keys::common();
+    mysql.retain(|key| shared.iter().all(|other| other.name != key.name));
+    let fresh = with_section(&fresh, "mysql keys", &table(&mysql));
     let oracle = highwater_oracle::settings::definition();
     let fresh = with_section(&fresh, "oracle keys", &table(oracle.keys()));
     let allowed = highwater_connector::AllowedPaths::new(crate::settings::ALLOWED_PATHS, []);

@@ -84,6 +84,8 @@ struct Payload {
     /// The plain bytes that are not inflated yet.
     expected: u64,
     plain: BytesMut,
+    /// Whether the decoder may hold more output. It fails if it is called often without work.
+    has_output: bool,
 }
 
 impl Payload {
@@ -107,7 +109,8 @@ impl Payload {
         body.advance(body.len() - reader.0.len());
         let decoder = Decoder::new().map_err(|_| DAMAGED)?;
         let (input, plain) = (Bytes::new(), BytesMut::new());
-        let mut payload = Self { outer, decoder, input, missing: packed, expected, plain };
+        let mut payload =
+            Self { outer, decoder, input, missing: packed, expected, plain, has_output: false };
         payload.feed(body);
         Ok(payload)
     }
@@ -136,6 +139,9 @@ impl Payload {
                     }));
                 }
             }
+            if self.input.is_empty() && !self.has_output {
+                return Ok(None);
+            }
             let (start, room) = (self.plain.len(), self.expected.min(64 << 10) as usize);
             self.plain.resize(start + room, 0);
             let step = self
@@ -144,6 +150,7 @@ impl Payload {
                 .map_err(|_| DAMAGED)?;
             self.input.advance(step.bytes_read);
             self.plain.truncate(start + step.bytes_written);
+            self.has_output = step.bytes_written > 0;
             self.expected -= step.bytes_written as u64;
             if step.bytes_read + step.bytes_written == 0 {
                 return Ok(None);
@@ -292,8 +299,11 @@ pub(crate) mod tests {
         for at in (0..=event.len()).step_by(packet) {
             let piece = &event[at..event.len().min(at + packet)];
             reader.push(Bytes::copy_from_slice(piece), piece.len() < packet)?;
-            while let Some(event) = reader.next()? {
-                bodies.push(event.body.to_vec());
+            // A dump asks after every read from its socket, also if no packet is complete.
+            for _ in 0..20 {
+                while let Some(event) = reader.next()? {
+                    bodies.push(event.body.to_vec());
+                }
             }
         }
         Ok(bodies)

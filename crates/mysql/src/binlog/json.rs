@@ -128,9 +128,9 @@ impl Writer<'_> {
             11 => value::packed_time(data.le(8)?.cast_signed(), 6, self.out),
             7 | 12 => value::packed_date_time(data.le(8)?, 6, self.out),
             _ => {
-                // The server breaks the lines, and does not escape the line feeds.
+                // The server breaks the text into lines.
                 let lines: Vec<_> = data.0.chunks(57).map(|line| STANDARD.encode(line)).collect();
-                let _ = write!(self.out, "base64:type{column_type}:{}", lines.join("\n"));
+                let _ = write!(self.out, "base64:type{column_type}:{}", lines.join(r"\n"));
             }
         }
         self.out.push('"');

@@ -4,6 +4,7 @@
 //! understood cannot stop the stream.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 
 use super::event::{Event, kind};
 use super::inflate;
@@ -12,6 +13,7 @@ use crate::reader::{Parsed, Reader, lossy};
 
 const ANSI_QUOTES: u64 = 1 << 2;
 const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
+const STRICT: u64 = 3 << 21;
 
 /// A query event.
 #[derive(Debug, Default)]
@@ -114,7 +116,11 @@ pub(crate) enum Effect {
     Truncate,
     /// The columns that are added, or `None` if existing columns may change.
     Alter(Option<Vec<String>>),
-    /// Rows come or go without row events.
+    /// Columns get new types. Outside strict mode, values that do not fit are replaced.
+    Retype {
+        is_strict: bool,
+    },
+    /// Rows come, go or get other values without row events.
     ReplaceRows,
     /// Rows are written by a statement that is logged as text.
     Write,
@@ -386,7 +392,7 @@ impl Parser<'_> {
             self.lexer.next();
         }
         let mut change =
-            Alteration { added: Some(Vec::new()), replaces_rows: ignores, new_name: None };
+            Alteration { added: Some(Vec::new()), replaces_rows: ignores, ..Alteration::default() };
         loop {
             self.clause(&mut change);
             if !self.seek(",") {
@@ -394,7 +400,13 @@ impl Parser<'_> {
             }
         }
         self.effects.push((table.clone(), Effect::Alter(change.added)));
-        self.effects.extend(change.replaces_rows.then(|| (table.clone(), Effect::ReplaceRows)));
+        let is_strict = self.lexer.sql_mode & STRICT != 0;
+        self.effects.extend(change.retypes.then(|| (table.clone(), Effect::Retype { is_strict })));
+        // A name that comes to mean another column has other values.
+        let is_reused = change.new_columns.iter().any(|name| change.old_columns.contains(name));
+        self.effects.extend(
+            (change.replaces_rows || is_reused).then(|| (table.clone(), Effect::ReplaceRows)),
+        );
         self.effects.extend(
             change.new_name.filter(|it| *it != table).map(|it| (table, Effect::RenameTo(it))),
         );
@@ -405,29 +417,36 @@ impl Parser<'_> {
         const NOT_COLUMNS: &str = "INDEX KEY UNIQUE FULLTEXT SPATIAL FOREIGN CHECK CONSTRAINT";
         if self.eat("ADD") {
             if !self.eat(NOT_COLUMNS) && !self.eat("PARTITION") {
-                change.added =
-                    self.added().zip(change.added.take()).map(|(new, old)| [old, new].concat());
+                let added = self.added(change);
+                change.added = added.zip(change.added.take()).map(|(new, old)| [old, new].concat());
             }
         } else if self.eat("DROP") {
             if self.eat("PARTITION") {
                 change.replaces_rows = true;
             } else if !self.eat(NOT_COLUMNS) {
                 change.added = None;
+                change.old_columns.extend(self.column());
             }
         } else if self.eat("RENAME") {
             if self.eat("COLUMN") {
-                change.added = None;
+                change.rename(self.column(), self.eat("TO").then(|| self.column()).flatten());
             } else if !self.eat("INDEX KEY") {
                 self.eat("TO AS");
                 change.new_name = self.table();
             }
         } else if self.eat("TRUNCATE DISCARD IMPORT") {
             change.replaces_rows = true;
-        } else if self.eat("CHANGE MODIFY") {
+        } else if self.eat("CHANGE") {
+            change.rename(self.column(), self.column());
+            (change.retypes, change.replaces_rows) =
+                (true, change.replaces_rows || self.defines("AS"));
+        } else if self.eat("MODIFY") {
             change.added = None;
+            (change.retypes, change.replaces_rows) =
+                (true, change.replaces_rows || self.defines("AS"));
         } else if self.eat("EXCHANGE CONVERT") {
             if self.eat("TO") {
-                change.added = None;
+                (change.added, change.retypes) = (None, true);
             } else if self.seek("TABLE") {
                 change.replaces_rows = true;
                 self.affect(Effect::ReplaceRows);
@@ -435,26 +454,67 @@ impl Parser<'_> {
         }
     }
 
+    /// Reads a column's name, in lower case.
+    fn column(&mut self) -> Option<String> {
+        self.skip("COLUMN IF NOT EXISTS");
+        self.identifier().map(|name| name.to_lowercase())
+    }
+
+    /// Returns true if the rest of a column's definition has one of these keywords. `DEFAULT NULL` does not count.
+    fn defines(&self, keywords: &str) -> bool {
+        let mut ahead = Parser { lexer: self.lexer.clone(), effects: Vec::new(), ..*self };
+        while !ahead.eat(",") && !ahead.eat(")") {
+            if ahead.eat("DEFAULT") {
+                if keywords.contains("DEFAULT") && !ahead.eat("NULL") {
+                    return true;
+                }
+            } else if ahead.eat(keywords) {
+                return true;
+            } else if ahead.eat("(") {
+                ahead.seek(")");
+            } else if ahead.lexer.next().is_none() {
+                break;
+            }
+        }
+        false
+    }
+
     /// Returns the columns of an `ADD`, or `None` if it is unclear which are new.
-    fn added(&mut self) -> Option<Vec<String>> {
-        let is_column = self.eat("COLUMN");
-        if self.eat("IF") || !is_column && self.eat("PRIMARY SYSTEM PERIOD VECTOR") {
+    fn added(&mut self, change: &mut Alteration) -> Option<Vec<String>> {
+        if !self.eat("COLUMN") && self.eat("PRIMARY SYSTEM PERIOD VECTOR") {
             return None;
         }
-        let is_list = self.eat("(");
-        let mut names = vec![self.identifier()?];
-        while is_list && self.seek(",") {
-            names.push(self.identifier()?);
+        let (may_exist, is_list, mut names) =
+            (self.skip("IF NOT EXISTS"), self.eat("("), Vec::new());
+        while names.is_empty() || is_list && self.seek(",") {
+            names.push(self.column()?);
+            change.replaces_rows |= self.defines("DEFAULT NOT AS AUTO_INCREMENT SERIAL PRIMARY");
         }
-        Some(names)
+        change.new_columns.extend(names.clone());
+        (!may_exist).then_some(names)
     }
 }
 
 /// The clauses of one `ALTER TABLE`.
+#[derive(Default)]
 struct Alteration {
     added: Option<Vec<String>>,
+    /// The column names that go, and those that come.
+    old_columns: HashSet<String>,
+    new_columns: Vec<String>,
+    retypes: bool,
     replaces_rows: bool,
     new_name: Option<TableName>,
+}
+
+impl Alteration {
+    fn rename(&mut self, old: Option<String>, new: Option<String>) {
+        self.added = None;
+        if old != new {
+            self.old_columns.extend(old);
+            self.new_columns.extend(new);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -467,6 +527,7 @@ mod tests {
             Effect::RenameTo(to) => format!("{name}>{to}"),
             Effect::Alter(Some(added)) => format!("{name}+{}", added.join("+")),
             Effect::Alter(None) => format!("{name}?"),
+            Effect::Retype { .. } => "Retype".to_owned(),
             Effect::Create { .. } => format!("Create {name}"),
             other => format!("{other:?} {name}"),
         };
@@ -477,19 +538,25 @@ mod tests {
     fn statements_name_their_tables() {
         for (text, expected) in [
             (
-                "/* app */ ALTER TABLE t ADD z INT DEFAULT 1 FIRST, ADD KEY (a, b), ADD (p INT, `q r` ENUM('a,b'))",
+                "/* app */ ALTER TABLE t ADD z INT DEFAULT NULL FIRST, ADD KEY (a, b), ADD (p INT, `q r` ENUM('a,b'))",
                 "d.t+z+p+q r",
             ),
             ("alter table `a``b` . t comment='x;y''z, drop a', algorithm=instant", "a`b.t+"),
             ("ALTER TABLE t COMMENT 'a\\'', DROP a", "d.t?"),
-            ("ALTER TABLE t /*!80000 MODIFY a BIGINT */", "d.t?"),
+            ("ALTER TABLE t /*!80000 MODIFY a BIGINT */", "d.t?, Retype"),
+            ("ALTER TABLE t ADD a DECIMAL(5, 2) NOT NULL", "d.t+a, ReplaceRows d.t"),
+            ("ALTER TABLE t ADD a INT, ALTER b SET DEFAULT 1", "d.t+a"),
+            ("ALTER TABLE t DROP COLUMN a, ADD A INT", "d.t?, ReplaceRows d.t"),
+            ("ALTER TABLE t RENAME COLUMN a TO b, RENAME COLUMN b TO a", "d.t?, ReplaceRows d.t"),
+            ("ALTER TABLE t CHANGE a a INT NOT NULL DEFAULT 1", "d.t?, Retype"),
+            ("ALTER TABLE t MODIFY g INT AS (a + 1)", "d.t?, Retype, ReplaceRows d.t"),
             ("ALTER TABLE t /* 99999 DROP a */ -- , DROP b\n FORCE # , DROP c", "d.t+"),
             (
                 "SET STATEMENT max_statement_time=9 FOR ALTER ONLINE TABLE t WAIT 5 RENAME COLUMN IF EXISTS a TO b",
                 "d.t?",
             ),
             ("ALTER TABLE t ADD COLUMN IF NOT EXISTS a INT", "d.t?"),
-            ("ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4", "d.t?"),
+            ("ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4", "d.t?, Retype"),
             ("ALTER TABLE t ADD SYSTEM VERSIONING", "d.t?"),
             ("ALTER TABLE t RENAME INDEX a TO b, RENAME e.u", "d.t+, d.t>e.u"),
             ("ALTER TABLE t TRUNCATE PARTITION p0, p1", "d.t+, ReplaceRows d.t"),

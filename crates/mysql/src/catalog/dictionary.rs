@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::binlog::charset::{Charset, Charsets, CodeTable};
-use crate::client::{Connection, Flavor, Row};
+use crate::client::{ClientError, Connection, Flavor, Row};
 use crate::error::Result;
 use crate::name::{TableName, literal, quoted};
 use crate::schema::{Column, Definition, Kind, ROW_HASH};
@@ -13,8 +13,8 @@ use crate::schema::{Column, Definition, Kind, ROW_HASH};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
     Table(Definition),
-    /// A view or a sequence.
-    Other,
+    Sequence,
+    /// Nothing, or a view.
     Missing,
     /// The user may not read all its columns.
     Denied,
@@ -37,7 +37,10 @@ pub(crate) async fn tables(
 pub(crate) async fn definition(session: &mut Connection, name: &TableName) -> Result<Found> {
     // This also waits for a DDL statement that is logged and not yet visible in the dictionary.
     match session.query(&format!("SELECT * FROM {} LIMIT 0", name.sql())).await {
-        Err(error) if error.is_missing() => return Ok(Found::Missing),
+        // Error 1356 is that of a view whose table is gone.
+        Err(error) if error.is_missing() || matches!(error, ClientError::Server(1356, _)) => {
+            return Ok(Found::Missing);
+        }
         Err(error) if error.is_denied() => return Ok(Found::Denied),
         probe => probe?,
     };
@@ -69,7 +72,8 @@ pub(crate) async fn definition(session: &mut Connection, name: &TableName) -> Re
         "BASE TABLE" | "SYSTEM VERSIONED" => {
             Found::Table(described(&table, &columns, &parts, is_mariadb))
         }
-        _ => Found::Other,
+        "SEQUENCE" => Found::Sequence,
+        _ => Found::Missing,
     })
 }
 

@@ -48,7 +48,10 @@ impl Source {
         reader.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
         let limit =
             if self.flavor == Flavor::MySql { "max_execution_time" } else { "max_statement_time" };
-        reader.query(&format!("SET {limit} = 0")).await?;
+        // An unfinished query makes DDL wait, and with it the application, so the server ends one that stalls.
+        reader
+            .query(&format!("SET {limit} = 0, net_write_timeout = 60, wait_timeout = 120"))
+            .await?;
         Ok(reader)
     }
 

@@ -17,7 +17,7 @@ use crate::position::{Location, Start};
 
 /// The name that a table has at the end of the log and the columns that it gained, if nothing else
 /// happened to its columns.
-type Fate = Option<(TableName, Vec<String>)>;
+type Successor = Option<(TableName, Vec<String>)>;
 
 /// The statements between the stream and the end of the log, and the character sets to read them.
 #[derive(Default)]
@@ -69,12 +69,12 @@ impl Lookahead {
         if self.scanned.as_ref().is_some_and(|scanned| *scanned <= from) {
             (self.scanned, self.effects) = (Some(from.clone()), HashMap::new());
         }
-        let mut fate = self.fate(name, &from);
+        let mut successor = self.successor(name, &from);
         // Repeated until no statement slips in between the dictionary and the end of the log.
-        while let Some((current, added)) = fate.clone() {
+        while let Some((current, added)) = successor.clone() {
             let found = definition(session, &current).await?;
             self.scan(source, start, log_end(session).await?).await?;
-            if std::mem::replace(&mut fate, self.fate(name, &from)) == fate {
+            if std::mem::replace(&mut successor, self.successor(name, &from)) == successor {
                 let Found::Table(now) = found else { return Ok(Some(found)) };
                 return Ok(now.without(&added).map(Found::Table));
             }
@@ -118,7 +118,7 @@ impl Lookahead {
         Ok(())
     }
 
-    fn fate(&self, name: &TableName, from: &Location) -> Fate {
+    fn successor(&self, name: &TableName, from: &Location) -> Successor {
         let (mut name, mut added, mut last) = (name.clone(), Vec::new(), 0);
         loop {
             let database = TableName::new(&name.database, "");
@@ -132,7 +132,10 @@ impl Lookahead {
             match effect {
                 Effect::Alter(columns) => added.extend(columns.clone()?),
                 Effect::RenameTo(to) => name = to.clone(),
-                Effect::Truncate | Effect::ReplaceRows | Effect::Create { may_exist: true } => {}
+                Effect::Retype { .. }
+                | Effect::Truncate
+                | Effect::ReplaceRows
+                | Effect::Create { may_exist: true } => {}
                 _ => return None,
             }
         }

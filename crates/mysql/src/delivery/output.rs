@@ -217,7 +217,7 @@ impl Output {
     }
 
     /// Returns a table without columns, for records that have no rows.
-    pub(crate) fn bare(&mut self, name: &TableName) -> Result<Table> {
+    pub(crate) fn without_columns(&mut self, name: &TableName) -> Result<Table> {
         let version = self.history.newest(&name.to_string()).map_or(0, |it| it.version);
         let schema = TableSchema::new(
             [&name.database, "", &name.table],

@@ -31,7 +31,7 @@ pub(crate) struct Header {
 pub(crate) enum Known {
     /// The definition in force.
     Exact(Definition),
-    /// A later definition. It only adds to table maps that have names.
+    /// The definition in force is unknown, and this is a later one. It only adds to table maps that have names.
     Later(Definition),
     /// The table was changed again before its definition could be read.
     Unknown,
@@ -60,7 +60,7 @@ pub(crate) enum Reach {
 
 /// A chunk whose records may be in the log. It is stored before the first of them is written.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Flight {
+pub(crate) struct Intent {
     /// The position in its records.
     pub(crate) point: String,
     pub(crate) generation: Generation,
@@ -72,7 +72,7 @@ pub(crate) struct Flight {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) is_first: bool,
-    /// Whether an earlier connector delivered the table, so that its topic may have vanished keys.
+    /// Whether rows were delivered before this reading, so that the topic may have vanished keys.
     pub(crate) is_repeat: bool,
     /// The id of the request or the signal.
     pub(crate) request: Option<String>,
@@ -84,7 +84,7 @@ pub(crate) struct Job {
     /// The key of the last row that is delivered.
     pub(crate) frontier: Option<Vec<String>>,
     pub(crate) reach: Reach,
-    pub(crate) flight: Option<Flight>,
+    pub(crate) intent: Option<Intent>,
     pub(crate) rows: u64,
     /// Whether all rows are delivered, and only the tombstones of vanished keys are not.
     pub(crate) is_read: bool,
@@ -95,6 +95,7 @@ impl Job {
     pub(crate) fn restart(&mut self) {
         let reach = if self.reach == Reach::Nothing { Reach::Nothing } else { Reach::All };
         let Self { is_first, is_repeat, request, reason, condition, .. } = std::mem::take(self);
+        let is_repeat = is_repeat || reach == Reach::All;
         *self = Self { is_first, is_repeat, request, reason, condition, reach, ..Self::default() };
     }
 }
@@ -245,7 +246,7 @@ impl State {
     }
 
     /// Lists the tables that have jobs: one that has begun, and then the others by name.
-    pub(crate) fn waiting(&self) -> impl ExactSizeIterator<Item = &TableName> {
+    pub(crate) fn waiting(&self) -> impl ExactSizeIterator<Item = &TableName> + Clone {
         self.queue.iter().map(|(_, name)| name)
     }
 
@@ -285,5 +286,35 @@ impl State {
             records.push((key, Some(value)));
         }
         records
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::{OwnRecord, SourceOffset};
+    use serde_json::Value;
+
+    use super::*;
+    use crate::position::Offset;
+
+    /// The fixture has an offset and the state topic from the middle of a first snapshot.
+    #[test]
+    fn the_first_stored_form_opens_whole() {
+        let fixture: Value =
+            serde_json::from_str(include_str!("../../tests/fixtures/stored-form-1.json")).unwrap();
+        let offset: SourceOffset = serde_json::from_value(fixture["offset"].clone()).unwrap();
+        let (mark, mut records) = (Offset::read(&offset).unwrap().state, StoredRecords::default());
+        for record in fixture["state"].as_array().unwrap() {
+            let [key, value] =
+                [0, 1].map(|at| (!record[at].is_null()).then(|| record[at].to_string().into()));
+            records.add(&OwnRecord { offset: 0, key, value });
+        }
+        let state = State::load(records, mark);
+        assert_eq!(Some(state.mark()), mark);
+        assert_eq!(
+            state.tables()[&TableName::new("shop", "a")].definition().unwrap().columns.len(),
+            22
+        );
+        assert!(matches!(state.job(&TableName::new("shop", "b")).unwrap().reach, Reach::UpTo(_)));
     }
 }

@@ -16,7 +16,7 @@ use crate::delivery::{SourceBlock, Table};
 use crate::error::{Result, code, connection, unreadable};
 use crate::name::TableName;
 use crate::position::resume::skip_to;
-use crate::position::{Location, Offset, Reached, Start};
+use crate::position::{InsideTransaction, Location, Offset, Start};
 use crate::reader::lossy;
 use crate::schema::{Image, Layout};
 use crate::snapshot::{key_of, sort_key};
@@ -65,7 +65,7 @@ pub(super) struct Open {
 impl Open {
     /// Returns the restart position after `events` events.
     pub(super) fn after(&self, events: u64) -> Arc<dyn Position> {
-        Arc::new(Reached(Arc::clone(&self.base), events.max(self.delivered)))
+        Arc::new(InsideTransaction(Arc::clone(&self.base), events.max(self.delivered)))
     }
 
     /// Returns true if an earlier run delivered the next event.

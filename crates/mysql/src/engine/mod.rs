@@ -31,6 +31,7 @@ use crate::client::Connection;
 use crate::delivery::Output;
 use crate::delivery::state::State;
 use crate::error::{Result, connection};
+use crate::name::TableName;
 use crate::position::{Gtids, Location, Offset};
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::Window;
@@ -54,7 +55,7 @@ pub(crate) enum Message {
 }
 
 /// The engine's ends of the channels to its task.
-pub(crate) struct Outlet {
+pub(crate) struct Channels {
     pub(crate) messages: mpsc::Sender<Message>,
     pub(crate) status: watch::Sender<Status>,
 }
@@ -63,7 +64,7 @@ pub(crate) struct Engine {
     settings: Arc<Settings>,
     source: Source,
     store: Arc<dyn TaskStore>,
-    outlet: Outlet,
+    channels: Channels,
     dump: Dump,
     /// The connection for queries, and the time of its last use.
     session: Option<(Connection, Instant)>,
@@ -86,6 +87,8 @@ pub(crate) struct Engine {
     maps: HashMap<Box<[u8]>, Arc<changes::Mapped>>,
     prepared: xa::Prepared,
     reading: Option<snapshots::Reading>,
+    /// Tables that let the others go first, because they change too often to be read now.
+    deferred: BTreeSet<TableName>,
     window: Option<Window>,
 
     signals: Vec<(String, Signals)>,
@@ -104,7 +107,7 @@ impl Engine {
         let whole =
             self.output.records.iter().rposition(|record| record.boundary).map_or(0, |at| at + 1);
         let _ = self.send_first(whole, None).await;
-        let _ = self.outlet.messages.send(Message::Failed(error)).await;
+        let _ = self.channels.messages.send(Message::Failed(error)).await;
     }
 
     async fn work(&mut self) -> Result<()> {
@@ -116,7 +119,7 @@ impl Engine {
             } else if self.settings.snapshot == SnapshotMode::InitialOnly
                 && self.state.waiting().len() == 0
             {
-                self.outlet.status.send_replace(Status::complete());
+                self.channels.status.send_replace(Status::complete());
                 return self.checkpoint().await.map(drop);
             } else {
                 self.step(TICK).await?;
@@ -247,7 +250,7 @@ impl Engine {
     }
 
     async fn send(&mut self, message: Message) -> Result<()> {
-        self.outlet.messages.send(message).await.map_err(|_| connection("the task was stopped"))
+        self.channels.messages.send(message).await.map_err(|_| connection("the task was stopped"))
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::Engine;
 use super::snapshots::Reading;
-use crate::delivery::state::{Flight, Job, Known, Reach};
+use crate::delivery::state::{Intent, Job, Known, Reach};
 use crate::error::Result;
 use crate::name::TableName;
 use crate::schema::Definition;
@@ -17,15 +17,17 @@ use crate::snapshot::Order;
 
 impl Engine {
     pub(super) async fn recover(&mut self) -> Result<()> {
-        let in_flight =
-            |name: &TableName| Some((name.clone(), self.state.job(name)?.flight.clone()?));
-        let Some((name, flight)) = self.state.waiting().find_map(in_flight) else { return Ok(()) };
-        self.state.change_job(&name, |job| job.flight = None);
+        let unconfirmed =
+            |name: &TableName| Some((name.clone(), self.state.job(name)?.intent.clone()?));
+        let Some((name, intent)) = self.state.waiting().find_map(unconfirmed) else {
+            return Ok(());
+        };
+        self.state.change_job(&name, |job| job.intent = None);
         let definition =
             self.state.tables().get(&name).and_then(Known::definition).cloned().unwrap_or_default();
         // Other paths have keys, or topics, that the source does not know.
         if self.settings.options.path != RecordPath::Direct
-            || flight.generation != self.output.generation()
+            || intent.generation != self.output.generation()
         {
             return Ok(());
         }
@@ -35,10 +37,10 @@ impl Engine {
         let mut take = |record: LoggedRecord| match record
             .hw
             .as_ref()
-            .filter(|hw| hw.generation == flight.generation)
+            .filter(|hw| hw.generation == intent.generation)
         {
-            Some(hw) if hw.position > flight.point => ControlFlow::Continue(()),
-            Some(hw) if hw.position == flight.point && (is_trail || has_row_keys) => {
+            Some(hw) if hw.position > intent.point => ControlFlow::Continue(()),
+            Some(hw) if hw.position == intent.point && (is_trail || has_row_keys) => {
                 logged.push(record);
                 if is_trail { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             }
@@ -55,7 +57,7 @@ impl Engine {
         }
         let mut is_complete = false;
         self.state.change_job(&name, |job| {
-            is_complete = continue_after(job, flight, logged.first(), &definition)
+            is_complete = continue_after(job, intent, logged.first(), &definition)
         });
         if is_complete {
             self.end_job(&name, "completed", None, &self.position());
@@ -67,7 +69,7 @@ impl Engine {
 /// Moves a job to the last record of its chunk in the trail. Returns true if that ends the table.
 fn continue_after(
     job: &mut Job,
-    flight: Flight,
+    intent: Intent,
     last: Option<&LoggedRecord>,
     definition: &Definition,
 ) -> bool {
@@ -75,7 +77,7 @@ fn continue_after(
         serde_json::from_slice::<Value>(bytes.unwrap_or_default()).unwrap_or_default()
     };
     let Some(last) = last else {
-        job.reach = flight.reach;
+        job.reach = intent.reach;
         return false;
     };
     let (op, key) = (json(last.value.as_deref())["op"].take(), json(last.key.as_deref()));
@@ -93,17 +95,17 @@ fn continue_after(
         .filter(|_| Order::of(definition) != Order::None);
     if op == "snapshot_end" || key.is_some() {
         job.rows += rows;
-        job.began.get_or_insert((flight.point, flight.generation));
+        job.began.get_or_insert((intent.point, intent.generation));
     }
     // Changes follow a chunk only once it is complete, and then its last row is the job's reach.
-    let is_exact = flight.reach != Reach::All && Order::of(definition) == Order::Known;
+    let is_exact = intent.reach != Reach::All && Order::of(definition) == Order::Known;
     if let Some(key) = key {
-        if is_exact && flight.reach == job.frontier.clone().map_or(Reach::Nothing, Reach::UpTo) {
+        if is_exact && intent.reach == job.frontier.clone().map_or(Reach::Nothing, Reach::UpTo) {
             job.reach = Reach::UpTo(key.clone());
         }
         job.frontier = Some(key);
     } else if op == "snapshot_begin" && is_exact && job.condition.is_none() {
-        job.reach = flight.reach;
+        job.reach = intent.reach;
     }
     op == "snapshot_end"
 }

@@ -19,10 +19,11 @@ use super::{BATCH_BYTES, Engine};
 use crate::binlog::rows::Field;
 use crate::catalog::{self, is_visible, log_end, snapshot_location};
 use crate::client::{ClientError, Connection, Flavor};
-use crate::delivery::state::{Flight, Job, Known, Reach};
+use crate::delivery::state::{Intent, Job, Known, Reach};
 use crate::delivery::{SourceBlock, Table, describe};
-use crate::error::{Result, code, connection};
-use crate::name::TableName;
+use crate::error::{Result, connection};
+use crate::name::{TableName, quoted};
+use crate::preflight;
 use crate::schema::{Image, Layout};
 use crate::snapshot::{Order, OwnedRow, Window, key_of, select, selected_row, sort_key};
 
@@ -70,6 +71,8 @@ struct Batch {
     time_us: i64,
     position: Arc<dyn Position>,
     job: Job,
+    /// Whether no later table of the first snapshot has rows.
+    is_final: bool,
 }
 
 impl Engine {
@@ -78,7 +81,9 @@ impl Engine {
         let may_run = |name: &&TableName| {
             !self.state.header().is_paused || self.state.job(name).is_some_and(|it| it.is_first)
         };
-        let name = self.state.waiting().find(may_run)?;
+        let mut names = self.state.waiting().filter(may_run);
+        let name =
+            names.clone().find(|it| !self.deferred.contains(*it)).or_else(|| names.next())?;
         let waits = self
             .reading
             .as_ref()
@@ -99,6 +104,15 @@ impl Engine {
         if job.is_read {
             return self.sweep(name, job).await;
         }
+        if !self.state.tables().contains_key(name)
+            && job.request.is_none()
+            && !self.settings.is_per_table
+        {
+            // The table is gone, and an empty snapshot tells consumers so.
+            let table = self.output.without_columns(name)?;
+            let batch = self.open_batch(|_, _| Ok(table), name, Reach::All).await?;
+            return self.end_step(batch, true);
+        }
         let Some(definition) = self.state.tables().get(name).and_then(Known::definition).cloned()
         else {
             return self
@@ -113,7 +127,14 @@ impl Engine {
         self.window = None;
         match outcome {
             Ok(true) => self.reading(name).failures = 0,
-            Ok(false) => self.retry_later(name),
+            Ok(false) => {
+                self.retry_later(name);
+                if self.reading(name).failures > ATTEMPTS_WITHOUT_LOCK + 1
+                    && Order::of(&definition) == Order::None
+                {
+                    self.deferred.insert(name.clone());
+                }
+            }
             Err(error) => self.failed(name, error).await?,
         }
         Ok(())
@@ -136,7 +157,7 @@ impl Engine {
         let before = self.state.tables().get(name).cloned();
         self.catch_up().await?;
         let start = crate::position::Start::File(self.at.clone(), None);
-        let current = self.resolve(name, &start, false).await?;
+        let current = self.resolve(name, &start).await?;
         let is_same = before.as_ref().and_then(Known::definition)
             == current.as_ref().and_then(Known::definition);
         if current.is_some() && !is_same {
@@ -147,7 +168,7 @@ impl Engine {
         let is_gone = is_missing
             && matches!(
                 catalog::definition(self.session().await?, name).await?,
-                catalog::Found::Missing | catalog::Found::Other
+                catalog::Found::Missing | catalog::Found::Sequence
             );
         if !is_gone
             && (!is_same || error.retry == Retry::Backoff || self.reading(name).failures < 2)
@@ -169,10 +190,13 @@ impl Engine {
     async fn open_window(&mut self, name: &TableName, layout: &Layout) -> Result<()> {
         let (location, seen) = (self.at.clone(), self.seen.clone());
         self.window = Some(Window::new(name, &layout.definition));
-        for pause in (0..).map(|attempt: u32| Duration::from_millis(1 << attempt.min(8))) {
+        for pause in (0..).map(|attempt: u32| Duration::from_millis(1 << attempt.min(9))) {
             let later = self.window.as_ref().map_or(0, |window| window.transactions);
             if is_visible(self.session().await?, (&location, &seen), later).await? {
                 break;
+            }
+            if pause >= Duration::from_millis(512) {
+                self.warn(("a snapshot waits, or has waited, for a commit that is logged and not visible, as when a semi-synchronous replica is missing").to_owned());
             }
             let until = Instant::now() + pause;
             while Instant::now() < until {
@@ -246,7 +270,8 @@ impl Engine {
             (_, Some(new)) => Reach::UpTo(new.clone()),
             (_, None) => return Ok(false),
         };
-        let mut batch = self.begin_batch(name, layout, reach).await?;
+        let is_final = is_last && !rows.is_empty() && job.is_first && self.is_final(name).await?;
+        let mut batch = Batch { is_final, ..self.begin_batch(name, layout, reach).await? };
         for (row, left) in rows.iter().zip((0..rows.len()).rev()) {
             // A restart finds the rows of a chunk only on a trail, so a log transaction ends with the chunk.
             self.snapshot_row(&mut batch, row, is_last && left == 0, false).await?;
@@ -290,8 +315,9 @@ impl Engine {
             .start(&select((name, &layout.definition), &columns, job.condition.as_deref(), None))
             .await?;
         self.state.change_job(name, Job::restart);
-        let (mut batch, mut next) =
-            (self.begin_batch(name, layout, Reach::All).await?, reader.next_row().await?);
+        let mut next = reader.next_row().await?;
+        let is_final = next.is_some() && job.is_first && self.is_final(name).await?;
+        let mut batch = Batch { is_final, ..self.begin_batch(name, layout, Reach::All).await? };
         while let Some(row) = next {
             // Rows are written, so a failure must restart the task.
             next = reader.next_row().await.map_err(ConnectorError::from)?;
@@ -302,16 +328,44 @@ impl Engine {
         Ok(true)
     }
 
+    /// Returns true if the other tables of the first snapshot are empty, so that this one has its last row.
+    async fn is_final(&mut self, name: &TableName) -> Result<bool> {
+        let mut after = name.clone();
+        loop {
+            let is_later = |it: &&TableName| {
+                **it > after && self.state.job(it).is_some_and(|job| job.is_first)
+            };
+            let Some(other) = self.state.waiting().find(is_later).cloned() else { return Ok(true) };
+            let sql = format!(
+                "SELECT 1 FROM {} WHERE ({}) LIMIT 1",
+                other.sql(),
+                self.settings.snapshot_condition(&other).as_deref().unwrap_or("TRUE")
+            );
+            if self.session().await?.optional(&sql).await?.is_some_and(|rows| !rows.is_empty()) {
+                return Ok(false);
+            }
+            after = other;
+        }
+    }
+
     /// Waits up to a second for the table's writers. Writers do not queue behind this request.
     async fn lock(&mut self, name: &TableName) -> Result<Option<Connection>> {
         let mut lock = self.source.connect().await?;
         lock.query("SET lock_wait_timeout = 1").await?;
         match lock.query(&format!("LOCK TABLES {} READ", name.sql())).await {
             Ok(_) => return Ok(Some(lock)),
-            Err(error) if error.is_denied() => self.warn(format!(
-                "{}: {name} has no usable key and changes all the time, so its snapshot needs the LOCK TABLES privilege",
-                code::PRIVILEGE
-            )),
+            Err(error) if error.is_denied() => {
+                let what = format!(
+                    "{name} has no usable key and changes all the time, so its snapshot needs a brief lock"
+                );
+                let error = preflight::denied(
+                    &mut lock,
+                    what,
+                    [format!("LOCK TABLES ON {}.*", quoted(&name.database))],
+                )
+                .await?;
+                self.warn(format!("{}: {}; {}", error.code, error.what, error.remedy));
+            }
             Err(_) => {}
         }
         Ok(None)
@@ -324,10 +378,24 @@ impl Engine {
         layout: &Arc<Layout>,
         reach: Reach,
     ) -> Result<Batch> {
+        self.open_batch(
+            |engine, point| engine.output.table(name, layout, (point, 0), engine.position()),
+            name,
+            reach,
+        )
+        .await
+    }
+
+    async fn open_batch(
+        &mut self,
+        table: impl FnOnce(&mut Self, &str) -> Result<Table>,
+        name: &TableName,
+        reach: Reach,
+    ) -> Result<Batch> {
         let (point, generation) = (self.next_point(), self.output.generation());
-        let table = self.output.table(name, layout, (&point, 0), self.position())?;
+        let table = table(self, &point)?;
         self.state.change_job(name, |job| {
-            job.flight = Some(Flight {
+            job.intent = Some(Intent {
                 point: point.clone(),
                 generation,
                 reach: std::mem::replace(&mut job.reach, reach),
@@ -335,8 +403,15 @@ impl Engine {
         });
         self.checkpoint().await?;
         let job = self.state.job(name).cloned().unwrap_or_default();
-        let mut batch =
-            Batch { table, point, index: 0, time_us: now_us(), position: self.position(), job };
+        let mut batch = Batch {
+            table,
+            point,
+            index: 0,
+            time_us: now_us(),
+            position: self.position(),
+            job,
+            is_final: false,
+        };
         if batch.job.began.is_none() {
             batch.job.began = Some((batch.point.clone(), generation));
             self.mark(&mut batch, true)?;
@@ -361,7 +436,7 @@ impl Engine {
             && (!job.is_first || job.is_repeat)
             && !layout.definition.key.is_empty();
         self.state
-            .change_job(&name, |stored| *stored = Job { flight: None, is_read: is_last, ..job });
+            .change_job(&name, |stored| *stored = Job { intent: None, is_read: is_last, ..job });
         if is_last && !sweeps {
             self.end_job(&name, "completed", None, &position);
         }
@@ -391,7 +466,7 @@ impl Engine {
     ) -> Result<()> {
         let mark = match batch.job.rows {
             _ if !batch.job.is_first => SnapshotMark::Incremental,
-            _ if is_last && self.state.waiting().len() == 1 => SnapshotMark::Last,
+            _ if is_last && batch.is_final => SnapshotMark::Last,
             _ if is_last => SnapshotMark::LastOfTable,
             0 if self.state.snapshots().values().all(|it| it.last.is_none()) => SnapshotMark::First,
             0 => SnapshotMark::FirstOfTable,
@@ -444,7 +519,7 @@ impl Engine {
             self.state.change_job(name, Job::restart);
             return Ok(());
         };
-        let (point, table) = (self.next_point(), self.output.bare(name)?);
+        let (point, table) = (self.next_point(), self.output.without_columns(name)?);
         self.checkpoint().await?.await.map_err(|_| connection("the task was stopped"))?;
         let (sender, mut found) = tokio::sync::mpsc::channel(4);
         let _search = Background::spawn(vanished::find(
@@ -453,8 +528,15 @@ impl Engine {
             began,
             sender,
         ));
-        let mut batch =
-            Batch { table, point, index: 0, time_us: now_us(), position: self.position(), job };
+        let mut batch = Batch {
+            table,
+            point,
+            index: 0,
+            time_us: now_us(),
+            position: self.position(),
+            job,
+            is_final: false,
+        };
         while let Some(keys) = found
             .recv()
             .await

@@ -12,7 +12,7 @@ use highwater_connector::{
 use tokio::time::Instant;
 
 use super::status::Heartbeat;
-use super::{Engine, Outlet, Status};
+use super::{Channels, Engine, Status};
 use crate::catalog::{self, Dump, Lookahead, Source, load_charsets, server_log};
 use crate::delivery::Output;
 use crate::delivery::state::{Known, State, StoredRecords};
@@ -29,14 +29,14 @@ impl Engine {
         settings: &Arc<Settings>,
         connector::Start { offset, mut generation, tables }: connector::Start,
         store: Arc<dyn TaskStore>,
-        outlet: Outlet,
+        channels: Channels,
     ) -> Result<Option<Self>> {
         let stored = preflight::stored_offset(settings, offset.as_ref())?;
         let mut state = load_state(settings, store.as_ref(), stored.as_ref()).await?;
         let is_listed = stored.as_ref().is_some_and(|it| it.state.is_some());
         if settings.snapshot == SnapshotMode::InitialOnly && is_listed && state.waiting().len() == 0
         {
-            outlet.status.send_replace(Status::complete());
+            channels.status.send_replace(Status::complete());
             return Ok(None);
         }
         let mut session = settings.login.connect().await?;
@@ -71,7 +71,7 @@ impl Engine {
             heartbeat: Heartbeat::start(settings),
             source,
             store,
-            outlet,
+            channels,
             dump,
             lookahead,
             state,
@@ -82,6 +82,7 @@ impl Engine {
             maps: HashMap::new(),
             prepared: Default::default(),
             reading: None,
+            deferred: BTreeSet::new(),
             window: None,
             signals: Vec::new(),
             next_tick: Instant::now(),
@@ -92,45 +93,58 @@ impl Engine {
             engine.warn(format!("{}: {}", finding.code, finding.what));
         }
         engine.recover().await?;
-        engine.list_tables(&start, report.variables.get("binlog_row_metadata") == "FULL").await?;
+        engine.list_tables(&start).await?;
         engine.follow_signals().await?;
         engine.report();
         Ok(Some(engine))
     }
 
     /// Brings the stored tables in line with the settings, and queues the snapshots of a start.
-    async fn list_tables(&mut self, start: &Start, has_names: bool) -> Result<()> {
+    async fn list_tables(&mut self, start: &Start) -> Result<()> {
         let (settings, is_resumed) = (Arc::clone(&self.settings), self.offset.state.is_some());
-        if self.state.header().fingerprint != settings.fingerprint || self.offset.is_moved {
+        let is_relisted = self.state.header().fingerprint != settings.fingerprint;
+        if is_relisted || self.offset.is_moved {
             self.state.header_mut().fingerprint.clone_from(&settings.fingerprint);
-            let stored: Vec<TableName> =
-                self.state.tables().keys().chain(self.state.snapshots().keys()).cloned().collect();
-            for name in stored.iter().filter(|name| !settings.filter.matches(name)) {
-                self.state.set_table(name, None);
-                self.state.change_snapshots(name, |it| *it = Default::default());
+        }
+        let stored: Vec<TableName> = self.state.tables().keys().cloned().collect();
+        let dropped = stored
+            .iter()
+            .chain(self.state.snapshots().keys())
+            .filter(|name| !settings.filter.matches(name));
+        for name in dropped.cloned().collect::<Vec<_>>() {
+            self.state.set_table(&name, None);
+            self.state.change_snapshots(&name, |it| *it = Default::default());
+        }
+        let folds_case = self.source.folds_case;
+        let visible =
+            catalog::tables(self.session().await?, folds_case).await?.into_iter().map(|it| it.0);
+        for name in visible
+            .chain(stored)
+            .filter(|name| settings.filter.matches(name))
+            .collect::<BTreeSet<_>>()
+        {
+            let is_new = !self.state.tables().contains_key(&name);
+            if !is_new && !self.offset.is_moved {
+                continue;
             }
-            let folds_case = self.source.folds_case;
-            let visible = catalog::tables(self.session().await?, folds_case)
-                .await?
-                .into_iter()
-                .map(|it| it.0);
-            let names: BTreeSet<TableName> =
-                visible.chain(stored).filter(|name| settings.filter.matches(name)).collect();
-            for name in names {
-                let is_new = !self.state.tables().contains_key(&name);
-                if is_new || self.offset.is_moved {
-                    let known =
-                        self.resolve(&name, start, has_names).await?.unwrap_or(Known::Unknown);
-                    // After an import, consumers have the rows already.
-                    if is_new && known != Known::Sequence && (self.offset.is_first || is_resumed) {
-                        self.queue_first(&name);
-                    }
-                    self.state.set_table(&name, Some(known));
+            let known = self.resolve(&name, start).await?.unwrap_or(Known::Unknown);
+            match known {
+                Known::Sequence => {}
+                // After an import, consumers have the rows already.
+                _ if !is_new || !is_resumed && !self.offset.is_first => {}
+                _ if is_relisted => self.queue_first(&name),
+                // Its changes may be in the log already, so they are not held back.
+                Known::Exact(_) if settings.snapshot != SnapshotMode::NoData => {
+                    self.queue_again(&name, "the user may now read it")
                 }
+                Known::Exact(_) => {}
+                // The stream is still to see it created.
+                _ => continue,
             }
-            if self.offset.is_first && self.state.waiting().len() > 0 {
-                self.notify(None, "STARTED", Vec::new(), &self.position());
-            }
+            self.state.set_table(&name, Some(known));
+        }
+        if self.offset.is_first && self.state.waiting().len() > 0 {
+            self.notify(None, "STARTED", Vec::new(), &self.position());
         }
         if settings.snapshot == SnapshotMode::Always && self.state.waiting().len() == 0 {
             let tables = self.state.tables().iter().filter(|it| *it.1 != Known::Sequence);

@@ -12,7 +12,7 @@ use super::{Engine, session};
 use crate::binlog::event::Event;
 use crate::binlog::statement::Effect;
 use crate::binlog::table_map::{MapHead, TableMap};
-use crate::catalog::{self, Found, Variables, load_charsets};
+use crate::catalog::{self, Found, load_charsets};
 use crate::delivery::state::{Job, Known, Outcome, Reach};
 use crate::error::{Result, code, patch, unreadable};
 use crate::name::TableName;
@@ -23,13 +23,15 @@ use crate::settings::SnapshotMode;
 
 /// What one statement did to a captured name.
 #[derive(Debug, Default)]
-struct Touch {
+struct TableChange {
     is_gone: bool,
     is_truncated: bool,
     /// Whether the name now has rows that came without row events.
     is_filled: bool,
     /// Why the rows that consumers have under the name are no longer right.
     stale: Option<&'static str>,
+    /// Whether columns got new types, and if so whether that was in strict mode.
+    retyped: Option<bool>,
     /// The definition, if the statement changed no column.
     unchanged: Option<Known>,
 }
@@ -41,67 +43,76 @@ impl Engine {
         else {
             return Ok(());
         };
-        let mut touched = BTreeMap::new();
+        let (mut changes, mut written) = (BTreeMap::new(), Vec::new());
         for (name, effect) in effects {
+            if matches!(effect, Effect::Create { .. }) && self.settings.filter.is_work_table(&name)
+            {
+                tracing::warn!(
+                    "{name} is not captured, because online schema changes use such names"
+                );
+            }
             match effect {
-                Effect::Write | Effect::Call => {
-                    self.logged_as_text(open, &name, effect == Effect::Call)?
-                }
-                _ => self.touch(&mut touched, name, effect),
+                Effect::Write | Effect::Call => written.push((name, effect == Effect::Call)),
+                _ => self.note_effect(&mut changes, name, effect),
             }
         }
-        touched.retain(|name, touch| {
+        self.logged_as_text(open, &written)?;
+        changes.retain(|name, change| {
             self.settings.filter.matches(name)
-                && (!touch.is_gone || self.state.tables().contains_key(name))
+                && (!change.is_gone || self.state.tables().contains_key(name))
         });
-        if touched.is_empty() {
+        if changes.is_empty() {
             return Ok(());
         }
         self.maps.clear();
-        let has_names =
-            Variables::read(self.session().await?).await?.get("binlog_row_metadata") == "FULL";
-        for (name, touch) in touched {
+        for (name, change) in changes {
             self.window.iter_mut().for_each(|window| window.is_void |= window.table == name);
             let (old, start) =
                 (self.state.tables().get(&name).cloned(), Start::File(open.end.clone(), None));
-            let new = match touch.is_gone {
+            let new = match change.is_gone {
                 true => None,
                 false => Some(
-                    self.resolve(&name, &start, has_names)
+                    self.resolve(&name, &start)
                         .await?
-                        .or(touch.unchanged.clone())
+                        .filter(|it| !matches!((it, &change.unchanged), (Known::Later(_), Some(_))))
+                        .or(change.unchanged.clone())
                         .unwrap_or(Known::Unknown),
                 ),
             };
             if new.as_ref().or(old.as_ref()) != Some(&Known::Sequence) {
-                self.announce(open, event, (&name, &text), touch.is_truncated)?;
+                self.announce(open, event, (&name, &text), change.is_truncated)?;
             }
-            self.changed(open, &name, &touch, [old, new])?;
+            self.changed(open, &name, &change, [old, new])?;
         }
         Ok(())
     }
 
-    fn touch(&self, touched: &mut BTreeMap<TableName, Touch>, name: TableName, effect: Effect) {
-        let (tables, gone) = (self.state.tables(), || Touch { is_gone: true, ..Touch::default() });
-        let before = touched
+    fn note_effect(
+        &self,
+        changes: &mut BTreeMap<TableName, TableChange>,
+        name: TableName,
+        effect: Effect,
+    ) {
+        let (tables, gone) =
+            (self.state.tables(), || TableChange { is_gone: true, ..TableChange::default() });
+        let before = changes
             .get(&name)
             .map_or_else(|| tables.get(&name).cloned(), |it| it.unchanged.clone());
-        let earlier = || Touch { unchanged: before.clone(), ..Touch::default() };
+        let earlier = || TableChange { unchanged: before.clone(), ..TableChange::default() };
         match effect {
-            Effect::Create { may_exist: true } if tables.contains_key(&name) => {}
-            Effect::Create { .. } => {
-                drop(touched.insert(
-                    name,
-                    Touch { stale: Some("it was created again"), ..Touch::default() },
-                ))
-            }
-            Effect::CreateSequence => drop(
-                touched
-                    .insert(name, Touch { unchanged: Some(Known::Sequence), ..Touch::default() }),
-            ),
-            Effect::Drop => drop(touched.insert(name, gone())),
+            Effect::Create { may_exist: true }
+                if tables.get(&name).is_some_and(|it| *it != Known::Unknown) => {}
+            Effect::Create { .. } => drop(changes.insert(
+                name,
+                TableChange { stale: Some("it was created again"), ..TableChange::default() },
+            )),
+            Effect::CreateSequence => drop(changes.insert(
+                name,
+                TableChange { unchanged: Some(Known::Sequence), ..TableChange::default() },
+            )),
+            Effect::Drop => drop(changes.insert(name, gone())),
             Effect::DropDatabase => {
-                touched.extend(
+                changes.extend(
                     tables
                         .keys()
                         .filter(|it| it.database == name.database)
@@ -109,24 +120,27 @@ impl Engine {
                 );
             }
             Effect::RenameTo(to) => {
-                touched.insert(name, gone());
-                touched.insert(
+                changes.insert(name, gone());
+                changes.insert(
                     to,
-                    Touch {
+                    TableChange {
                         is_filled: true,
                         stale: Some("another table took its name"),
                         ..earlier()
                     },
                 );
             }
-            Effect::Truncate => touched.entry(name).or_insert_with(earlier).is_truncated = true,
+            Effect::Truncate => changes.entry(name).or_insert_with(earlier).is_truncated = true,
             Effect::ReplaceRows => {
-                touched.entry(name).or_insert_with(earlier).stale =
-                    Some("a statement added or removed rows")
+                changes.entry(name).or_insert_with(earlier).stale =
+                    Some("a statement added or removed rows, or gave them values")
+            }
+            Effect::Retype { is_strict } => {
+                changes.entry(name).or_insert_with(earlier).retyped = Some(is_strict)
             }
             Effect::Alter(added) => {
                 let keeps_columns = added.is_some_and(|it| it.is_empty());
-                touched.entry(name).or_insert_with(earlier).unchanged.take_if(|_| !keeps_columns);
+                changes.entry(name).or_insert_with(earlier).unchanged.take_if(|_| !keeps_columns);
             }
             Effect::Write | Effect::Call => {}
         }
@@ -140,21 +154,37 @@ impl Engine {
         (name, statement): (&TableName, &str),
         is_truncate: bool,
     ) -> Result<()> {
-        if self.is_withheld(name) {
+        if self.is_withheld(name) || is_truncate && self.settings.skipped.truncate {
             return Ok(());
         }
-        let table = self.output.bare(name)?;
+        // A TRUNCATE shares the schema of the table's rows.
+        let table =
+            match self.state.tables().get(name).and_then(Known::definition).filter(|_| is_truncate)
+            {
+                Some(definition) => {
+                    let layout = Arc::new(Layout::new(
+                        definition.clone(),
+                        Vec::new(),
+                        &self.lookahead.charsets,
+                    ));
+                    self.output.table(
+                        name,
+                        &layout,
+                        (open.origin(event, 0).0.position, 0),
+                        open.after(0),
+                    )?
+                }
+                None => self.output.without_columns(name)?,
+            };
         if self.settings.is_per_table && self.settings.has_schema_changes && !open.is_repeat() {
             self.output.schema_change((&table, statement), open.origin(event, 0), open.after(0));
         }
         match is_truncate {
-            true if !self.settings.skipped.truncate => {
-                self.emit(open, &table, Op::Truncate, (event, 0))
-            }
+            true => self.emit(open, &table, Op::Truncate, (event, 0)),
             false if !self.settings.is_per_table => {
                 self.emit(open, &table, Op::Ddl { statement, is_inferred: false }, (event, 0))
             }
-            _ => Ok(()),
+            false => Ok(()),
         }
     }
 
@@ -163,48 +193,61 @@ impl Engine {
         &mut self,
         open: &Open,
         name: &TableName,
-        touch: &Touch,
+        change: &TableChange,
         [old, new]: [Option<Known>; 2],
     ) -> Result<()> {
         self.state.set_table(name, new.clone());
+        let is_delivered = self.output.history.knows(&name.to_string());
+        let what = |reason: &str| {
+            format!("table {name} changed without row events at {}: {reason}", open.end)
+        };
+        let handling = self.settings.handling(ChangeHandling::Warn);
         if new.as_ref().is_none_or(|it| *it == Known::Sequence) {
+            let reason = "it was dropped or renamed";
             while self.state.job(name).is_some() {
-                self.end_job(
-                    name,
-                    "failed",
-                    Some("the table was dropped or renamed".to_owned()),
-                    &open.after(0),
-                );
+                self.end_job(name, "failed", Some(reason.to_owned()), &open.after(0));
             }
             self.state
                 .change_snapshots(name, |it| drop(it.last.take_if(|last| last.request.is_none())));
+            // A trail gets an empty snapshot. A table's topic keeps its records.
+            let keeps_rows = handling == ChangeHandling::Warn
+                || handling == ChangeHandling::Snapshot && self.settings.is_per_table;
+            match is_delivered && new.is_none() {
+                true if keeps_rows => self.warn(format!(
+                    "{}: {}; consumers keep its rows",
+                    code::TABLE_CHANGED,
+                    what(reason)
+                )),
+                true => self.stale(name, reason, handling, (code::TABLE_CHANGED, what(reason)))?,
+                false => {}
+            }
             return Ok(());
         }
-        if old.is_none() && !self.output.history.knows(&name.to_string()) {
-            if touch.is_filled {
+        if old.is_none() && !is_delivered {
+            if change.is_filled {
                 self.queue_first(name);
             }
             return Ok(());
         }
-        let converted = match [&old, &new].map(|it| it.as_ref().and_then(Known::definition)) {
-            [Some(old), Some(new)] => {
+        let converted = match (&old, &new) {
+            (Some(Known::Exact(old)), Some(Known::Exact(new))) => {
                 // The progress is a key, and a renamed key column may have moved.
                 if old.key != new.key {
                     self.state.change_job(name, Job::restart);
                 }
-                old.invalidated_by(new)
+                old.invalidated_by(new, change.retyped != Some(false))
             }
-            _ => (self.state.job(name).is_some() && old != new)
-                .then(|| "it was altered during its snapshot".to_owned()),
+            _ if change.retyped.is_some() && is_delivered => {
+                Some("a column was modified, and its other type is unknown".to_owned())
+            }
+            _ => self
+                .state
+                .job(name)
+                .filter(|job| job.began.is_some())
+                .map(|_| "it was altered during its snapshot".to_owned()),
         };
-        let Some(reason) = touch.stale.map(str::to_owned).or(converted) else { return Ok(()) };
-        let what = format!("table {name} changed without row events at {}: {reason}", open.end);
-        self.stale(
-            name,
-            &reason,
-            self.settings.handling(ChangeHandling::Warn),
-            (code::TABLE_CHANGED, what),
-        )
+        let Some(reason) = change.stale.map(str::to_owned).or(converted) else { return Ok(()) };
+        self.stale(name, &reason, handling, (code::TABLE_CHANGED, what(&reason)))
     }
 
     fn is_withheld(&self, name: &TableName) -> bool {
@@ -268,8 +311,15 @@ impl Engine {
                 self.state.change_snapshots(name, |it| it.last = Some(outcome));
             }
             ChangeHandling::Fail => {
+                let prevention = match code {
+                    code::LAYOUT => "; to prevent this, set binlog_row_metadata to FULL",
+                    code::STATEMENT_LOGGED => {
+                        "; to prevent this, have every session use binlog_format=ROW"
+                    }
+                    _ => "",
+                };
                 let remedy = format!(
-                    "to read such tables again: {}",
+                    "to read such tables again: {}{prevention}",
                     patch("table.change.handling.mode=snapshot")
                 );
                 return Err(ConnectorError::stop(code, ErrorKind::Data, what, remedy));
@@ -279,25 +329,26 @@ impl Engine {
         Ok(())
     }
 
-    /// Responds to a write that is logged as a statement. A stored function may write any table of its database.
-    fn logged_as_text(&mut self, open: &Open, name: &TableName, is_call: bool) -> Result<()> {
-        let names: Vec<TableName> = match is_call {
-            true => self
-                .state
-                .tables()
-                .keys()
-                .filter(|it| it.database == name.database)
-                .cloned()
-                .collect(),
-            false => self.settings.filter.matches(name).then(|| name.clone()).into_iter().collect(),
-        };
-        let handling = self.settings.change_handling.unwrap_or(ChangeHandling::Fail);
+    /// Responds to a statement that is logged in place of its rows. Each name is flagged if it is a function's.
+    fn logged_as_text(&mut self, open: &Open, written: &[(TableName, bool)]) -> Result<()> {
+        let (tables, filter) = (self.state.tables(), &self.settings.filter);
+        let mut names: Vec<TableName> =
+            written.iter().map(|it| it.0.clone()).filter(|it| tables.contains_key(it)).collect();
+        if names.is_empty() {
+            // A function, or a view that the lists match, may write any table of its database.
+            let may_write = |table: &&TableName| {
+                written.iter().any(|(name, is_call)| {
+                    name.database == table.database && (*is_call || filter.matches(name))
+                })
+            };
+            names.extend(tables.keys().filter(may_write).cloned());
+        }
         let reason = "a session with binlog_format=STATEMENT or MIXED wrote to it";
-        for name in names
-            .iter()
-            .filter(|it| handling == ChangeHandling::Fail || self.state.tables().contains_key(it))
-            .collect::<Vec<_>>()
-        {
+        if names.is_empty() && written.iter().any(|(name, _)| filter.has_database(&name.database)) {
+            self.warn(format!("{}: a session logs statements, so what its triggers and views write to captured tables is lost", code::STATEMENT_LOGGED));
+        }
+        let handling = self.settings.change_handling.unwrap_or(ChangeHandling::Fail);
+        for name in &names {
             let what = format!(
                 "the changes of table {name} at {} are not in the binary log: {reason}",
                 open.start
@@ -337,27 +388,25 @@ impl Engine {
         if self.is_withheld(name) || self.settings.is_per_table {
             return Ok(());
         }
-        let table = self.output.bare(name)?;
+        let table = self.output.without_columns(name)?;
         self.emit(open, &table, Op::Gap { code: code::LAYOUT, what: &what }, (event, 0))
     }
 
-    /// Returns what a table was at `start`. If table maps have names, today's definition will do.
+    /// Returns what a table was at `start`, or else what it is now.
     pub(super) async fn resolve(
         &mut self,
         name: &TableName,
         start: &Start,
-        has_names: bool,
     ) -> Result<Option<Known>> {
         let session = session(&mut self.session, &self.source).await?;
-        let found = match has_names {
-            true => Some(catalog::definition(session, name).await?),
-            false => self.lookahead.definition_at((&self.source, session), name, start).await?,
-        };
-        Ok(match found {
-            Some(Found::Table(definition)) if has_names => Some(Known::Later(definition)),
+        Ok(match self.lookahead.definition_at((&self.source, session), name, start).await? {
             Some(Found::Table(definition)) => Some(Known::Exact(definition)),
-            Some(Found::Other) => Some(Known::Sequence),
-            _ => None,
+            Some(Found::Sequence) => Some(Known::Sequence),
+            Some(Found::Missing | Found::Denied) => None,
+            None => match catalog::definition(session, name).await? {
+                Found::Table(definition) => Some(Known::Later(definition)),
+                _ => None,
+            },
         })
     }
 
@@ -400,7 +449,7 @@ impl Engine {
             Definition::of_map(map, known.and_then(Known::definition), &self.lookahead.charsets);
         if known.is_none() && map.has_names() {
             self.warn(format!(
-                "{name} is not in the dictionary for this user, so no snapshot has its earlier rows"
+                "{name} is not in the dictionary for this user, so no snapshot has its earlier rows; grant SELECT on it and restart the connector"
             ));
         }
         if definition.is_none() {
@@ -413,7 +462,7 @@ impl Engine {
                     definition = Definition::of_map(map, Some(&found), &self.lookahead.charsets);
                     self.state.set_table(name, Some(Known::Exact(found)));
                 }
-                Some(Found::Other) => return Ok(MappedRows::Ignored),
+                Some(Found::Sequence) => return Ok(MappedRows::Ignored),
                 Some(Found::Denied) => {
                     return Err(
                         preflight::cannot_select(session, std::slice::from_ref(name)).await?

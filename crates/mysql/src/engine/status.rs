@@ -90,12 +90,12 @@ impl Engine {
             count => activity += &format!("; {count} warnings"),
         }
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
-        self.outlet.status.send_replace(Status { activity, facts });
+        self.channels.status.send_replace(Status { activity, facts });
     }
 
     /// Reports progress inside a step, during which no changes are read.
     pub(super) fn report_rows(&self, name: &TableName, rows: u64) {
-        self.outlet
+        self.channels
             .status
             .send_modify(|status| status.activity = format!("snapshot of {name}: {rows} rows"));
     }

@@ -34,7 +34,7 @@ impl fmt::Display for Gtid {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Series {
     id: (Uuid, String),
-    /// The first and the last number of each interval. They are sorted and do not touch.
+    /// The first and the last number of each interval. They are sorted and do not change.
     intervals: Vec<(u64, u64)>,
 }
 

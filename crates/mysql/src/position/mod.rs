@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub(crate) use gtid::{Gtid, Gtids};
-pub(crate) use offset::{FIELDS, Offset, Reached, is_debeziums};
+pub(crate) use offset::{FIELDS, InsideTransaction, Offset, is_debeziums};
 
 /// A byte in one server's binary log. Locations are ordered by the file's number and the offset.
 #[derive(Clone, Debug, Default)]

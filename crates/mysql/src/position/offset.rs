@@ -169,9 +169,9 @@ impl Position for Offset {
 
 /// The position after some events of a transaction: the offset before it, its position, and their number.
 #[derive(Debug)]
-pub(crate) struct Reached(pub(crate) Arc<(Offset, String)>, pub(crate) u64);
+pub(crate) struct InsideTransaction(pub(crate) Arc<(Offset, String)>, pub(crate) u64);
 
-impl Position for Reached {
+impl Position for InsideTransaction {
     fn offset(&self) -> SourceOffset {
         let (before, position) = &*self.0;
         Offset { partial: Some((position.clone(), self.1)), ..before.clone() }.offset()

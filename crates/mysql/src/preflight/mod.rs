@@ -87,7 +87,7 @@ fn source(settings: &Arc<Settings>, session: &Connection, variables: &Variables)
 }
 
 /// Returns the error for missing privileges, with a `GRANT` for each of `grants`.
-async fn denied(
+pub(crate) async fn denied(
     session: &mut Connection,
     what: String,
     grants: impl IntoIterator<Item = String> + Send,

@@ -147,7 +147,7 @@ async fn columns(
                 }
             }
             Found::Denied => unreadable.push((*name).clone()),
-            Found::Missing | Found::Other => {}
+            Found::Missing | Found::Sequence => {}
         }
     }
     if !unreadable.is_empty() {

@@ -306,15 +306,29 @@ impl Definition {
         Some(self)
     }
 
-    /// Returns why consumers' copies are stale after a change to `new`, if they are.
-    pub(crate) fn invalidated_by(&self, new: &Self) -> Option<String> {
-        let converted = self.columns.iter().find(|old| {
-            new.index_of(&old.name).is_some_and(|at| !old.kind.is_kept_by(&new.columns[at].kind))
-        });
+    /// Returns why consumers' copies are stale after a change to `new`, if they are. `is_strict` is
+    /// false if the statement may have replaced values that did not fit.
+    pub(crate) fn invalidated_by(&self, new: &Self, is_strict: bool) -> Option<String> {
+        let successor = |(at, old): (usize, &Column)| {
+            let renamed = || new.columns.get(at).filter(|it| self.index_of(&it.name).is_none());
+            new.index_of(&old.name).map(|at| &new.columns[at]).or_else(renamed)
+        };
+        let is_kept = |old: &Column, new: &Column| {
+            let fits = (new.is_nullable || !old.is_nullable)
+                && [&*old.charset, "utf8mb4"].contains(&&*new.charset);
+            old.kind.is_kept_by(&new.kind) && (is_strict || fits)
+        };
+        let converted = self
+            .columns
+            .iter()
+            .enumerate()
+            .find(|old| successor(*old).is_some_and(|new| !is_kept(old.1, new)));
         let is_renamed =
             || self.columns.len() == new.columns.len() && self.key_indexes() == new.key_indexes();
         match converted {
-            Some(column) => Some(format!("column {} was converted to another type", column.name)),
+            Some((_, column)) => {
+                Some(format!("column {} was converted to another type", column.name))
+            }
             None => (self.key != new.key && !is_renamed()).then(|| "its key changed".to_owned()),
         }
     }

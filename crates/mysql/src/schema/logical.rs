@@ -11,7 +11,7 @@ impl Column {
         use LogicalType as T;
         let logical_type = match self.kind {
             Kind::Int { bytes: 8, is_unsigned: true } if is_precise => {
-                T::Decimal { precision: 20, scale: 0 }
+                T::PreciseInteger { precision: 20 }
             }
             Kind::Int { bytes: 1, .. } | Kind::Int { bytes: 2, is_unsigned: false } => T::Int16,
             Kind::Int { bytes: 2 | 3, .. } | Kind::Int { bytes: 4, is_unsigned: false } => T::Int32,
@@ -61,7 +61,13 @@ impl Column {
                 constant.and_then(|it| Some(it.parse::<i64>().ok()?.to_string()))
             }
             Kind::Bit(_) => text.strip_prefix("b'").map(|it| it.trim_end_matches('\'').to_owned()),
-            Kind::Binary(_) | Kind::Json | Kind::Geometry { .. } | Kind::Vector => None,
+            Kind::Date if text.contains("0000-00-00") && !self.is_nullable => {
+                Some("1970-01-01".to_owned())
+            }
+            Kind::Binary(_) => {
+                text.strip_prefix("0x").map(|digits| format!("\\x{}", digits.to_ascii_lowercase()))
+            }
+            Kind::Json | Kind::Geometry { .. } | Kind::Vector => None,
             _ => constant,
         };
     }

@@ -208,8 +208,8 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// again. warn: the status reports the table as stale. fail: the task stops. Empty: snapshot, or warn
         /// with snapshot.mode no_data or with transforms; but a write in statement format stops the task.
         "table.change.handling.mode": Choice(&["", "snapshot", "warn", "fail"]), Some(""), Medium;
-        /// long: BIGINT UNSIGNED is a number. A converter cannot write one above 2^63 - 1, so such a value
-        /// stops the task. precise: it is a decimal.
+        /// long: BIGINT UNSIGNED is a number. Its schema is int64, so a value above 2^63 - 1 stops a task with
+        /// transforms or Avro, and overflows in Java consumers of JSON. precise: it is a decimal.
         "bigint.unsigned.handling.mode": Choice(&["long", "precise"]), Some("long"), Low;
         /// Whether DDL on captured tables goes to the topic named topic.prefix, when each table has its own
         /// topic. A trail always has it.

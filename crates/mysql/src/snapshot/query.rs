@@ -81,7 +81,11 @@ pub(crate) fn select(
             "NULL".to_owned()
         }
         // The server prints a FLOAT with six digits, and a DOUBLE(M,D) with D.
-        Kind::Float | Kind::Double => format!("{} * 1e0", quoted(&column.name)),
+        Kind::Double => format!("{} * 1e0", quoted(&column.name)),
+        // MariaDB prints -0 as 0. The smallest double becomes -0 again.
+        Kind::Float => {
+            format!("IF({0} = 0 AND ATAN2({0}, -1) < 0, -5e-324, {0} * 1e0)", quoted(&column.name))
+        }
         _ => quoted(&column.name),
     };
     let list: Vec<String> = definition.columns.iter().enumerate().map(expression).collect();

@@ -19,7 +19,7 @@ async fn statements_that_the_task_missed_are_followed() {
         pipeline.db.run(
             "INSERT INTO t VALUES (1, 2, 3); ALTER TABLE t DROP z, COMMENT 'x;y''z'; INSERT INTO t VALUES (2, 3); \
              ALTER TABLE t ADD f INT FIRST; INSERT INTO t VALUES (9, 3, 3); CREATE INDEX i ON t (a); \
-             ALTER TABLE t ADD h INT DEFAULT 4 INVISIBLE AFTER id, ADD g INT AS (a * 2) VIRTUAL; INSERT INTO t (id, a) VALUES (4, 3); \
+             ALTER TABLE t ADD h INT INVISIBLE AFTER id, ADD g INT; INSERT INTO t (id, h, a, g) VALUES (4, 4, 3, 6); \
              CREATE TABLE `s p` SELECT id FROM t WHERE id = 1; TRUNCATE t",
         );
         pipeline.sync().await.unwrap();
@@ -38,16 +38,14 @@ async fn statements_that_the_task_missed_are_followed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_between_two_reorderings_are_never_guessed() {
     let statements = "ALTER TABLE t MODIFY a INT AFTER id; INSERT INTO t (id, z, a) VALUES (1, 2, 3); ALTER TABLE t MODIFY z INT AFTER id";
-    for (has_names, expected) in
-        [(true, &["c t {id:1,a:3,z:2}"][..]), (false, &["gap t", "r t {id:1,z:2,a:3}"])]
-    {
+    for (has_names, expected) in [
+        (true, ["c t {id:1,a:3,z:2}", "r t {id:1,z:2,a:3}"]),
+        (false, ["gap t", "r t {id:1,z:2,a:3}"]),
+    ] {
         let mut pipeline = Pipeline::started(Server::shared(has_names), TABLE, &[]).await;
         pipeline.set("table.change.handling.mode", "fail");
         pipeline.db.run(statements);
-        assert_eq!(
-            pipeline.sync().await.err().map(|it| it.code),
-            (!has_names).then_some(code::LAYOUT)
-        );
+        assert_eq!(pipeline.failure().await.code, code::TABLE_CHANGED);
         pipeline.set("table.change.handling.mode", "snapshot");
         pipeline.sync().await.unwrap();
         assert_eq!(rows(&pipeline), expected);
@@ -97,6 +95,9 @@ async fn changes_without_rows_cause_a_snapshot_and_others_do_not() {
             "DROP TABLE t; CREATE TABLE t (a INT, id INT PRIMARY KEY); INSERT INTO t VALUES (7, 8)",
             4,
         ),
+        ("ALTER TABLE t ADD g INT AS (a * 2) VIRTUAL, ADD d INT DEFAULT 7", 5),
+        ("ALTER TABLE t DROP g, CHANGE a d INT, CHANGE d a INT", 6),
+        ("UPDATE t SET a = NULL; ALTER TABLE t MODIFY a INT NOT NULL", 7),
     ] {
         pipeline.db.run(statements);
         pipeline.sync().await.unwrap();
@@ -122,4 +123,22 @@ async fn names_are_compared_as_the_server_does() {
     pipeline.db.run("SET sql_mode = ANSI_QUOTES; ALTER TABLE \"OR.D'ERS\" RENAME COLUMN a TO `ä b`; INSERT INTO `or.D'ers` VALUES (1, 2)");
     pipeline.sync().await.unwrap();
     assert_eq!(rows(&pipeline), ["c or.d'ers {id:1,ä b:2}"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_became_a_view_delivers_its_last_rows_and_is_emptied() {
+    let mut pipeline = Pipeline::started(Server::shared(false), TABLE, &[]).await;
+    pipeline.stop();
+    pipeline.db.run("ALTER TABLE t ADD x INT; INSERT INTO t VALUES (1, 2, 3, 4); RENAME TABLE t TO u; CREATE VIEW t AS SELECT * FROM u");
+    pipeline.sync().await.unwrap();
+    assert_eq!(rows(&pipeline), ["c t {id:1,z:2,a:3,x:4}", "r u {id:1,z:2,a:3,x:4}"]);
+    assert!(pipeline.copy_of("t").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_do_not_fit_the_dictionary_stop_the_task() {
+    let mut pipeline = Pipeline::started(Server::shared(false), TABLE, &[]).await;
+    pipeline.stop();
+    pipeline.db.run("SET sql_log_bin = 0; ALTER TABLE t DROP z; SET sql_log_bin = 1; INSERT INTO t VALUES (1, 2); SET sql_log_bin = 0; ALTER TABLE t ADD y TEXT; SET sql_log_bin = 1");
+    assert_eq!(pipeline.failure().await.code, code::LAYOUT);
 }

@@ -63,7 +63,11 @@ impl Server {
         static MINIMAL: LazyLock<Server> =
             LazyLock::new(|| match std::env::var("MYSQL_RELEASE").as_deref() {
                 Ok("") | Err(_) => Server::start(&["--binlog-row-metadata=NO_LOG"]),
-                Ok(_) => Server::start(&["--binlog-row-metadata=MINIMAL", "--gtid-mode=OFF"]),
+                Ok(_) => Server::start(&[
+                    "--binlog-row-metadata=MINIMAL",
+                    "--gtid-mode=OFF",
+                    "--enforce-gtid-consistency=OFF",
+                ]),
             });
         if has_names { &FULL } else { &MINIMAL }
     }

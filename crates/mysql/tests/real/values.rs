@@ -52,15 +52,21 @@ pub(crate) async fn check(server: &Server, cases: &[Case]) {
     let mut wrong = Vec::new();
     for (at, Case(sql_type, printed, _)) in cases.iter().enumerate() {
         let name = format!("c{at}");
-        let expected = streamed.db.run(&format!(
-            "SELECT HEX(CONVERT({} USING utf8mb4)) FROM t ORDER BY id",
-            printed.replace('@', &name)
-        ));
+        // A double that is converted to text loses digits.
+        let (printed, is_double) = (printed.replace('@', &name), printed.ends_with("1e0"));
+        let selected =
+            if is_double { printed } else { format!("HEX(CONVERT({printed} USING utf8mb4))") };
+        let expected = streamed.db.run(&format!("SELECT {selected} FROM t ORDER BY id"));
         assert_eq!([changes.len(), rows.len()], [expected.len(); 2]);
         for ((change, row), expected) in changes.iter().zip(&rows).zip(expected) {
-            let expected = base16ct::mixed::decode_vec(&expected)
-                .ok()
-                .map(|it| String::from_utf8(it).unwrap());
+            let decoded = |it: String| {
+                if is_double {
+                    it
+                } else {
+                    String::from_utf8(base16ct::mixed::decode_vec(it).unwrap()).unwrap()
+                }
+            };
+            let expected = Some(expected).filter(|it| it != "NULL").map(decoded);
             let (value, same) = (&change["after"][&name], &row["after"][&name]);
             let is_right = match (value, &expected) {
                 (Value::Number(own), Some(it)) if sql_type.starts_with("FLOAT") => {

@@ -78,6 +78,7 @@ impl Herder {
         wanted: Vec<Wanted>,
         terms: &Terms,
     ) -> Result<(), Refusal> {
+        self.await_stop(name).await;
         let _turn = self.turn().await?;
         let plan = self.stopped(name)?;
         if let Some(pipeline) = plan.sink() {
@@ -93,6 +94,7 @@ impl Herder {
     /// # Errors
     /// As [`Self::alter_offsets`].
     pub(crate) async fn reset_offsets(&self, name: &str, terms: &Terms) -> Result<(), Refusal> {
+        self.await_stop(name).await;
         let _turn = self.turn().await?;
         let plan = self.stopped(name)?;
         if let Some(pipeline) = plan.sink() {
@@ -108,6 +110,17 @@ impl Herder {
             .map(|stored| Wanted { partition: stored.partition.clone(), offset: None })
             .collect();
         self.change(&plan, &stored, wanted, terms).await
+    }
+
+    /// Waits briefly for a stop that was requested, because scripts change the offset right after it.
+    async fn await_stop(&self, name: &str) {
+        for _ in 0..100 {
+            let is_stopping = matches!(self.stopped(name), Err(Refusal::NotStopped(_)));
+            if !is_stopping || self.configs().target(name) != TargetState::Stopped {
+                return;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
     }
 
     /// The plan of a connector whose offsets may be changed.
