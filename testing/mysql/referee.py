@@ -225,6 +225,8 @@ class Referee:
         for row, line in enumerate([snapshot, *streamed], 1):
             name, offset = f"{case.name}_{row}", json.loads(b64decode(line["offset"]))
             config = self.config(case) | {"topic.prefix": name, "debezium.defaults": "true"}
+            # Debezium reads no table again when a new column has a default.
+            config["table.change.handling.mode"] = "warn"
             try:
                 create_at(self.highwater.api, config, offset)
                 self.highwater.api.rest("PUT", f"/connectors/{name}/resume")

@@ -66,7 +66,7 @@ LISTED = [
         "Debezium rewrites DROP TABLE. Highwater delivers the statement as it is in the binary log.",
     ),
     Listed(
-        "*", "changes|*", "*tableChanges*", "*", "*",
+        "*", "*", "*tableChanges*", "*", "*",
         "The schema change topic has the statements, but not the parsed definitions.",
     ),
     Listed(

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-import processes
 from server import Server
 
 
@@ -10,11 +9,5 @@ def create_at(server: Server, config: Mapping[str, str], offset: Mapping[str, ob
     """Creates a stopped connector that is named after its topic prefix, and sets its offset."""
     name = config["topic.prefix"]
     server.rest("POST", "/connectors", {"name": name, "config": config, "initial_state": "STOPPED"})
-
-    # The status is reported asynchronously, and the offset is rejected until then.
-    def is_stopped() -> bool:
-        return bool(server.rest("GET", f"/connectors/{name}/status")["connector"]["state"] == "STOPPED")
-
-    processes.wait_until(f"connector {name} is stopped", 90, is_stopped)
     offsets = [{"partition": {"server": name}, "offset": offset}]
     server.rest("PATCH", f"/connectors/{name}/offsets", {"offsets": offsets})
