@@ -111,6 +111,7 @@ BUILT = [
     commands("samples", script("streams/libraries/check.py", "samples")),
     Part("browser", browser),
     commands("asyncapi", script("streams/asyncapi.py")),
+    commands("mysql-remedies", unit_tests("mysql", "test_remedies.py")),
     commands("oracle-position", script("demo/oracle_position.py")),
     commands("oracle-tools", script("demo/oracle_tools.py")),
     commands("oracle-snapshot", script("demo/oracle_snapshot.py")),
