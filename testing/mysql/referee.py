@@ -171,6 +171,8 @@ class Referee:
             "database.include.list": case.name,
             "topic.creation.default.partitions": "1",
             "topic.creation.default.replication.factor": "1",
+            # Debezium reads no table again when a new column has a default.
+            "table.change.handling.mode": "warn",
             **case.config,
         }
 
@@ -225,8 +227,6 @@ class Referee:
         for row, line in enumerate([snapshot, *streamed], 1):
             name, offset = f"{case.name}_{row}", json.loads(b64decode(line["offset"]))
             config = self.config(case) | {"topic.prefix": name, "debezium.defaults": "true"}
-            # Debezium reads no table again when a new column has a default.
-            config["table.change.handling.mode"] = "warn"
             try:
                 create_at(self.highwater.api, config, offset)
                 self.highwater.api.rest("PUT", f"/connectors/{name}/resume")
