@@ -41,12 +41,10 @@ impl SourceTask for MySqlTask {
     async fn start(&mut self, start: Start, store: Arc<dyn TaskStore>) -> Result<()> {
         let (sender, messages) = mpsc::channel(2);
         let channels = Channels { messages: sender, status: self.status.clone() };
-        let engine = Engine::start(&self.settings, start, Arc::clone(&store), channels).await?;
-        self.running = engine.map(|engine| Running {
-            messages,
-            store,
-            engine: Background::spawn(engine.run()),
-        });
+        let engine = Engine::start(&self.settings, start, Arc::clone(&store), channels).await;
+        self.running = engine
+            .map_err(|error| self.settings.advised(error))?
+            .map(|engine| Running { messages, store, engine: Background::spawn(engine.run()) });
         Ok(())
     }
 
@@ -67,7 +65,9 @@ impl SourceTask for MySqlTask {
                 store.store(&offset).await?;
                 let _ = done.send(());
             }
-            Ok(Some(Message::Failed(error))) => return Err(error),
+            Ok(Some(Message::Failed(error))) => {
+                return Err(self.settings.advised(error));
+            }
             Ok(None) => {
                 let ended = (&mut engine.0).await;
                 self.running = None;

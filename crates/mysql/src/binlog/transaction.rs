@@ -22,6 +22,10 @@ use crate::reader::{Malformed, Parsed, Reader, little_endian, lossy};
 const MAX_KEPT: usize = 8 << 20;
 
 const STANDALONE: u8 = 1;
+const HAS_COMMIT_ID: u8 = 2;
+const IS_XA: u8 = 0xC0;
+/// The first phase of a two-phase `ALTER`, or its rollback. Both repeat the statement's text.
+const UNCOMMITTED_ALTER: u8 = 2 | 8;
 
 /// The events of a transaction that concern tables. They are numbered from 0.
 #[derive(Clone, Debug, Default)]
@@ -110,6 +114,8 @@ struct Open {
     transaction: Transaction,
     /// Whether it lasts until a commit, and not only for one statement.
     is_explicit: bool,
+    /// Whether its statement changed nothing.
+    is_void: bool,
     savepoints: HashMap<String, u64>,
     /// The ids of the wanted tables.
     tables: Vec<u64>,
@@ -229,7 +235,7 @@ impl Assembler {
                 if (is_of_rows || Action::of(event.kind).is_some()) && !open.is_explicit {
                     return Err(Malformed("it belongs to a transaction whose start was not read"));
                 }
-                if self.is_wanted(&event, &mut open.tables)? {
+                if !open.is_void && self.is_wanted(&event, &mut open.tables)? {
                     body.keep(event.clone());
                 }
                 ending = (!open.is_explicit).then_some(Ending::Commit);
@@ -265,7 +271,11 @@ fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
         kind::MARIADB_GTID => {
             let (sequence, domain) = (reader.le(8)?, reader.le(4)? as u32);
             transaction.gtid = Some(Gtid::MariaDb { domain, server: event.server_id, sequence });
-            open.is_explicit = reader.byte()? & STANDALONE == 0;
+            let flags = reader.byte()?;
+            open.is_explicit = flags & STANDALONE == 0;
+            reader.take(if flags & HAS_COMMIT_ID == 0 { 0 } else { 8 })?;
+            open.is_void =
+                flags & IS_XA == 0 && reader.byte().unwrap_or(0) & UNCOMMITTED_ALTER != 0;
         }
         kind::TAGGED_GTID => read_tagged(reader, transaction)?,
         _ => {

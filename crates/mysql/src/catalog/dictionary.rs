@@ -60,7 +60,7 @@ pub(crate) async fn definition(session: &mut Connection, name: &TableName) -> Re
     let columns = session
         .query(&format!("{columns} FROM {} ORDER BY ORDINAL_POSITION", of("COLUMNS")))
         .await?;
-    let parts = "SELECT INDEX_NAME, COLUMN_NAME, SUB_PART, INDEX_TYPE";
+    let parts = "SELECT INDEX_NAME, COLUMN_NAME, SUB_PART, INDEX_TYPE, COLLATION";
     let parts = session
         .query(&format!(
             "{parts} FROM {} AND NON_UNIQUE = 0 ORDER BY SEQ_IN_INDEX",
@@ -83,6 +83,7 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
             sql_type: row.text(1).to_owned(),
             charset: charset_name(row.text(3)).trim_start_matches("binary").to_owned(),
             is_nullable: row.text(4) == "YES",
+            is_auto_increment: row.text(6).contains("auto_increment"),
             ..Column::new(row.text(0), Kind::parse(row.text(1), row.text(2).parse().ok()))
         };
         if let Some(Some(default)) = row.0.get(5) {
@@ -120,7 +121,8 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
         .filter(|it| is_marked(it.1))
         .min_by_key(|(name, _)| (**name != "PRIMARY", **name));
     let key = key.map(|(_, parts)| &parts[..]).unwrap_or_default();
-    definition.has_prefix_key = key.iter().any(|part| !part.text(2).is_empty());
+    definition.has_prefix_key =
+        key.iter().any(|part| !part.text(2).is_empty() || part.text(4) != key[0].text(4));
     definition.key = key.iter().map(|part| part.text(1).to_owned()).collect();
     definition
 }

@@ -4,6 +4,7 @@
 //! them and the end of the log allow, so those are read on a second connection.
 
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 use super::dictionary::{Found, definition, load_charsets};
 use super::{Source, log_end};
@@ -14,6 +15,9 @@ use crate::client::Connection;
 use crate::error::{Result, unreadable};
 use crate::name::TableName;
 use crate::position::{Location, Start};
+
+/// After a scan of this length, the server may be about to close the idle session.
+const LONG_SCAN: Duration = Duration::from_secs(30);
 
 /// The name that a table has at the end of the log and the columns that it gained, if nothing else
 /// happened to its columns.
@@ -50,7 +54,8 @@ impl Lookahead {
             load_charsets(&mut source.connect().await?, &mut self.charsets, vec![charset.clone()])
                 .await?;
         }
-        let text = self.charsets.get(&charset).unwrap_or_default().lossy(&query.text);
+        let decoded = || self.charsets.get(&charset).unwrap_or_default().lossy(&query.text);
+        let text = query.generated_text().map_or_else(decoded, str::to_owned);
         let effects = query.effects(&text, source.folds_case);
         Ok(Some((text, effects)))
     }
@@ -73,13 +78,22 @@ impl Lookahead {
         // Repeated until no statement slips in between the dictionary and the end of the log.
         while let Some((current, added)) = successor.clone() {
             let found = definition(session, &current).await?;
+            let began = Instant::now();
             self.scan(source, start, log_end(session).await?).await?;
+            if began.elapsed() > LONG_SCAN {
+                *session = source.reader().await?;
+            }
             if std::mem::replace(&mut successor, self.successor(name, &from)) == successor {
                 let Found::Table(now) = found else { return Ok(Some(found)) };
                 return Ok(now.without(&added).map(Found::Table));
             }
         }
         Ok(None)
+    }
+
+    /// Returns true if a statement that was scanned may have created the table.
+    pub(crate) fn may_be_created(&self, name: &TableName) -> bool {
+        self.effects.get(name).into_iter().flatten().any(|it| matches!(it.2, Effect::Create { .. }))
     }
 
     async fn scan(&mut self, source: &Source, start: &Start, end: Location) -> Result<()> {
@@ -92,9 +106,7 @@ impl Lookahead {
             for (_, event) in transaction.body.events.iter().flatten() {
                 let effects =
                     self.statement(source, (event, &transaction.end)).await?.unwrap_or_default().1;
-                for (name, effect) in
-                    effects.into_iter().filter(|it| !matches!(it.1, Effect::Write | Effect::Call))
-                {
+                for (name, effect) in effects.into_iter().filter(|it| concerns_columns(&it.1)) {
                     // Another table takes the new name.
                     let taken = if let Effect::RenameTo(to) = &effect {
                         Some((to.clone(), Effect::Drop))
@@ -122,22 +134,34 @@ impl Lookahead {
         let (mut name, mut added, mut last) = (name.clone(), Vec::new(), 0);
         loop {
             let database = TableName::new(&name.database, "");
-            let effects =
-                [&name, &database].into_iter().flat_map(|it| self.effects.get(it)).flatten();
-            let next = effects
-                .filter(|(end, number, _)| end > from && *number > last)
+            let next = [&name, &database]
+                .into_iter()
+                .filter_map(|it| self.effects.get(it))
+                .filter_map(|it| {
+                    it.get(it.partition_point(|(end, number, _)| end <= from || *number <= last))
+                })
                 .min_by_key(|it| it.1);
             let Some((_, number, effect)) = next else { return Some((name, added)) };
             last = *number;
             match effect {
                 Effect::Alter(columns) => added.extend(columns.clone()?),
                 Effect::RenameTo(to) => name = to.clone(),
-                Effect::Retype { .. }
-                | Effect::Truncate
-                | Effect::ReplaceRows
-                | Effect::Create { may_exist: true } => {}
+                Effect::Create { may_exist: true } => {}
                 _ => return None,
             }
         }
+    }
+}
+
+/// Returns true if the effect can change which columns a name has. `Retype` comes with an `Alter`.
+fn concerns_columns(effect: &Effect) -> bool {
+    match effect {
+        Effect::Alter(Some(added)) => !added.is_empty(),
+        Effect::Retype { .. }
+        | Effect::Truncate
+        | Effect::ReplaceRows
+        | Effect::Write
+        | Effect::Call => false,
+        _ => true,
     }
 }

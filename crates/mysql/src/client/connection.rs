@@ -69,9 +69,9 @@ impl ClientError {
         matches!(self, Self::Server(number, _) if DENIED.contains(number))
     }
 
-    /// Returns true if the table or its database does not exist.
+    /// Returns true if the table, its database or its tablespace does not exist.
     pub(crate) const fn is_missing(&self) -> bool {
-        matches!(self, Self::Server(1049 | 1146, _))
+        matches!(self, Self::Server(1049 | 1146 | 1814, _))
     }
 }
 

@@ -150,12 +150,17 @@ impl Engine {
     async fn failed(&mut self, name: &TableName, error: ClientError) -> Result<()> {
         let (is_missing, is_answer) =
             (error.is_missing(), matches!(error, ClientError::Server(..)));
+        let is_discarded = matches!(error, ClientError::Server(1814, _));
         let error = ConnectorError::from(error);
         if !is_answer {
             return Err(error);
         }
         let before = self.state.tables().get(name).cloned();
         self.catch_up().await?;
+        if before.is_some() && !self.state.tables().contains_key(name) {
+            // The table was dropped, which ended this job.
+            return Ok(());
+        }
         let start = crate::position::Start::File(self.at.clone(), None);
         let current = self.resolve(name, &start).await?;
         let is_same = before.as_ref().and_then(Known::definition)
@@ -165,11 +170,13 @@ impl Engine {
             self.maps.clear();
         }
         let job = self.state.job(name).cloned().unwrap_or_default();
-        let is_gone = is_missing
-            && matches!(
-                catalog::definition(self.session().await?, name).await?,
-                catalog::Found::Missing | catalog::Found::Sequence
-            );
+        // The import of a tablespace causes the next snapshot.
+        let is_gone = is_discarded
+            || is_missing
+                && matches!(
+                    catalog::definition(self.session().await?, name).await?,
+                    catalog::Found::Missing | catalog::Found::Sequence
+                );
         if !is_gone
             && (!is_same || error.retry == Retry::Backoff || self.reading(name).failures < 2)
         {
@@ -413,6 +420,10 @@ impl Engine {
             is_final: false,
         };
         if batch.job.began.is_none() {
+            // The sweep would take keys from before this reading for vanished.
+            if !batch.job.is_first || batch.job.is_repeat {
+                self.reading(name).delivered.clear();
+            }
             batch.job.began = Some((batch.point.clone(), generation));
             self.mark(&mut batch, true)?;
         }

@@ -135,12 +135,17 @@ impl Engine {
                 _ if is_relisted => self.queue_first(&name),
                 // Its changes may be in the log already, so they are not held back.
                 Known::Exact(_) if settings.snapshot != SnapshotMode::NoData => {
-                    self.queue_again(&name, "the user may now read it")
+                    self.queue_again(&name, "it appeared while the connector was not running")
                 }
                 Known::Exact(_) => {}
                 // The stream is still to see it created.
                 _ => continue,
             }
+            // A known table's CREATE TABLE IF NOT EXISTS has no record, which would renumber its rows.
+            if is_new && is_resumed && !is_relisted && self.lookahead.may_be_created(&name) {
+                continue;
+            }
+
             self.state.set_table(&name, Some(known));
         }
         if self.offset.is_first && self.state.waiting().len() > 0 {

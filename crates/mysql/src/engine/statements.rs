@@ -56,11 +56,11 @@ impl Engine {
                 _ => self.note_effect(&mut changes, name, effect),
             }
         }
-        self.logged_as_text(open, &written)?;
         changes.retain(|name, change| {
             self.settings.filter.matches(name)
                 && (!change.is_gone || self.state.tables().contains_key(name))
         });
+        self.logged_as_text(open, &written, &changes)?;
         if changes.is_empty() {
             return Ok(());
         }
@@ -132,8 +132,10 @@ impl Engine {
             }
             Effect::Truncate => changes.entry(name).or_insert_with(earlier).is_truncated = true,
             Effect::ReplaceRows => {
-                changes.entry(name).or_insert_with(earlier).stale =
-                    Some("a statement added or removed rows, or gave them values")
+                let change = changes.entry(name).or_insert_with(earlier);
+                change.stale = Some("a statement added or removed rows, or gave them values");
+                // A partition can become a new table.
+                change.is_filled = true;
             }
             Effect::Retype { is_strict } => {
                 changes.entry(name).or_insert_with(earlier).retyped = Some(is_strict)
@@ -235,7 +237,10 @@ impl Engine {
                 if old.key != new.key {
                     self.state.change_job(name, Job::restart);
                 }
+                // In a table's topic, later tombstones would not match the keys with the old names.
+                let is_rekeyed = self.settings.is_per_table && old.key != new.key;
                 old.invalidated_by(new, change.retyped != Some(false))
+                    .or_else(|| is_rekeyed.then(|| "its key changed".to_owned()))
             }
             _ if change.retyped.is_some() && is_delivered => {
                 Some("a column was modified, and its other type is unknown".to_owned())
@@ -244,7 +249,11 @@ impl Engine {
                 .state
                 .job(name)
                 .filter(|job| job.began.is_some())
-                .map(|_| "it was altered during its snapshot".to_owned()),
+                .map(|_| "it was altered during its snapshot".to_owned())
+                .or_else(|| {
+                    let [old, new] = [&old, &new].map(|it| it.as_ref().and_then(Known::definition));
+                    old?.invalidated_by(new?, true)
+                }),
         };
         let Some(reason) = change.stale.map(str::to_owned).or(converted) else { return Ok(()) };
         self.stale(name, &reason, handling, (code::TABLE_CHANGED, what(&reason)))
@@ -330,10 +339,18 @@ impl Engine {
     }
 
     /// Responds to a statement that is logged in place of its rows. Each name is flagged if it is a function's.
-    fn logged_as_text(&mut self, open: &Open, written: &[(TableName, bool)]) -> Result<()> {
+    fn logged_as_text(
+        &mut self,
+        open: &Open,
+        written: &[(TableName, bool)],
+        created: &BTreeMap<TableName, TableChange>,
+    ) -> Result<()> {
         let (tables, filter) = (self.state.tables(), &self.settings.filter);
-        let mut names: Vec<TableName> =
-            written.iter().map(|it| it.0.clone()).filter(|it| tables.contains_key(it)).collect();
+        let mut names: Vec<TableName> = written
+            .iter()
+            .map(|it| it.0.clone())
+            .filter(|it| tables.contains_key(it) || created.contains_key(it))
+            .collect();
         if names.is_empty() {
             // A function, or a view that the lists match, may write any table of its database.
             let may_write = |table: &&TableName| {

@@ -88,7 +88,8 @@ impl ServerLog {
     }
 
     fn other_server(&self, offset: &Offset, why: &str) -> ConnectorError {
-        let origin = offset.server.as_deref().unwrap_or("another server");
+        let origin =
+            offset.server.as_deref().filter(|it| **it != self.server).unwrap_or("another server");
         ConnectorError::stop(
             code::OTHER_SERVER,
             ErrorKind::Position,

@@ -16,7 +16,7 @@ use crate::client::Connection;
 use crate::error::{Result, code, start_over, wrong_config};
 use crate::name::{TableName, literal};
 use crate::position::{Offset, is_debeziums};
-use crate::settings::Settings;
+use crate::settings::{Settings, SnapshotMode};
 pub(crate) use offset_edit::check_offset_change;
 
 /// The result of the checks.
@@ -144,11 +144,12 @@ pub(crate) async fn examine(
     let stored = stored_offset(settings, offset)?;
     let mut session = settings.login.connect().await?;
     let mut report = inspect(settings, &mut session, stored.is_none()).await?;
-    if let Some(stored) = stored.filter(|_| report.errors.is_empty()) {
+    let follows_log = settings.snapshot != SnapshotMode::InitialOnly;
+    if let Some(stored) = stored.filter(|_| follows_log && report.errors.is_empty()) {
         let (log, source) =
             (server_log(&mut session).await?, source(settings, &session, &report.variables));
         let opened = async { source.scan(&log.start(&stored)?).await };
-        report.errors.extend(opened.await.err());
+        report.errors.extend(opened.await.err().map(|it| settings.advised(it)));
     }
     report.findings.sort_by_key(|it| std::cmp::Reverse(it.severity));
     Ok(report.errors.iter().map(Finding::from_error).chain(report.findings).collect())

@@ -24,6 +24,13 @@ pub(crate) async fn check_offset_change(
     match checked(settings, change, wanted).await {
         Ok(offset) => Ok(OffsetVerdict::Accepted(Some(offset.offset()))),
         Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
+        Err(ConnectorError { what, code: code::RESET, .. }) => {
+            let detail = what.split_once(": ").map_or(&*what, |it| it.1);
+            Ok(OffsetVerdict::Refused {
+                what: format!("the offset does not match the binary log: {detail}"),
+                remedy: HOW.to_owned(),
+            })
+        }
         Err(ConnectorError { what, kind: ErrorKind::Position | ErrorKind::Data, code, .. })
             if code != code::CONFIG =>
         {

@@ -38,6 +38,49 @@ pub(super) async fn check(
     let visible: Vec<TableName> =
         visible.filter(|name| filter.has_database(&name.database)).collect();
     let captured: Vec<&TableName> = visible.iter().filter(|name| filter.matches(name)).collect();
+    patterns(source, session, (&visible, is_first && captured.is_empty()), report).await?;
+    let [only, ignored] =
+        [2, 3].map(|at| status.text(at).split(',').filter(|it| !it.is_empty()).collect::<Vec<_>>());
+    let is_unlogged = |database: &&str| {
+        ignored.contains(database) && only.is_empty()
+            || !only.is_empty() && !only.contains(database)
+    };
+    let unlogged: BTreeSet<&str> =
+        captured.iter().map(|it| it.database.as_str()).filter(is_unlogged).collect();
+    if !unlogged.is_empty() {
+        let what = format!(
+            "the server does not log the changes of {}",
+            list(unlogged.into_iter().map(str::to_owned))
+        );
+        let remedy = "remove binlog_do_db and binlog_ignore_db from the server's option file, and restart the server";
+        report.errors.push(ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy));
+    }
+    let work = list(visible.iter().filter(|it| filter.is_work_table(it)).map(ToString::to_string));
+    report.findings.extend((!work.is_empty()).then(|| {
+        let (what, reason) = (
+            format!("{work} is not captured"),
+            "online schema changes use such names for their work tables",
+        );
+        Finding::new(
+            Severity::Note,
+            code::TABLE,
+            what,
+            reason,
+            "to capture it, set table.include.list",
+        )
+    }));
+    cascades(source, session, report).await?;
+    if is_first { columns(source, session, &captured, report).await } else { Ok(()) }
+}
+
+/// Reports the patterns that match nothing. With `is_error`, an include list with such a pattern prevents the start.
+async fn patterns(
+    source: &Source,
+    session: &mut Connection,
+    (visible, is_error): (&[TableName], bool),
+    report: &mut Report,
+) -> Result<()> {
+    let filter = &source.settings.filter;
     let databases: Vec<String> =
         session.query("SHOW DATABASES").await?.iter().map(|row| row.text(0).to_owned()).collect();
     let names: Vec<String> = visible.iter().map(TableName::plain).collect();
@@ -82,7 +125,9 @@ pub(super) async fn check(
                 ..grant
             };
         }
-        match is_first && key.contains("include") && captured.is_empty() {
+        match is_error && key.contains("include") {
+            // A database that is missing explains its missing tables.
+            true if error.sql.is_some() && report.errors.iter().any(|it| it.sql == error.sql) => {}
             true => report.errors.push(error),
             false => report.findings.push(warning(
                 code::TABLE,
@@ -92,38 +137,7 @@ pub(super) async fn check(
             )),
         }
     }
-    let [only, ignored] =
-        [2, 3].map(|at| status.text(at).split(',').filter(|it| !it.is_empty()).collect::<Vec<_>>());
-    let is_unlogged = |database: &&str| {
-        ignored.contains(database) && only.is_empty()
-            || !only.is_empty() && !only.contains(database)
-    };
-    let unlogged: BTreeSet<&str> =
-        captured.iter().map(|it| it.database.as_str()).filter(is_unlogged).collect();
-    if !unlogged.is_empty() {
-        let what = format!(
-            "the server does not log the changes of {}",
-            list(unlogged.into_iter().map(str::to_owned))
-        );
-        let remedy = "remove binlog_do_db and binlog_ignore_db from the server's option file, and restart the server";
-        report.errors.push(ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy));
-    }
-    let work = list(visible.iter().filter(|it| filter.is_work_table(it)).map(ToString::to_string));
-    report.findings.extend((!work.is_empty()).then(|| {
-        let (what, reason) = (
-            format!("{work} is not captured"),
-            "online schema changes use such names for their work tables",
-        );
-        Finding::new(
-            Severity::Note,
-            code::TABLE,
-            what,
-            reason,
-            "to capture it, set table.include.list",
-        )
-    }));
-    cascades(source, session, report).await?;
-    if is_first { columns(source, session, &captured, report).await } else { Ok(()) }
+    Ok(())
 }
 
 /// Checks that every table can be read, and that the rules for columns fit.

@@ -190,12 +190,23 @@ pub(crate) struct Column {
     /// Whether the server keeps the column for itself. It is in row events, but not in records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hidden: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_auto_increment: bool,
 }
 
 impl Column {
     pub(crate) fn new(name: &str, kind: Kind) -> Self {
         let (name, sql_type, charset) = (name.to_owned(), kind.sql(), String::new());
-        Self { name, kind, sql_type, charset, is_nullable: false, default: None, is_hidden: false }
+        Self {
+            name,
+            kind,
+            sql_type,
+            charset,
+            is_nullable: false,
+            default: None,
+            is_hidden: false,
+            is_auto_increment: false,
+        }
     }
 
     /// Returns `None` if the map has a collation that the server does not list.
@@ -248,7 +259,7 @@ pub(crate) struct Definition {
     pub(crate) columns: Vec<Column>,
     /// The names of the primary key's columns, or those of a unique key without NULL.
     pub(crate) key: Vec<String>,
-    /// Whether the key covers only the start of a column, so that the index cannot order rows.
+    /// Whether the index cannot order rows: it covers only the start of a column, or mixes directions.
     pub(crate) has_prefix_key: bool,
     /// In a system-versioned table, the column with the time at which a row became history.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -316,7 +327,10 @@ impl Definition {
         let is_kept = |old: &Column, new: &Column| {
             let fits = (new.is_nullable || !old.is_nullable)
                 && [&*old.charset, "utf8mb4"].contains(&&*new.charset);
-            old.kind.is_kept_by(&new.kind) && (is_strict || fits)
+            // CHAR drops trailing spaces, and AUTO_INCREMENT replaces zero and NULL.
+            let rewrites = |it: &Column| (it.sql_type.starts_with("char"), it.is_auto_increment);
+            let (was, is) = (rewrites(old), rewrites(new));
+            old.kind.is_kept_by(&new.kind) && (is_strict || fits) && was.0 >= is.0 && was.1 >= is.1
         };
         let converted = self
             .columns

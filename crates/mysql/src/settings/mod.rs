@@ -6,11 +6,11 @@ mod keys;
 use highwater_cdc::debezium::Options;
 use highwater_cdc::encode::{TimeMode, ValueModes};
 use highwater_cdc::settings::{self as shared, ChangeHandling, RECORD_LIMIT, Skipped};
-use highwater_connector::{Config, Problem, RecordPath};
+use highwater_connector::{CONNECTOR_NAME, Config, ConnectorError, Problem, RecordPath};
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
 
 use crate::client::{Login, SslMode};
-use crate::error::{Result, wrong_config};
+use crate::error::{Result, patch, wrong_config};
 use crate::name::{TableName, check_condition};
 pub(crate) use filter::Filter;
 pub use keys::UNIMPLEMENTED_KEYS;
@@ -55,6 +55,16 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// Makes the advice to start over read the tables, which `snapshot.mode=no_data` would not.
+    pub(crate) fn advised(&self, error: ConnectorError) -> ConnectorError {
+        if self.snapshot != SnapshotMode::NoData {
+            return error;
+        }
+        let delete = format!("highwater offsets delete {CONNECTOR_NAME}");
+        let steps = format!("{}; {delete}", patch("snapshot.mode=initial"));
+        ConnectorError { remedy: error.remedy.replace(&delete, &steps), ..error }
+    }
+
     pub(crate) fn new(config: &Config) -> Result<Self> {
         shared::check(config).map_err(wrong_config)?;
         let of_key =

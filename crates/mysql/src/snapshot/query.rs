@@ -99,12 +99,19 @@ pub(crate) fn select(
     // The server uses no index for a comparison of rows.
     let parts =
         key.iter().map(|index| &definition.columns[*index]).zip(after.unwrap_or_default()).rev();
-    let later = parts.fold(None, |rest: Option<String>, (column, text)| {
-        let (name, value) = (quoted(&column.name), key_literal(column, text));
-        Some(rest.map_or(format!("{name} > {value}"), |rest| {
-            format!("{name} > {value} OR {name} = {value} AND ({rest})")
-        }))
-    });
+    let later =
+        parts.fold(None, |rest: Option<String>, (column, text)| {
+            let (name, value) = (quoted(&column.name), key_literal(column, text));
+            let greater = match (&column.kind, value.parse::<usize>()) {
+                // The index of an ENUM serves only equality.
+                (Kind::Enum(labels), Ok(index)) => (index + 1..=labels.len())
+                    .fold("FALSE".to_owned(), |sql, later| sql + &format!(" OR {name} = {later}")),
+                _ => format!("{name} > {value}"),
+            };
+            Some(rest.map_or(greater.clone(), |rest| {
+                format!("{greater} OR {name} = {value} AND ({rest})")
+            }))
+        });
     sql.extend(later.map(|later| format!(" AND ({later})")));
     let order: Vec<String> = definition.key.iter().map(|it| quoted(it)).collect();
     format!("{sql} ORDER BY {} LIMIT {limit}", order.join(", "))

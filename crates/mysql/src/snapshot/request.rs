@@ -56,9 +56,10 @@ async fn resolve(settings: &Settings, arguments: &Arguments) -> Result<Vec<Strin
     let captured: Vec<TableName> = captured.map(|(name, _)| name).collect();
     let mut found = Vec::new();
     for asked in &arguments.tables {
-        let name = table_named(asked, captured.iter(), |it| {
-            [it.to_string(), it.plain(), it.table.clone()]
-        })?;
+        let named = |asked: &str| {
+            table_named(asked, captured.iter(), |it| [it.to_string(), it.plain(), it.table.clone()])
+        };
+        let name = named(asked).or_else(|_| named(&asked.replace('`', "")))?;
         let Found::Table(definition) = catalog::definition(&mut session, name).await? else {
             let remedy = format!("GRANT SELECT ON {} TO the connector's user", name.sql());
             return Err(invalid(

@@ -32,6 +32,7 @@ fn statements(random: &mut StdRng, step: usize) -> String {
              RENAME TABLE {table} TO _t_old, _t_new TO {table}; DROP TABLE _t_old"
         ),
         3 if step.is_multiple_of(4) => format!("TRUNCATE {table}"),
+        3 => format!("ALTER TABLE {table} ADD d{step} INT DEFAULT 7"),
         4 => "FLUSH BINARY LOGS".to_owned(),
         5 => format!("BEGIN; {one}; ROLLBACK"),
         6 => format!("BEGIN; {one}; SAVEPOINT s; {two}; ROLLBACK TO s; {three}; COMMIT"),

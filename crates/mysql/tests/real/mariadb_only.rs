@@ -71,3 +71,21 @@ async fn history_rows_hash_columns_and_sequences_are_not_changes() {
         assert!(changes.len() == 7 && changes[6].starts_with("d w {id:5,f:"), "{changes:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_filled_by_statements_are_read_and_failed_alters_are_ignored() {
+    let server = Server::of("", &["--binlog-alter-two-phase"]);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, a INT) PARTITION BY RANGE (id) \
+                 (PARTITION p VALUES LESS THAN (5), PARTITION q VALUES LESS THAN MAXVALUE); INSERT INTO t VALUES (1, 1), (9, NULL)";
+    let mut pipeline =
+        Pipeline::started(&server, setup, &[("table.change.handling.mode", "snapshot")]).await;
+    let before = pipeline.changes();
+    pipeline.db.attempt("ALTER TABLE t MODIFY a INT NOT NULL, ADD b INT DEFAULT 1");
+    pipeline.sync().await.unwrap();
+    assert_eq!(pipeline.changes(), before);
+    pipeline.db.run("ALTER TABLE t CONVERT PARTITION p TO TABLE u; SET binlog_format = STATEMENT; CREATE TABLE v (id INT PRIMARY KEY) SELECT 4 AS id");
+    pipeline.sync().await.unwrap();
+    for table in ["t", "u", "v"] {
+        pipeline.assert_copied(table, &["id"]);
+    }
+}

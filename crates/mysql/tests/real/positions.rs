@@ -26,6 +26,10 @@ async fn a_purge_stops_the_task_only_if_changes_are_lost() {
     pipeline.db.purge();
     assert_eq!(pipeline.failure().await.code, code::PURGED);
     assert_eq!(pipeline.findings().await[0].code, code::PURGED);
+    pipeline.set("snapshot.mode", "no_data");
+    assert!(pipeline.failure().await.remedy.contains("snapshot.mode=initial;"));
+    pipeline.set("snapshot.mode", "initial_only");
+    assert!(pipeline.findings().await.iter().all(|it| it.code != code::PURGED));
     pipeline.set("snapshot.mode", "when_needed");
     pipeline.sync().await.unwrap();
     assert_eq!(pipeline.changes(), ["c t {id:1}", "r t {id:1}", "r t {id:2}"]);

@@ -98,7 +98,12 @@ async fn changes_without_rows_cause_a_snapshot_and_others_do_not() {
         ("ALTER TABLE t ADD g INT AS (a * 2) VIRTUAL, ADD d INT DEFAULT 7", 5),
         ("ALTER TABLE t DROP g, CHANGE a d INT, CHANGE d a INT", 6),
         ("UPDATE t SET a = NULL; ALTER TABLE t MODIFY a INT NOT NULL", 7),
+        ("UPDATE t SET id = 0; ALTER TABLE t MODIFY id INT AUTO_INCREMENT, ADD v VARCHAR(5)", 8),
+        ("ALTER TABLE t MODIFY id BIGINT AUTO_INCREMENT; UPDATE t SET v = 'a  '", 8),
+        ("ALTER TABLE t MODIFY v CHAR(5)", 9),
     ] {
+        // A running task could take a snapshot between the statements.
+        pipeline.stop();
         pipeline.db.run(statements);
         pipeline.sync().await.unwrap();
         pipeline.assert_copied("t", &["id", "a"]);
@@ -141,4 +146,45 @@ async fn rows_that_do_not_fit_the_dictionary_stop_the_task() {
     pipeline.stop();
     pipeline.db.run("SET sql_log_bin = 0; ALTER TABLE t DROP z; SET sql_log_bin = 1; INSERT INTO t VALUES (1, 2); SET sql_log_bin = 0; ALTER TABLE t ADD y TEXT; SET sql_log_bin = 1");
     assert_eq!(pipeline.failure().await.code, code::LAYOUT);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_key_causes_a_snapshot_even_if_another_alter_follows() {
+    let setup = format!("{TABLE}; INSERT INTO t VALUES (1, 2, 3)");
+    let mut pipeline = Pipeline::started(Server::shared(true), &setup, &[]).await;
+    pipeline.stop();
+    pipeline.db.run("ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (z); ALTER TABLE t DROP a");
+    pipeline.sync().await.unwrap();
+    assert_eq!(rows(&pipeline), ["r t {id:1,z:2,a:3}", "r t {id:1,z:2}"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_that_the_server_writes_are_not_in_the_character_set_of_the_session() {
+    let mut pipeline = Pipeline::started(Server::shared(false), TABLE, &[]).await;
+    pipeline.db.run(
+        "SET @sql = CONVERT('CREATE TABLE `表` SELECT 1 AS id' USING gbk); SET NAMES gbk; \
+         PREPARE s FROM @sql; EXECUTE s; SET NAMES utf8mb4",
+    );
+    pipeline.sync().await.unwrap();
+    assert_eq!(pipeline.changes(), ["ddl 表", "c 表 {id:1}"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_is_created_if_missing_during_an_outage_has_its_ddl_record() {
+    let mut pipeline =
+        Pipeline::started(Server::shared(true), TABLE, &[("snapshot.mode", "no_data")]).await;
+    pipeline.stop();
+    pipeline.db.run("CREATE TABLE IF NOT EXISTS n (id INT PRIMARY KEY) SELECT 1 AS id");
+    pipeline.sync().await.unwrap();
+    assert_eq!(pipeline.changes(), ["ddl n", "c n {id:1}"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_discarded_tablespace_does_not_stop_the_task() {
+    let mut pipeline =
+        Pipeline::started(Server::shared(true), &format!("{TABLE}; CREATE TABLE u LIKE t"), &[])
+            .await;
+    pipeline.db.run("ALTER TABLE u DISCARD TABLESPACE; INSERT INTO t VALUES (1, 2, 3)");
+    pipeline.sync().await.unwrap();
+    assert_eq!(rows(&pipeline), ["c t {id:1,z:2,a:3}"]);
 }

@@ -129,3 +129,27 @@ async fn the_offset_does_not_grow_with_the_tables() {
     pipeline.store.0.lock().unwrap().records.retain(|it| &*it.topic != "shop.state");
     assert_eq!(pipeline.failure().await.code, highwater_mysql::code::STATE);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_starts_over_after_a_crash_keeps_every_key() {
+    let setup = format!("CREATE TABLE t (id INT PRIMARY KEY) SELECT n id FROM {}", numbers(40));
+    let mut pipeline =
+        Pipeline::new(Server::shared(true), &setup, &[("topic.routing", "table"), (CHUNK, "10")]);
+    pipeline.until(|it| !it.changes().is_empty()).await.unwrap();
+    // The records of the chunk stay, and the offset covers none of them.
+    let mut picks = [usize::MAX, 0].into_iter();
+    pipeline.crash(|most| picks.next().unwrap().min(most));
+    pipeline.db.run("ALTER TABLE t ADD c INT DEFAULT 7");
+    pipeline.sync().await.unwrap();
+    pipeline.assert_copied("t", &["id", "c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_is_dropped_during_its_snapshot_is_emptied() {
+    let setup = format!("CREATE TABLE t (id INT PRIMARY KEY) SELECT n id FROM {}", numbers(400));
+    let mut pipeline = Pipeline::new(Server::shared(true), &setup, &[(CHUNK, "10")]);
+    pipeline.until(|it| !it.changes().is_empty()).await.unwrap();
+    pipeline.db.run("DROP TABLE t");
+    pipeline.sync().await.unwrap();
+    assert!(pipeline.copy_of("t").is_empty());
+}

@@ -143,8 +143,8 @@ fn deleted(status: &Value) -> &'static str {
     if is_sink(status) {
         "deleted; the topics that it read, the offsets of its group and what it wrote stay"
     } else {
-        "deleted; its topics and its offset stay, and what its source keeps for it, such as a \
-         replication slot with the WAL behind it"
+        "deleted; its topics and its offset stay, and so does anything that its source keeps for \
+         it, such as a PostgreSQL replication slot and its WAL"
     }
 }
 
