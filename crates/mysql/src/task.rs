@@ -39,7 +39,7 @@ impl MySqlTask {
 #[async_trait]
 impl SourceTask for MySqlTask {
     async fn start(&mut self, start: Start, store: Arc<dyn TaskStore>) -> Result<()> {
-        let (sender, messages) = mpsc::channel(2);
+        let (sender, messages) = mpsc::channel(1);
         let channels = Channels { messages: sender, status: self.status.clone() };
         let engine = Engine::start(&self.settings, start, Arc::clone(&store), channels).await;
         self.running = engine

@@ -21,6 +21,9 @@ use crate::OutgoingRecord;
 /// as many of a producer (KIP-98), and what one of them was sent again must still be among them.
 const IN_FLIGHT: usize = 5;
 
+/// Room for the lengths in a batch's last record, which [`OutgoingRecord::size`] does not count.
+const FRAMING: usize = 1 << 10;
+
 /// A partition that acknowledged nothing for so long begins with one batch alone: a broker that has
 /// forgotten the producer takes any sequence number, and so would take what follows a batch that it
 /// refuses.
@@ -132,7 +135,12 @@ impl BatchQueue {
         let fits = |filling: &Filling| filling.builder.size() + size <= self.limit;
         let fits = self.filling.back().is_some_and(fits);
         if !fits {
-            self.filling.push_back(Filling::new(now));
+            let mut filling = Filling::new(now);
+            // After a full batch another is likely, and growing by doubling would waste up to half.
+            if self.filling.back().is_some_and(|full| full.builder.size() > self.limit / 2) {
+                filling.builder.reserve(self.limit + FRAMING);
+            }
+            self.filling.push_back(filling);
         }
         if let Some(filling) = self.filling.back_mut() {
             filling.push(record, book, sequence);

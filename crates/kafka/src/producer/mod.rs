@@ -96,7 +96,7 @@ impl WriterSettings {
     pub fn new(bootstrap: impl Into<Bootstrap>) -> Self {
         Self {
             bootstrap: bootstrap.into(),
-            max_in_flight_records: 20_000,
+            max_in_flight_records: 16_000,
             max_in_flight_bytes: 32 << 20,
             delivery_timeout: Duration::from_secs(120),
             linger: Duration::from_millis(5),

@@ -19,7 +19,7 @@ use crate::position::{Gtid, Gtids, Location};
 use crate::reader::{Malformed, Parsed, Reader, little_endian, lossy};
 
 /// The most bytes of one transaction that are kept in memory.
-const MAX_KEPT: usize = 8 << 20;
+const MAX_KEPT: usize = 4 << 20;
 
 const STANDALONE: u8 = 1;
 const HAS_COMMIT_ID: u8 = 2;

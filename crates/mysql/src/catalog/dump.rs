@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::binlog::event::{Event, EventReader, kind};
 use crate::binlog::transaction::{Assembler, Step, Transaction, Wanted};
-use crate::client::{ClientError, Connection, Flavor, MAX_PACKET};
+use crate::client::{ClientError, Connection, Flavor};
 use crate::error::{Result, code, connection, patch, unreadable};
 use crate::name::literal;
 use crate::position::resume::{purged, reset};
@@ -145,8 +145,9 @@ impl Dump {
             if let Some(event) = self.events.next().map_err(|why| self.unreadable(why))? {
                 return Ok(Some(event));
             }
-            let Some(mut packet) = self.connection.buffered() else { return Ok(None) };
-            let is_last = packet.len() < MAX_PACKET;
+            let Some((mut packet, is_last)) = self.connection.buffered_piece() else {
+                return Ok(None);
+            };
             if !self.events.is_inside_event() {
                 match packet.first() {
                     Some(0) => packet.advance(1),

@@ -11,12 +11,14 @@ use crate::error::{code, connection};
 use crate::reader::{Malformed, Parsed, Reader, little_endian, lossy};
 
 /// The length of a packet that the next packet continues.
-pub(crate) const MAX_PACKET: usize = 0xFF_FFFF;
+const MAX_PACKET: usize = 0xFF_FFFF;
 
 /// The largest `max_allowed_packet`, with room for the lengths of a row's fields.
 const MAX_MESSAGE: usize = (1 << 30) + (1 << 20);
 
 const READ_BYTES: usize = 256 << 10;
+/// The first piece of a packet has at least this size, so that it holds every header.
+const MIN_PIECE: usize = 64 << 10;
 const COM_QUERY: u8 = 3;
 const MORE_RESULTS: u64 = 8;
 
@@ -112,6 +114,8 @@ pub(crate) struct Connection {
     pub(super) stream: Box<dyn Transport>,
     pub(super) buffer: BytesMut,
     pub(super) sequence: u8,
+    /// The bytes that are left of a packet that is read in pieces, and whether it ends its message.
+    pub(super) unfinished: Option<(usize, bool)>,
     /// How long the server may be silent.
     pub(crate) timeout: Duration,
     pub(crate) flavor: Flavor,
@@ -121,8 +125,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Returns the next packet if it has arrived whole.
-    #[inline]
-    pub(crate) fn buffered(&mut self) -> Option<Bytes> {
+    fn buffered(&mut self) -> Option<Bytes> {
         let header = self.buffer.first_chunk::<4>()?;
         let (length, sequence) = (little_endian(&header[..3]) as usize, header[3]);
         if self.buffer.len() < 4 + length {
@@ -132,6 +135,28 @@ impl Connection {
         self.sequence = sequence.wrapping_add(1);
         self.buffer.advance(4);
         Some(self.buffer.split_to(length).freeze())
+    }
+
+    /// Returns the next packet, or a piece of a large one, and whether that ends a message.
+    #[inline]
+    pub(crate) fn buffered_piece(&mut self) -> Option<(Bytes, bool)> {
+        let (length, ends_message) = match self.unfinished {
+            Some(rest) => rest,
+            None => {
+                let length = little_endian(&self.buffer.first_chunk::<4>()?[..3]) as usize;
+                if self.buffer.len() < 4 + length.min(MIN_PIECE) {
+                    return None;
+                }
+                self.buffer.advance(4);
+                (length, length < MAX_PACKET)
+            }
+        };
+        let size = length.min(self.buffer.len());
+        if size == 0 && length > 0 {
+            return None;
+        }
+        self.unfinished = (size < length).then_some((length - size, ends_message));
+        Some((self.buffer.split_to(size).freeze(), ends_message && size == length))
     }
 
     /// Reads more bytes, without a timeout. Cancelling it loses nothing.

@@ -138,6 +138,7 @@ impl Login {
             stream: Box::new(socket),
             buffer: BytesMut::new(),
             sequence: 0,
+            unfinished: None,
             timeout: self.answer_timeout,
             flavor: Flavor::MySql,
             server: String::new(),

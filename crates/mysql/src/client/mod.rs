@@ -6,7 +6,7 @@
 mod connection;
 mod login;
 
-pub(crate) use connection::{ClientError, Connection, MAX_PACKET, Row, fields};
+pub(crate) use connection::{ClientError, Connection, Row, fields};
 pub(crate) use login::{Login, SslMode};
 
 /// The kind of server.

@@ -91,7 +91,7 @@ impl Window {
         self,
         layout: &Layout,
         rows: Vec<OwnedRow>,
-        in_range: Option<&dyn Fn(&[String]) -> bool>,
+        in_range: Option<&impl Fn(&[String]) -> bool>,
     ) -> Vec<OwnedRow> {
         if self.changes.is_empty() {
             return rows;

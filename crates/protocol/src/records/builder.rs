@@ -111,6 +111,11 @@ impl BatchBuilder {
         }
     }
 
+    /// Makes room for at least `bytes` more bytes.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.batch.reserve(bytes);
+    }
+
     /// How many records there are.
     pub fn record_count(&self) -> i32 {
         self.header.record_count

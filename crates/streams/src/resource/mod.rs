@@ -192,7 +192,7 @@ fn source(fields: &mut Fields<'_>) -> Source {
 
 /// The topic that an attribute names, if it stands there.
 fn topic(source: &mut Fields<'_>, attribute: &'static str) -> Option<String> {
-    let name = source.text(attribute, 2..=512)?;
+    let name = source.text(attribute, 1..=512)?;
     if !name.chars().all(allowed_in_trail) {
         source.wrong(attribute, "must name a topic: letters, digits and _ # $ / - .");
     }

@@ -71,7 +71,7 @@ pub(super) fn lists(database: &str, tables: &[String]) -> [String; 2] {
         let dot = table
             .match_indices('.')
             .map(|it| it.0)
-            .find(|at| table[..*at].matches('`').count() % 2 == 0);
+            .find(|at| table[..*at].matches('`').count().is_multiple_of(2));
         let part = |text: &str| pattern(&text.replace('`', ""), true);
         dot.map_or_else(
             || (pattern(database, false), part(table)),
