@@ -149,6 +149,13 @@ async fn error(server: &Server, body: Value) -> (Value, String) {
 }
 
 #[tokio::test]
+async fn a_trail_may_have_a_name_of_one_letter() {
+    let server = Server::start(&log(), config()).await;
+    let (_, what) = error(&server, json!({"source": {"trail": "k"}})).await;
+    assert_eq!(what, "the topic k does not exist");
+}
+
+#[tokio::test]
 async fn what_cannot_be_is_refused_by_name() {
     let log = log();
     let server = Server::start(&log, config()).await;
