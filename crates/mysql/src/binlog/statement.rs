@@ -112,7 +112,7 @@ pub(crate) enum Control {
     XaRollback(String),
 }
 
-/// What a statement does to a table.
+/// The effect of a statement on a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
     /// With `IF NOT EXISTS`, the table may exist already.

@@ -4,7 +4,7 @@ use crate::client::Flavor;
 use crate::name::TableName;
 use crate::reader::{Malformed, Parsed, Reader, bit, lossy};
 
-/// How a column is stored in a row event. The number is a size in bytes, unless it is named.
+/// The encoding of a column in a row event. The number is a size in bytes, unless it is named.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Storage {
     Int(u8),

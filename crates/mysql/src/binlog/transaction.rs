@@ -86,7 +86,7 @@ impl Body {
     }
 }
 
-/// How a transaction ends. The text is the XID of an XA transaction.
+/// The ending of a transaction. The text is the XID of an XA transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Ending {
     #[default]

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::name::{TableName, literal, quoted};
 use crate::schema::{Column, Definition, Kind, ROW_HASH};
 
-/// What the dictionary has under a name.
+/// The result of a dictionary lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
     Table(Definition),

@@ -116,7 +116,7 @@ pub(crate) struct Connection {
     pub(super) sequence: u8,
     /// The bytes that are left of a packet that is read in pieces, and whether it ends its message.
     pub(super) unfinished: Option<(usize, bool)>,
-    /// How long the server may be silent.
+    /// The read and write timeout.
     pub(crate) timeout: Duration,
     pub(crate) flavor: Flavor,
     /// `server_uuid`, or for MariaDB `server-` and its `server_id`.

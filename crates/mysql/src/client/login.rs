@@ -46,7 +46,7 @@ pub(crate) enum SslMode {
     Verified,
 }
 
-/// Where and as whom to connect.
+/// The server's address and the credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct Login {
     pub(crate) host: String,
@@ -59,7 +59,7 @@ pub(crate) struct Login {
     pub(crate) tls: ClientTls,
 }
 
-/// What an authentication method needs to know.
+/// The inputs of an authentication method.
 #[derive(Clone, Copy)]
 struct Exchange<'a> {
     password: &'a str,

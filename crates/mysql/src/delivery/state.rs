@@ -25,7 +25,7 @@ pub(crate) struct Header {
     pub(crate) is_paused: bool,
 }
 
-/// What is known of a captured table at the stream's position.
+/// The known definition of a captured table at the stream's position.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Known {
@@ -100,7 +100,7 @@ impl Job {
     }
 }
 
-/// How a table's last snapshot ended, in the form of the report.
+/// The outcome of a table's last snapshot, in the form of the report.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     /// `completed`, `cancelled`, `failed`, or `stale` after a change without rows.

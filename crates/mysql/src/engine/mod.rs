@@ -46,7 +46,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// The connection for queries is closed after this time without use.
 const SESSION_IDLE: Duration = Duration::from_secs(10);
 
-/// What the engine passes to the task, in order.
+/// A message from the engine to the task. Messages keep their order.
 pub(crate) enum Message {
     Items(Vec<SourceItem>, Vec<SkippedRow>),
     /// An offset that must be stored before later items are written.

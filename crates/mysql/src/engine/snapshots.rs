@@ -35,7 +35,7 @@ const FIRST_CHUNK_ROWS: usize = 256;
 /// After this many failed attempts, a table without a key is locked for an instant.
 const ATTEMPTS_WITHOUT_LOCK: u32 = 3;
 
-/// What is remembered between the steps of one table.
+/// The in-memory state of one table's snapshot.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) name: TableName,

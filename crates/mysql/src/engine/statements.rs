@@ -21,7 +21,7 @@ use crate::preflight;
 use crate::schema::{Definition, Layout};
 use crate::settings::SnapshotMode;
 
-/// What one statement did to a captured name.
+/// The combined effects of one statement on a captured name.
 #[derive(Debug, Default)]
 struct TableChange {
     is_gone: bool,

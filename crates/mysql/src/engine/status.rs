@@ -18,7 +18,7 @@ const MAX_WARNINGS: usize = 50;
 /// The least pause after the query failed, so that a wrong password does not lock the account (rule R8).
 const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
-/// What the task is doing (rule U4).
+/// The task's current activity (rule U4).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Status {
     pub(crate) activity: String,

@@ -66,7 +66,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// Where a reading of the binary log starts.
+/// The start position of a binary log dump.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Start {
     /// At this location, if the file was created at this time.

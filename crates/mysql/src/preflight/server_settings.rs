@@ -14,7 +14,7 @@ enum Hosting {
     Aurora,
 }
 
-/// What the variables do not tell.
+/// Server facts that the variables do not show.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
     hosting: Hosting,

@@ -9,7 +9,7 @@ use crate::name::{TableName, literal, quoted};
 use crate::reader::Parsed;
 use crate::schema::{Column, Definition, Kind, Layout};
 
-/// How a table's key orders its rows.
+/// The kind of order that a table's key gives its rows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Order {
     /// The table cannot be read in chunks.

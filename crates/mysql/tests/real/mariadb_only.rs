@@ -1,4 +1,4 @@
-//! What only MariaDB has.
+//! Features that only MariaDB has.
 
 use crate::pipeline::Pipeline;
 use crate::server::Server;

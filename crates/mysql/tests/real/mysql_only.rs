@@ -1,4 +1,4 @@
-//! What only MySQL has. `MYSQL_RELEASE` selects the release; the default is 8.4.
+//! Features that only MySQL has. `MYSQL_RELEASE` selects the release; the default is 8.4.
 
 use highwater_mysql::code;
 use rand::RngExt as _;
