@@ -1,18 +1,21 @@
 //! The `highwater` server and its command line. The binary calls [`main`] with [`plugins`].
 //!
-//! Each module uses only those after it: `cli`, `server`, `settings`, `security`, `host`, `kafka`,
-//! `error`, `output`.
+//! Each module uses only those after it: `cli`, `server`, `settings`, `security`, `host`,
+//! `record_text`, `kafka`, `error_pages`, `error`, `output`, `units`.
 
 mod cli;
 #[cfg(test)]
 mod docs_tests;
 mod error;
+mod error_pages;
 mod host;
 mod kafka;
 mod output;
+mod record_text;
 mod security;
 mod server;
 mod settings;
+mod units;
 
 use std::process::ExitCode;
 

@@ -28,6 +28,19 @@ pub(crate) fn elided(text: String) -> std::io::Result<()> {
     }
 }
 
+/// Truncates each line and the whole text, so that they fit on the terminal without scrolling.
+pub(crate) fn fit_to_terminal(text: &str) -> String {
+    let rows =
+        rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |it| usize::from(it.ws_row));
+    let width = width().unwrap_or(usize::MAX);
+    let mut lines: Vec<_> = text.lines().map(|line| cut(line.to_owned(), width)).collect();
+    if (3..=lines.len()).contains(&rows) {
+        let hidden = lines.drain(rows - 2..).count();
+        lines.push(format!("… {hidden} more lines"));
+    }
+    lines.join("\n")
+}
+
 /// Columns of the terminal, if standard output is one.
 fn width() -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
@@ -158,6 +171,19 @@ pub(crate) fn shell_word(text: &str) -> String {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// Encodes a name as one segment of a URL's path.
+pub(crate) fn segment(name: &str) -> String {
+    let mut encoded = String::with_capacity(name.len());
+    for byte in name.bytes() {
+        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    encoded
 }
 
 /// The items of a JSON list; none of anything else.

@@ -91,6 +91,11 @@ impl Streams {
         rest::router(self.service.clone())
     }
 
+    /// Returns the entries of `GET /highwater/v1/streams`.
+    pub fn status(&self) -> Vec<serde_json::Value> {
+        crate::api::status::all(&self.service)
+    }
+
     /// What an operator should know of the streams.
     pub async fn examine(&self) -> Vec<Finding> {
         doctor::examine(&self.service).await

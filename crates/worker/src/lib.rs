@@ -53,6 +53,7 @@ mod rest;
 mod secrets;
 mod status;
 mod storage;
+mod summary;
 mod task;
 mod telemetry;
 #[cfg(test)]
@@ -75,6 +76,7 @@ pub use highwater_data::Role;
 pub use plugins::Plugin;
 pub use rest::forward::{Caller, ON_BEHALF_OF};
 pub use secrets::providers::SecretProviders;
+pub use summary::ConnectorSummary;
 pub use telemetry::counters::describe_metrics;
 pub use telemetry::loggers::{LogLevel, Logger, Loggers, NoLoggers, ROOT};
 pub use worker::{Worker, WorkerError};

@@ -12,6 +12,7 @@ use crate::doctor::{connectors, kafka};
 use crate::herder::{Herder, Reconciler};
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
+use crate::summary::{self, ConnectorSummary};
 
 /// Why a worker could not start.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +84,21 @@ impl Worker {
         let name = self.herder.names().into_iter().find(writes)?;
         let state = self.herder.status(&name).ok()?.state();
         Some((name, state.name()))
+    }
+
+    /// Returns the status and totals of every connector, ordered by name.
+    pub fn summaries(&self) -> Vec<ConnectorSummary> {
+        self.herder.names().iter().filter_map(|name| self.summary(name)).collect()
+    }
+
+    /// Returns the status and totals of a connector, if it exists.
+    pub fn summary(&self, name: &str) -> Option<ConnectorSummary> {
+        summary::of(&self.herder, name)
+    }
+
+    /// Returns the topic with the connectors' configurations, which contain passwords.
+    pub fn configs_topic(&self) -> &str {
+        &self.herder.config.configs_topic
     }
 
     /// The numbers of all tasks, in Prometheus' text format.

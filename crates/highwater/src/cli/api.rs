@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::args::Cli;
 use crate::error::{CliError, Exit};
 use crate::output;
+pub(crate) use crate::output::segment;
 use crate::security::origin_check;
 
 /// Code of an address where no server could be connected to.
@@ -273,19 +274,6 @@ fn exit(status: StatusCode) -> Exit {
         502..=504 => Exit::Unreachable,
         _ => Exit::Failed,
     }
-}
-
-/// A name as one segment of a path.
-pub(crate) fn segment(name: &str) -> String {
-    let mut encoded = String::with_capacity(name.len());
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
 }
 
 #[cfg(test)]

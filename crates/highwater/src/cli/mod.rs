@@ -14,6 +14,7 @@ mod oracle;
 mod servicenow;
 mod servicenow_snapshot;
 mod snapshot;
+mod status;
 mod stream;
 mod topic;
 mod translation;
@@ -29,6 +30,7 @@ pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
     match &cli.command {
         Command::Capture(arguments) => capture::run(cli, arguments, plugins).await,
         Command::Server(flags) => server::run(flags, plugins).await,
+        Command::Status { watch } => status::run(cli, *watch).await,
         Command::Connector { command } => {
             Ok(connector::run(cli, command).await?.print(cli.output)?)
         }

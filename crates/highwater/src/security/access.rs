@@ -87,7 +87,7 @@ impl Denial {
         }
     }
 
-    fn what(&self) -> String {
+    pub(crate) fn what(&self) -> String {
         match self {
             Self::NoLogin => "this server requires authentication".to_owned(),
             Self::Failed => "invalid user name, password or token".to_owned(),
@@ -152,7 +152,9 @@ pub(crate) struct Asking {
     method: Method,
     path: String,
     asked: Asked,
-    authorization: Option<HeaderValue>,
+    pub(crate) authorization: Option<HeaderValue>,
+    /// The visitor for whom the console calls. A client cannot set a request's extensions.
+    visitor: Option<Pass>,
     /// For whom it comes, where it is another server's.
     behalf: Option<HeaderValue>,
     peer: SocketAddr,
@@ -180,6 +182,7 @@ impl Asking {
             path: path.to_owned(),
             asked: roles::asked(method, path, upgrade),
             authorization: only(request.headers(), &header::AUTHORIZATION),
+            visitor: request.extensions().get().cloned(),
             behalf: only(request.headers(), &ON_BEHALF_OF),
             // None where no socket is: a test.
             peer: peer.map_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)), |peer| peer.0),
@@ -231,14 +234,14 @@ impl HttpAccess {
 
     /// Who it comes from. What the header says counts before the connection's certificate: a worker
     /// hands on the requests of others.
-    async fn who(&self, request: &Asking) -> Result<Pass, Denial> {
+    pub(crate) async fn who(&self, request: &Asking) -> Result<Pass, Denial> {
         if let Some((ticket, stream)) = request.ticket.as_deref().zip(request.stream()) {
             let pass = self.tickets.redeem(ticket, stream, Instant::now());
             count("ticket", if pass.is_some() { "done" } else { "failed" });
             return pass.ok_or(Denial::TicketInvalid);
         }
-        if let Some(everybody) = Pass::of_everybody(&self.access) {
-            return Ok(everybody);
+        if let Some(pass) = request.visitor.clone().or_else(|| Pass::of_everybody(&self.access)) {
+            return Ok(pass);
         }
         match (&request.behalf, &request.authorization) {
             (Some(name), None) => self.spoken_for(name, request.certificate.as_ref()),

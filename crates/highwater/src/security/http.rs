@@ -27,6 +27,13 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     vec![
         key("http.login", KeyType::Choice(&["users", "none"]), Some("users"), High, LOGIN),
         key(
+            "http.console",
+            KeyType::Boolean,
+            Some("true"),
+            Medium,
+            "Whether the HTTP listener serves the web console at /console/.",
+        ),
+        key(
             "http.tls.cert",
             KeyType::Path,
             Some(""),
@@ -82,6 +89,7 @@ pub(crate) struct HttpSecurity {
     servers: Vec<String>,
     /// Whether requests say who they come from.
     login: bool,
+    pub(crate) has_console: bool,
 }
 
 impl HttpSecurity {
@@ -90,7 +98,8 @@ impl HttpSecurity {
         let login = has_users && config.text("http.login") == "users";
         let tls = listener_tls::files(Listener::Http, config, login)?;
         let rules = listener_tls::principal_rules(config, "http.tls.principal_rules")?;
-        Ok(Self { tls, rules, servers: servers(config)?, login })
+        let has_console = config.flag("http.console");
+        Ok(Self { tls, rules, servers: servers(config)?, login, has_console })
     }
 
     /// Whether nobody comes in from another machine without TLS and a login (rule A2).

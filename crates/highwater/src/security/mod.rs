@@ -6,6 +6,7 @@ pub(crate) mod kafka;
 pub(crate) mod listener_tls;
 pub(crate) mod origin_check;
 mod roles;
+pub(crate) mod sessions;
 pub(crate) mod tickets;
 pub(crate) mod user_store;
 

@@ -176,6 +176,7 @@ fn is_expected_type(path: &str, headers: &HeaderMap) -> bool {
     let media = given.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let mergeable = path.starts_with("/services/v2/stream/");
     media == "application/json"
+        || (path.starts_with("/console/") && media == "application/x-www-form-urlencoded")
         || (mergeable
             && ["application/merge-patch+json", "application/yaml"].contains(&media.as_str()))
 }

@@ -11,7 +11,7 @@ use highwater_access::{Operation, Resource};
 pub(crate) enum Asked {
     /// Nothing: whoever reaches the listener is answered.
     Nothing,
-    /// A login. The handler checks the grant, because the body names the resource.
+    /// A login. The handler checks the grants, because the path does not name the resource.
     Login,
     /// To be allowed this.
     Right(Operation, Target),
@@ -23,6 +23,7 @@ pub(crate) enum Target {
     Server,
     Connector(String),
     Stream(String),
+    Topic(String),
 }
 
 impl Target {
@@ -31,6 +32,7 @@ impl Target {
             Self::Server => Resource::Cluster,
             Self::Connector(name) => Resource::Connector(name),
             Self::Stream(name) => Resource::Stream(name),
+            Self::Topic(name) => Resource::Topic(name),
         }
     }
 
@@ -40,6 +42,7 @@ impl Target {
             Self::Server => "the server".to_owned(),
             Self::Connector(name) => format!("connector {name}"),
             Self::Stream(name) => format!("stream {name}"),
+            Self::Topic(name) => format!("topic {name}"),
         }
     }
 }
@@ -60,7 +63,16 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
         ["services", "v2", "stream", name] => stream(method, name, upgrade),
         // Records come over a WebSocket: nobody gets one elsewhere.
         _ if upgrade => (Operation::ClusterAction, Target::Server),
+        // The console identifies its visitor itself, and its REST calls are checked here.
+        ["console", ..] if path.starts_with("/console") => return Asked::Nothing,
         ["highwater", "v1", "ticket"] => return Asked::Login,
+        ["highwater", "v1", "topics"] if looks => return Asked::Login,
+        ["highwater", "v1", "topics", name, ..] if looks => {
+            (Operation::Read, Target::Topic((*name).to_owned()))
+        }
+        ["highwater", "v1", "connectors", name, "overview" | "tables"] if looks => {
+            (Operation::Describe, Target::Connector((*name).to_owned()))
+        }
         ["services", "v2", "stream"] if *method == Method::POST => {
             (Operation::Create, Target::Stream(ANY.to_owned()))
         }

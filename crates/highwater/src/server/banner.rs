@@ -19,6 +19,7 @@ pub(crate) struct Places {
     pub(crate) secure: bool,
     /// Whether requests over HTTP have to say who they come from.
     pub(crate) login: bool,
+    pub(crate) console: bool,
 }
 
 impl Places {
@@ -36,7 +37,7 @@ pub(crate) enum LogPlace {
 }
 
 /// The text, for a terminal and for a file alike.
-pub(crate) fn text(Places { log, http, secure, login }: &Places) -> String {
+pub(crate) fn text(Places { log, http, secure, login, console }: &Places) -> String {
     let scheme = if *secure { "https" } else { "http" };
     let mut facts = match log {
         LogPlace::Cluster(described) => vec![("log", described.clone())],
@@ -46,6 +47,7 @@ pub(crate) fn text(Places { log, http, secure, login }: &Places) -> String {
             ("Kafka clients", kafka.to_string()),
         ],
     };
+    facts.extend(console.then(|| ("console", format!("{scheme}://{http}/console/"))));
     facts.extend([
         ("REST and streams", format!("{scheme}://{http}")),
         ("health", format!("{scheme}://{http}/highwater/v1/health/ready")),
@@ -102,8 +104,7 @@ fn commands(scheme: &str, http: &str) -> String {
     let at = if usual { String::new() } else { format!(" --url {scheme}://{http}") };
     let lines = [
         ("capture postgres://USER@HOST/DATABASE", "capture a database"),
-        ("connector list", "show the state of each connector"),
-        ("stream list", "list the data streams"),
+        ("status", "show the connectors, streams and disk use"),
         ("doctor", "check for problems"),
     ];
     let lines = lines.map(|(command, what)| (format!("highwater {command}{at}"), what));
@@ -143,7 +144,7 @@ mod tests {
 
     fn said(http: &str, secure: bool, login: bool) -> String {
         let log = LogPlace::Cluster("Kafka at a:1".to_owned());
-        text(&Places { log, http: http.to_owned(), secure, login })
+        text(&Places { log, http: http.to_owned(), secure, login, console: true })
     }
 
     #[test]

@@ -3,14 +3,17 @@
 
 mod backup_jobs;
 mod banner;
+mod console;
 mod doctor;
 mod embedded_log;
 mod external_kafka;
 mod http;
+mod overview;
 pub(crate) mod plugins;
 mod readiness;
 mod shutdown;
 pub(crate) mod telemetry;
+mod topics;
 
 pub(crate) use backup_jobs::{backed_up, exit_of, failed, restored};
 pub(crate) use doctor::report;
@@ -29,13 +32,14 @@ use tokio::task::JoinHandle;
 
 use crate::error::{CliError, Exit, blocking};
 use crate::host::OpenFiles;
+use crate::security::sessions::Sessions;
 use crate::settings::{self, ServerFlags, Settings, worker_config};
 use crate::{kafka, output};
 use backup_jobs::BackupJobs;
 use banner::{LogPlace, Places};
 use doctor::{Checked, Doctor, folders};
 use embedded_log::EmbeddedLog;
-use http::{Gate, listener, watched};
+use http::{ConsoleSetup, Gate, listener, watched};
 use readiness::Phase;
 use shutdown::{StopSignals, Stopping};
 use telemetry::log_levels::LogLevels;
@@ -147,7 +151,8 @@ impl Server {
         // HTTP comes first, so that whoever asks meanwhile is told how far the start has come.
         let gate = Arc::new(Gate::new());
         let allowed = settings.allowed.clone();
-        let router = http::router(Arc::clone(&gate), metrics, allowed, guard.access());
+        let router =
+            http::router(Arc::clone(&gate), metrics, allowed, guard.access(), console(settings));
         let (stop_http, stopping) = watch::channel(false);
         let connections =
             files.connections("http.max_connections", settings.http_max_connections, HTTP_FILES);
@@ -174,6 +179,9 @@ impl Server {
         gate.measure_tasks(worker.clone());
         gate.readiness.enter(Phase::Streams);
         let streams = watched(&gate, start_streams(settings, &bootstrap, worker.clone())).await?;
+        let log = embedded.as_ref().map(|embedded| embedded.log.clone());
+        let reports = overview::router(worker.clone(), streams.clone(), log)
+            .merge(topics::router(&bootstrap, worker.clone()));
         let checked = match &embedded {
             Some(embedded) => Checked::Embedded {
                 log: embedded.log.clone(),
@@ -196,7 +204,7 @@ impl Server {
         let backups = embedded.as_ref().map(|embedded| embedded.backups(settings));
         let ours = backups.as_ref().map_or_else(axum::Router::new, BackupJobs::router);
         let ours = ours.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
-        gate.open(ours.merge(streams.router()).merge(worker.router()));
+        gate.open(ours.merge(reports).merge(streams.router()).merge(worker.router()));
         Ok(Self { embedded, worker, streams, backups, gate, http_address, http, stop_http })
     }
 
@@ -216,6 +224,7 @@ impl Server {
             http: settings.reached_at(self.http_address),
             secure: settings.http_security.is_secure(),
             login: settings.http_security.asks(),
+            console: settings.http_security.has_console,
         }
     }
 
@@ -235,6 +244,11 @@ impl Server {
         };
         closed.and(stopping.done())
     }
+}
+
+fn console(settings: &Settings) -> Option<ConsoleSetup> {
+    let sessions = Sessions::new().filter(|_| settings.http_security.has_console)?;
+    Some(ConsoleSetup { sessions, is_secure: settings.http_security.is_secure() })
 }
 
 /// Tells commands where Kafka clients connect.

@@ -3,5 +3,5 @@
 
 mod asyncapi;
 pub(crate) mod rest;
-mod status;
+pub(crate) mod status;
 mod yaml;

@@ -12,8 +12,15 @@ use crate::retention::{self, Retention};
 use crate::service::Service;
 use crate::source::log::TopicPartition;
 
+/// A stream's short status names this many clients.
+const SLOWEST_CLIENTS: usize = 5;
+
 /// All streams in short.
 pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
+    Json(json!({"streams": all(&service)}))
+}
+
+pub(crate) fn all(service: &Service) -> Vec<Value> {
     let mut streams: Vec<Value> =
         service.registry.all().iter().map(|stream| brief(stream)).collect();
     streams.extend(service.registry.unreadable().iter().map(|unreadable| {
@@ -23,7 +30,7 @@ pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
             "error": unreadable.error().to_json(),
         })
     }));
-    Json(json!({"streams": streams}))
+    streams
 }
 
 /// One stream with its connections.
@@ -52,6 +59,11 @@ pub(crate) async fn retention(
 fn brief(stream: &Stream) -> Value {
     let sessions = stream.sessions();
     let source = stream.resource.source();
+    let mut clients: Vec<_> = sessions.iter().map(|it| (it.lag(), &it.consumer)).collect();
+    clients.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
+    let slowest = clients.iter().take(SLOWEST_CLIENTS);
+    let slowest =
+        slowest.map(|(lag, name)| json!({"consumer": name, "lag": lag.map(|it| it.to_string())}));
     json!({
         "name": stream.name,
         "topic": source.topic,
@@ -60,6 +72,7 @@ fn brief(stream: &Stream) -> Value {
         "qualityOfService": stream.resource.quality_of_service,
         "connections": sessions.len(),
         "activity": activity(&sessions),
+        "slowest_clients": slowest.collect::<Value>(),
     })
 }
 

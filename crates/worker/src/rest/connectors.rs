@@ -263,7 +263,7 @@ fn info_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
     }))
 }
 
-fn status_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
+pub(crate) fn status_json(herder: &Herder, name: &str) -> Result<Value, Refusal> {
     Ok(status_of(herder, name, &herder.status(name)?))
 }
 

@@ -28,6 +28,7 @@ use axum::{Json, Router};
 use serde_json::{Value, json};
 
 use crate::herder::{Health, Herder, Refusal, health};
+pub(crate) use connectors::status_json;
 use forward::forwarded;
 
 /// Shared by all handlers.

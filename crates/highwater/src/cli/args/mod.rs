@@ -89,6 +89,14 @@ pub(crate) enum Command {
     Capture(CaptureArguments),
     /// Run the server: log, worker, streams.
     Server(ServerFlags),
+    /// Show the whole server on one screen: connectors, streams and disk use.
+    ///
+    /// Exit code 1 if a connector has failed or is blocked, the log is full, or a stream is unavailable.
+    Status {
+        /// Refresh every two seconds until interrupted. With --output json, print one document per line.
+        #[arg(long)]
+        watch: bool,
+    },
     /// Manage connectors.
     Connector {
         #[command(subcommand)]

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
-use crate::cli::topic::record_text::printable;
+use crate::record_text::printable;
 
 /// Writes lines, knowing the keys of the tables that were described so far.
 #[derive(Default)]

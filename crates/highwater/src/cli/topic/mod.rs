@@ -3,7 +3,6 @@
 mod brokers;
 mod change;
 mod read;
-pub(crate) mod record_text;
 
 use std::collections::HashMap;
 

@@ -5,11 +5,11 @@ use futures_util::future::select_all;
 use highwater_kafka::{OffsetSpec, Watermarks};
 use tokio::sync::watch;
 
-use super::record_text;
 use crate::cli::args::TopicRead;
 use crate::error::{CliError, Exit};
 use crate::kafka::{Cluster, offset_spec};
 use crate::output::{self, Output};
+use crate::record_text;
 
 /// Bytes of one fetch.
 const AT_ONCE: u32 = 1 << 20;

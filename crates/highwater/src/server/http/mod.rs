@@ -1,5 +1,5 @@
 //! The HTTP listener for REST, streams, health and metrics, and the checks before every handler.
-//! Uses `security`, `readiness` and `telemetry`.
+//! Uses `console`, `security`, `readiness` and `telemetry`.
 
 mod body;
 mod browsers;
@@ -24,11 +24,13 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::json;
 use tower_service::Service;
 
+use super::console::{self, Console};
 use super::readiness::{Phase, Readiness};
 use super::telemetry::gauges::{self, LogGauges};
 use crate::error::http_error;
 use crate::output;
 use crate::security::origin_check::{self, Allowed};
+use crate::security::sessions::Sessions;
 use crate::security::{Asking, HttpAccess, Refusal};
 use body::{Bodies, Gathered};
 use browsers::BrowserParameters;
@@ -113,18 +115,30 @@ pub(crate) fn router(
     metrics: PrometheusHandle,
     allowed: Allowed,
     access: HttpAccess,
+    console: Option<ConsoleSetup>,
 ) -> Router {
     let readiness = gate.readiness.clone();
     let measured = Arc::clone(&gate);
     let ticket = post(browsers::issue_ticket).with_state(Arc::clone(&access.tickets));
-    let guard = Guard { allowed, access, bodies: Bodies::new() };
-    Router::new()
+    let access = Arc::new(access);
+    let guard = Guard { allowed, access: Arc::clone(&access), bodies: Bodies::new() };
+    let guard = middleware::from_fn_with_state(Arc::new(guard), guarded);
+    let api = Router::new()
         .route("/metrics", get(async move || measured.metrics(&metrics)))
         .route("/highwater/v1/ticket", ticket)
         .route("/highwater/v1/health/live", get(live))
         .route("/highwater/v1/health/ready", get(move || std::future::ready(readiness.answer())))
         .fallback(async move |request: Request<Body>| gate.through(request).await)
-        .layer(middleware::from_fn_with_state(Arc::new(guard), guarded))
+        .layer(guard.clone());
+    let Some(ConsoleSetup { sessions, is_secure }) = console else { return api };
+    let pages = Console { api: api.clone(), access, sessions, is_secure }.router();
+    pages.route_layer(guard).merge(api).layer(middleware::from_fn(console::redirect_browsers))
+}
+
+/// The console's settings, if it is served.
+pub(crate) struct ConsoleSetup {
+    pub(crate) sessions: Sessions,
+    pub(crate) is_secure: bool,
 }
 
 /// The process answers, whatever its parts do.
@@ -135,7 +149,7 @@ async fn live() -> impl IntoResponse {
 /// What is decided in front of all handlers.
 struct Guard {
     allowed: Allowed,
-    access: HttpAccess,
+    access: Arc<HttpAccess>,
     bodies: Bodies,
 }
 
@@ -211,7 +225,7 @@ mod tests {
     async fn a_server_that_starts_answers_and_says_how_far_it_is() {
         let gate = Arc::new(Gate::new());
         let metrics = PrometheusBuilder::new().build_recorder().handle();
-        let router = router(Arc::clone(&gate), metrics, Allowed::default(), open());
+        let router = router(Arc::clone(&gate), metrics, Allowed::default(), open(), None);
         for path in ["/connectors", "/health", "/highwater/v1/health/ready"] {
             let (status, body) = ask(&router, path).await;
             assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);

@@ -1,0 +1,51 @@
+//! The documentation's page of each error code, built into the binary.
+
+use highwater_connector::nearest;
+use include_dir::{Dir, include_dir};
+
+use crate::error::{CliError, Exit};
+
+static PAGES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../docs/reference/errors");
+
+/// Returns every code with its page, in Markdown.
+pub(crate) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
+    PAGES.files().filter_map(|it| Some((it.path().file_stem()?.to_str()?, it.contents_utf8()?)))
+}
+
+/// Returns a code in its own spelling, and its page. No two codes differ only in case.
+pub(crate) fn find(code: &str) -> Result<(&'static str, &'static str), CliError> {
+    all().find(|(name, _)| name.eq_ignore_ascii_case(code)).ok_or_else(|| unknown(code))
+}
+
+fn unknown(code: &str) -> CliError {
+    let what = format!("{code:?} is not an error code in this release");
+    let failure = CliError::unchanged(Exit::NotFound, "CODE_UNKNOWN", what);
+    match nearest(code, all().map(|(name, _)| name)) {
+        Some(meant) => failure.remedy(format!("highwater explain {meant}")),
+        None => failure.remedy(
+            "pass the code that follows `error` in a command's output, such as UNREACHABLE",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_has_its_page_however_it_is_written() {
+        for code in ["UNREACHABLE", "unreachable", "trail_missing"] {
+            let (name, page) = find(code).unwrap();
+            assert!(page.starts_with(&format!("# {name}")), "{page}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_code_leads_to_the_nearest() {
+        let failure = unknown("UNREACHBLE");
+        assert_eq!(
+            (failure.exit, failure.remedy.as_str()),
+            (Exit::NotFound, "highwater explain UNREACHABLE")
+        );
+    }
+}

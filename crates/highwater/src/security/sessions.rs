@@ -1,0 +1,99 @@
+//! The console's logins, and its tokens against cross-site request forgery.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use highwater_access::{Pass, Token};
+use parking_lot::Mutex;
+use ring::hmac;
+
+/// An open page refreshes itself, so a session is never idle and needs a fixed end.
+pub(crate) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
+
+/// A further login ends the user's oldest session.
+const MAX_PER_USER: usize = 20;
+
+/// The sessions of this server. They hold no password, and a restart ends them.
+pub(crate) struct Sessions {
+    open: Mutex<HashMap<String, (Pass, Instant)>>,
+    form_key: hmac::Key,
+}
+
+fn random() -> Option<String> {
+    Some(Token::mint("session").ok()?.1.reveal().to_owned())
+}
+
+impl Sessions {
+    /// Returns `None` if the operating system supplies no random bytes.
+    pub(crate) fn new() -> Option<Self> {
+        let form_key = hmac::Key::new(hmac::HMAC_SHA256, random()?.as_bytes());
+        Some(Self { open: Mutex::default(), form_key })
+    }
+
+    /// Starts a session and returns its secret.
+    pub(crate) fn start(&self, pass: Pass, now: Instant) -> Option<String> {
+        let mut open = self.open.lock();
+        open.retain(|_, (_, ends)| *ends > now);
+        let own = open.iter().filter(|(_, (other, _))| other.principal() == pass.principal());
+        let oldest = own.clone().min_by_key(|(_, (_, ends))| *ends).map(|(key, _)| key.clone());
+        if let Some(oldest) = oldest.filter(|_| own.count() >= MAX_PER_USER) {
+            open.remove(&oldest);
+        }
+        let secret = random()?;
+        open.insert(secret.clone(), (pass, now + LIFETIME));
+        Some(secret)
+    }
+
+    /// Returns a session's login, unless the session, the user or the credential has ended.
+    pub(crate) fn find(&self, secret: &str, now: Instant) -> Option<Pass> {
+        let (pass, ends) = self.open.lock().get(secret)?.clone();
+        (ends > now && pass.holds()).then_some(pass)
+    }
+
+    pub(crate) fn end(&self, secret: &str) {
+        self.open.lock().remove(secret);
+    }
+
+    /// Returns the token that the forms of `owner` must carry.
+    pub(crate) fn form_token(&self, owner: &str) -> String {
+        BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&self.form_key, owner.as_bytes()))
+    }
+
+    pub(crate) fn accepts_form(&self, owner: &str, token: &str) -> bool {
+        let tag = BASE64_URL_SAFE_NO_PAD.decode(token).unwrap_or_default();
+        hmac::verify(&self.form_key, owner.as_bytes(), &tag).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use highwater_access::Access;
+
+    use super::*;
+
+    #[test]
+    fn a_session_ends_by_age_logout_or_newer_logins() {
+        let (sessions, now) = (Sessions::new().unwrap(), Instant::now());
+        let pass = Pass::of_everybody(&Arc::new(Access::open())).unwrap();
+        let start =
+            |second| sessions.start(pass.clone(), now + Duration::from_secs(second)).unwrap();
+        let secrets: Vec<_> = (0..=MAX_PER_USER as u64).map(start).collect();
+        assert!(sessions.find(&secrets[0], now).is_none());
+        assert!(sessions.find(&secrets[1], now + LIFETIME).is_some());
+        assert!(sessions.find(&secrets[1], now + LIFETIME + Duration::from_secs(1)).is_none());
+        sessions.end(&secrets[2]);
+        assert!(sessions.find(&secrets[2], now).is_none());
+    }
+
+    #[test]
+    fn a_form_token_fits_only_its_owner_and_server() {
+        let sessions = Sessions::new().unwrap();
+        let token = sessions.form_token("ann");
+        assert!(sessions.accepts_form("ann", &token));
+        assert!(!sessions.accepts_form("bob", &token) && !sessions.accepts_form("ann", ""));
+        assert!(!Sessions::new().unwrap().accepts_form("ann", &token));
+    }
+}

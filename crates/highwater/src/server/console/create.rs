@@ -1,0 +1,130 @@
+//! The form that checks and creates a connector.
+
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Redirect};
+use highwater_access::{Operation, Resource};
+use highwater_worker::is_suspect;
+use serde_json::{Map, Value, json};
+
+use super::visit::{Failure, Page, Visit};
+use crate::output::{items, plain, segment};
+
+/// The prefix of the form fields that are configuration keys.
+const KEY_FIELD: &str = "key:";
+
+/// Important keys that a first connector does not need, or that the form handles itself.
+const WITHOUT_FIELD: [&str; 5] =
+    ["name", "connector.class", "tasks.max", "debezium.defaults", "trail.retention.ms"];
+
+fn plugin_path(visit: &Visit) -> String {
+    format!("/connector-plugins/{}/config", segment(visit.field("class")))
+}
+
+pub(super) async fn form(visit: Visit) -> Page {
+    if visit.field("class").is_empty() {
+        let plugins = visit.get("/connector-plugins").await?;
+        return Ok(visit.page("new_connector_type.html", &json!({ "plugins": plugins })));
+    }
+    render(&visit, StatusCode::OK, Value::Null).await
+}
+
+/// Renders the form with what was typed, except for secrets.
+async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
+    let definitions = visit.get(&plugin_path(visit)).await?;
+    let field = |key: &Value| {
+        let name =
+            key["name"].as_str().filter(|it| !WITHOUT_FIELD.contains(it) && !it.contains('<'))?;
+        let typed = (key["type"] != "PASSWORD").then(|| visit.field(&format!("{KEY_FIELD}{name}")));
+        (key["required"] == true || key["importance"] == "HIGH")
+            .then(|| json!({ "key": key, "typed": typed }))
+    };
+    let is_secret = |line: &str| {
+        let name = line.split('=').next().unwrap_or_default().trim();
+        is_suspect(name)
+            || items(&definitions).iter().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+    };
+    let more: Vec<_> = visit.field("more").lines().filter(|line| !is_secret(line)).collect();
+    let data = json!({
+        "class": visit.field("class"),
+        "name": visit.field("name"),
+        "fields": items(&definitions).iter().filter_map(field).collect::<Value>(),
+        "more": more.join("\n"),
+        "result": result,
+        "may_create": visit.pass.allows(Operation::Create, Resource::Connector("*")),
+    });
+    Ok(visit.page_with(status, "new_connector.html", &data))
+}
+
+/// Returns the configuration in the form, or the number of a line that is not `KEY=VALUE`.
+fn config(fields: &Map<String, Value>) -> Result<Map<String, Value>, usize> {
+    let text = |name| fields.get(name).and_then(Value::as_str).unwrap_or_default();
+    let mut config = Map::new();
+    config.insert("name".to_owned(), text("name").trim().into());
+    config.insert("connector.class".to_owned(), text("class").into());
+    for (name, value) in fields.iter().filter(|(_, value)| *value != "") {
+        config.extend(name.strip_prefix(KEY_FIELD).map(|key| (key.to_owned(), value.clone())));
+    }
+    for (index, line) in text("more").lines().map(str::trim).enumerate() {
+        if !line.is_empty() && !line.starts_with('#') {
+            let (key, value) = line.split_once('=').ok_or(index + 1)?;
+            config.insert(key.trim().to_owned(), value.trim().into());
+        }
+    }
+    Ok(config)
+}
+
+pub(super) async fn submit(visit: Visit) -> Page {
+    match check_and_create(&visit).await {
+        Ok(Outcome::Created(name)) => {
+            let page = format!("/console/connectors/{}?done=create", segment(&name));
+            Ok(Redirect::to(&page).into_response())
+        }
+        Ok(Outcome::Checked(result)) => render(&visit, StatusCode::OK, result).await,
+        Err(failure) => render(&visit, failure.status, json!({ "error": failure.error })).await,
+    }
+}
+
+enum Outcome {
+    Checked(Value),
+    Created(String),
+}
+
+async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
+    let config = config(&visit.fields).map_err(|line| {
+        let what = format!("line {line} of the other settings is not KEY=VALUE");
+        visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", &what, "correct or remove the line")
+    })?;
+    let path = format!("{}/validate?connect=true", plugin_path(visit));
+    let checked = visit.call(Method::PUT, &path, Some(config.clone().into())).await?;
+    let problems: Vec<_> =
+        items(&checked["configs"]).iter().flat_map(|it| items(&it["value"]["errors"])).collect();
+    let (findings, warnings) =
+        (&checked["highwater"]["findings"], &checked["highwater"]["warnings"]);
+    let has_errors = items(findings).iter().any(|it| it["severity"] == "error");
+    let is_ready = problems.is_empty() && !has_errors;
+    if !is_ready || visit.field("action") != "create" {
+        return Ok(Outcome::Checked(
+            json!({ "is_ready": is_ready, "problems": problems, "findings": findings, "warnings": warnings }),
+        ));
+    }
+    let body = json!({ "name": config.get("name"), "config": config });
+    let created = visit.call(Method::POST, "/connectors", Some(body)).await?;
+    Ok(Outcome::Created(plain(&created["name"])))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_becomes_a_configuration_without_escapes() {
+        let form = |more: &str| {
+            let fields = json!({ "name": " a ", "class": "c", "key:port": "", "key:password": " p", "more": more });
+            config(fields.as_object().unwrap()).map(Value::from)
+        };
+        let expected =
+            json!({ "name": "a", "connector.class": "c", "password": " p", "tables": r"s\.t=1" });
+        assert_eq!(form("# note\r\n\r\n tables = s\\.t=1\r\n"), Ok(expected));
+        assert_eq!(form("a=1\nb"), Err(2));
+    }
+}

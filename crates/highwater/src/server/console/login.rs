@@ -1,0 +1,115 @@
+//! Logging in to the console, and out of it.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use highwater_access::{Authorization, Password};
+use serde_json::{Map, Value, json};
+
+use super::visit::{self, Visit};
+use super::{Console, HOME, render};
+use crate::security::{Asking, sessions};
+
+pub(super) const PATH: &str = "/console/login";
+
+/// The session cookie of a request.
+pub(super) struct Cookie {
+    name: String,
+    /// Empty if the request has no such cookie.
+    pub(super) secret: String,
+}
+
+impl Cookie {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        let texts = |name| headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
+        // Browsers share cookies among all ports of a host, where several servers may listen.
+        let port =
+            texts(header::HOST).find_map(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
+        let name = format!("highwater_session_{}", port.unwrap_or(0));
+        let mut pairs = texts(header::COOKIE).flat_map(|line| line.split(';'));
+        let secret = pairs.find_map(|pair| pair.trim().strip_prefix(&name)?.strip_prefix('='));
+        Self { secret: secret.unwrap_or_default().to_owned(), name }
+    }
+
+    /// Sets the cookie, or removes it if `secret` is empty, and redirects.
+    fn redirect(&self, console: &Console, secret: &str, to: &str) -> Response {
+        let seconds = if secret.is_empty() { 0 } else { sessions::LIFETIME.as_secs() };
+        let secure = if console.is_secure { "; Secure" } else { "" };
+        let cookie = format!(
+            "{}={secret}; Path=/console; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}",
+            self.name
+        );
+        ([(header::SET_COOKIE, cookie)], Redirect::to(to)).into_response()
+    }
+}
+
+fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
+    fields.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Returns the page to show after the login. A link cannot make it another site's.
+fn destination(fields: &Map<String, Value>) -> &str {
+    let next = text(fields, "next");
+    if next.starts_with(HOME) && next.bytes().all(|it| it.is_ascii_graphic()) { next } else { HOME }
+}
+
+fn page(status: StatusCode, fields: &Map<String, Value>, error: Option<&str>) -> Response {
+    let data = json!({ "next": destination(fields), "name": text(fields, "name"), "error": error });
+    render::page(status, "login.html", &json!({ "section": "login" }), &data)
+}
+
+pub(super) async fn form(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let asking = Asking::of(&request);
+    let fields = visit::fields(request).await;
+    match console.access.who(&asking).await {
+        Ok(_) => Redirect::to(destination(&fields)).into_response(),
+        Err(_) => page(StatusCode::OK, &fields, None),
+    }
+}
+
+/// The listener's origin check keeps other sites from submitting this form.
+pub(super) async fn submit(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let (mut asking, cookie) = (Asking::of(&request), Cookie::of(request.headers()));
+    let fields = visit::fields(request).await;
+    let (name, secret) = (text(&fields, "name").trim(), text(&fields, "password"));
+    let credentials = match name {
+        "" => Authorization::Bearer(secret.trim().to_owned().into()),
+        _ => Authorization::Basic(name.to_owned(), Password::new(secret.as_bytes())),
+    };
+    let header = HeaderValue::from_str(&credentials.to_header());
+    asking.authorization = Some(header.unwrap_or(HeaderValue::from_static("")));
+    let pass = match console.access.who(&asking).await {
+        Ok(pass) => pass,
+        Err(denial) => return page(StatusCode::FORBIDDEN, &fields, Some(&denial.what())),
+    };
+    console.sessions.end(&cookie.secret);
+    match console.sessions.start(pass, Instant::now()) {
+        Some(secret) => cookie.redirect(&console, &secret, destination(&fields)),
+        None => {
+            page(StatusCode::INTERNAL_SERVER_ERROR, &fields, Some("no session could be created"))
+        }
+    }
+}
+
+pub(super) async fn log_out(visit: Visit) -> Response {
+    visit.console.sessions.end(&visit.cookie.secret);
+    visit.cookie.redirect(&visit.console, "", PATH)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_leads_only_to_the_console() {
+        let after =
+            |next: &str| destination(&Map::from_iter([("next".into(), next.into())])).to_owned();
+        assert_eq!(after("/console/topics?q=a"), "/console/topics?q=a");
+        for next in ["", "//example.org/console/", "https://example.org", "/console/\r\nX: y"] {
+            assert_eq!(after(next), HOME);
+        }
+    }
+}

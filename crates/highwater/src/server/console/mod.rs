@@ -1,0 +1,91 @@
+//! The web console at `/console/`. Its pages call the REST routes in this process as the visitor,
+//! so they show and allow exactly what the API does. Templates and assets are in the crate's
+//! `console` folder. Uses `security`.
+
+mod connector;
+mod create;
+mod filters;
+mod login;
+mod pages;
+mod render;
+mod visit;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{HeaderValue, Method};
+use axum::middleware::{Next, map_response};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{any, get, post};
+
+use crate::security::HttpAccess;
+use crate::security::sessions::Sessions;
+
+const HOME: &str = "/console/";
+
+const HEADERS: [(&str, &str); 7] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+    // With no-referrer, browsers would send "Origin: null" with the console's own forms.
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+/// The state that all pages share.
+pub(crate) struct Console {
+    /// The REST routes, with the access checks in front of them.
+    pub(crate) api: Router,
+    pub(crate) access: Arc<HttpAccess>,
+    pub(crate) sessions: Sessions,
+    /// Whether the listener has TLS.
+    pub(crate) is_secure: bool,
+}
+
+impl Console {
+    pub(crate) fn router(self) -> Router {
+        Router::new()
+            .route("/console", get(async || Redirect::to(HOME)))
+            .route(HOME, get(pages::overview))
+            .route("/console/assets/{file}", get(render::asset))
+            .route(login::PATH, get(login::form).post(login::submit))
+            .route("/console/logout", post(login::log_out))
+            .route("/console/new-connector", get(create::form).post(create::submit))
+            .route("/console/connectors/{name}", get(connector::show))
+            .route("/console/connectors/{name}/{part}", get(connector::show).post(connector::act))
+            .route("/console/topics", get(pages::topics))
+            .route("/console/topics/{name}", get(pages::topic))
+            .route("/console/streams", get(pages::streams))
+            .route("/console/streams/{name}", get(pages::stream))
+            .route("/console/dead-letters", get(pages::dead_letters))
+            .route("/console/doctor", get(pages::doctor))
+            .route("/console/codes", get(pages::codes))
+            .route("/console/codes/{name}", get(pages::code))
+            .route("/console/{*rest}", any(async |visit: visit::Visit| visit.not_found()))
+            .layer(map_response(with_headers))
+            .with_state(Arc::new(self))
+    }
+}
+
+async fn with_headers(mut response: Response) -> Response {
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Sends a browser from `/` to the console. `Accept` cannot identify one: Java asks for HTML by default.
+pub(crate) async fn redirect_browsers(request: Request, next: Next) -> Response {
+    let is_page = request.headers().get("sec-fetch-dest").is_some_and(|it| it == "document");
+    if is_page && request.method() == Method::GET && request.uri().path() == "/" {
+        return Redirect::to(HOME).into_response();
+    }
+    next.run(request).await
+}

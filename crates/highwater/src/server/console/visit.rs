@@ -1,0 +1,163 @@
+//! One request to the console: its user and fields, its REST calls, and its answer.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use highwater_access::{Pass, Principal};
+use serde_json::{Map, Value, json};
+use tower_service::Service as _;
+
+use super::{Console, login, render};
+use crate::output::segment;
+use crate::security::Asking;
+
+/// A page, or the reason why it cannot be shown.
+pub(super) type Page = Result<Response, Failure>;
+
+/// A failed REST call. As a response, it is the error page.
+pub(super) struct Failure {
+    pub(super) status: StatusCode,
+    /// The parts of the error (rule U3).
+    pub(super) error: Value,
+    frame: Arc<Value>,
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let data = json!({ "error": self.error, "status": self.status.as_u16() });
+        render::page(self.status, "error.html", &self.frame, &data)
+    }
+}
+
+/// An authenticated request. The form of a POST has passed the CSRF check.
+pub(super) struct Visit {
+    pub(super) console: Arc<Console>,
+    pub(super) pass: Pass,
+    pub(super) cookie: login::Cookie,
+    /// The parameters in the path.
+    params: Map<String, Value>,
+    /// The query of a GET, or the form of a POST.
+    pub(super) fields: Map<String, Value>,
+    /// The data of the layout that all pages share.
+    frame: Arc<Value>,
+}
+
+/// Returns the query of a GET, or the form of a POST. The listener has limited its size.
+pub(super) async fn fields(request: Request) -> Map<String, Value> {
+    let encoded = match request.method().is_safe() {
+        true => request.uri().query().unwrap_or_default().to_owned().into(),
+        false => to_bytes(request.into_body(), usize::MAX).await.unwrap_or_default(),
+    };
+    form_urlencoded::parse(&encoded).map(|(key, value)| (key.into(), value.into())).collect()
+}
+
+impl FromRequest<Arc<Console>> for Visit {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Response> {
+        let (asking, cookie) = (Asking::of(&request), login::Cookie::of(request.headers()));
+        let (mut head, body) = request.into_parts();
+        let is_safe = head.method.is_safe();
+        let url = head.uri.path_and_query().filter(|_| is_safe).map(ToString::to_string);
+        let session = console.sessions.find(&cookie.secret, Instant::now());
+        let has_session = session.is_some();
+        let pass = match session {
+            Some(pass) => pass,
+            None => console.access.who(&asking).await.map_err(|_| {
+                let next = segment(url.as_deref().unwrap_or(super::HOME));
+                Redirect::to(&format!("{}?next={next}", login::PATH)).into_response()
+            })?,
+        };
+        let params = RawPathParams::from_request_parts(&mut head, &()).await;
+        let params = params.iter().flatten().map(|(key, value)| (key.to_owned(), value.into()));
+        let params = params.collect();
+        let owner = format!("{} {}", pass.principal(), cookie.secret);
+        let frame = Arc::new(json!({
+            "url": url,
+            "section": head.uri.path().split('/').nth(2),
+            "user": if let Principal::User(name) = pass.principal() { Some(&**name) } else { None },
+            "has_session": has_session,
+            "csrf": console.sessions.form_token(&owner),
+            "host": head.headers.get(header::HOST).and_then(|host| host.to_str().ok()),
+            "secure": console.is_secure,
+        }));
+        let fields = fields(Request::from_parts(head, body)).await;
+        let visit = Self { console: Arc::clone(console), pass, cookie, params, fields, frame };
+        if is_safe || console.sessions.accepts_form(&owner, visit.field("csrf")) {
+            return Ok(visit);
+        }
+        let what =
+            "the form is from another site, an earlier login or an earlier start of the server";
+        let remedy = "go back, reload the page, and submit the form again";
+        Err(visit.fail(StatusCode::FORBIDDEN, "CONSOLE_FORM_EXPIRED", what, remedy).into_response())
+    }
+}
+
+impl Visit {
+    /// Returns a parameter of the path, or "".
+    pub(super) fn param(&self, name: &str) -> &str {
+        self.params.get(name).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// Returns a field of the query or form, or "".
+    pub(super) fn field(&self, name: &str) -> &str {
+        self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// Calls a REST route as the visitor.
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, Failure> {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, "localhost")
+            .header(header::CONTENT_TYPE, "application/json")
+            .extension(self.pass.clone())
+            .body(body.map_or_else(Body::empty, |body| body.to_string().into()));
+        let Ok(response) =
+            self.console.api.clone().call(request.map_err(|_| self.not_found())?).await;
+        let status = response.status();
+        let body = to_bytes(response.into_body(), usize::MAX).await.unwrap_or_default();
+        let answer = serde_json::from_slice(&body).unwrap_or(Value::Null);
+        match status.is_success() {
+            true => Ok(answer),
+            false => Err(Failure { status, error: answer, frame: Arc::clone(&self.frame) }),
+        }
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Result<Value, Failure> {
+        self.call(Method::GET, path, None).await
+    }
+
+    /// Gets a part of a page that may be missing. A failure is returned as `{"failure": ERROR}`.
+    pub(super) async fn get_part(&self, path: &str) -> Value {
+        self.get(path).await.unwrap_or_else(|failure| json!({ "failure": failure.error }))
+    }
+
+    pub(super) fn page(&self, template: &str, data: &Value) -> Response {
+        self.page_with(StatusCode::OK, template, data)
+    }
+
+    pub(super) fn page_with(&self, status: StatusCode, template: &str, data: &Value) -> Response {
+        render::page(status, template, &self.frame, data)
+    }
+
+    pub(super) fn fail(&self, status: StatusCode, code: &str, what: &str, remedy: &str) -> Failure {
+        let error =
+            json!({ "code": code, "what": what, "kept": "nothing was changed", "do": remedy });
+        Failure { status, error, frame: Arc::clone(&self.frame) }
+    }
+
+    pub(super) fn not_found(&self) -> Failure {
+        let error = json!({ "what": "the console has no page at this address" });
+        Failure { status: StatusCode::NOT_FOUND, error, frame: Arc::clone(&self.frame) }
+    }
+}

@@ -1,0 +1,132 @@
+//! A connector's recent rates, lags and states, in memory. No I/O.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+/// The time between two samples.
+pub(super) const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Fifteen minutes of samples.
+const MAX_SAMPLES: usize = 180;
+
+const MAX_CHANGES: usize = 50;
+
+/// The lag's trend is measured over this many samples.
+const TREND_SAMPLES: usize = 6;
+
+/// A connector's numbers at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sample {
+    pub(super) at: Timestamp,
+    pub(super) records: Option<u64>,
+    pub(super) lag_seconds: Option<f64>,
+}
+
+impl Sample {
+    /// Returns `None` if the counter was reset in between, as it is for a new task.
+    fn rate_since(&self, earlier: &Self) -> Option<f64> {
+        Some(self.records?.checked_sub(earlier.records?)? as f64 / self.seconds_since(earlier)?)
+    }
+
+    fn seconds_since(&self, earlier: &Self) -> Option<f64> {
+        Some(self.at.duration_since(earlier.at).as_secs_f64()).filter(|seconds| *seconds > 0.0)
+    }
+}
+
+/// The recent development of a connector. `None` stands for too few samples.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub(super) struct Trend {
+    /// Records per second.
+    pub(super) rate: Option<f64>,
+    /// Seconds of lag gained per second.
+    pub(super) lag_slope: Option<f64>,
+}
+
+/// The samples and state changes of one connector, newest first.
+#[derive(Default)]
+pub(super) struct History {
+    samples: VecDeque<Sample>,
+    changes: VecDeque<Value>,
+}
+
+impl History {
+    pub(super) fn add(&mut self, sample: Sample) {
+        self.samples.truncate(MAX_SAMPLES - 1);
+        self.samples.push_front(sample);
+    }
+
+    /// Records `change` unless its `state` and `code` are those of the last one.
+    pub(super) fn note(&mut self, change: Value) {
+        let is_same = |last: &Value| ["state", "code"].iter().all(|key| last[key] == change[key]);
+        if !self.changes.front().is_some_and(is_same) {
+            self.changes.truncate(MAX_CHANGES - 1);
+            self.changes.push_front(change);
+        }
+    }
+
+    pub(super) fn changes(&self) -> Value {
+        self.changes.iter().cloned().collect()
+    }
+
+    pub(super) fn trend(&self, now: &Sample) -> Trend {
+        // The newest sample can be so young that a rate from it would mostly be noise.
+        let base =
+            self.samples.iter().find(|it| now.seconds_since(it).is_some_and(|age| age >= 2.0));
+        let slope = |earlier: &Sample| {
+            Some((now.lag_seconds? - earlier.lag_seconds?) / now.seconds_since(earlier)?)
+        };
+        Trend {
+            rate: base.and_then(|base| now.rate_since(base)),
+            lag_slope: self.samples.iter().take(TREND_SAMPLES).skip(1).rev().find_map(slope),
+        }
+    }
+
+    /// Returns the points of the charts, oldest first.
+    pub(super) fn points(&self) -> Value {
+        let pairs = self.samples.iter().zip(self.samples.iter().skip(1)).rev();
+        let point = |(sample, earlier): (&Sample, &Sample)| {
+            let (at, rate) = (format!("{:.0}", sample.at), sample.rate_since(earlier));
+            json!({ "at": at, "rate": rate, "lag_seconds": sample.lag_seconds })
+        };
+        pairs.map(point).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(second: i64, records: u64, lag: f64) -> Sample {
+        Sample {
+            at: Timestamp::constant(second, 0),
+            records: Some(records),
+            lag_seconds: Some(lag),
+        }
+    }
+
+    #[test]
+    fn a_trend_needs_samples_and_survives_a_reset_counter() {
+        let mut history = History::default();
+        assert_eq!(history.trend(&sample(0, 0, 9.0)), Trend::default());
+        history.add(sample(0, 0, 90.0));
+        history.add(sample(5, 50, 80.0));
+        let trend = history.trend(&sample(6, 120, 78.0));
+        assert_eq!(trend, Trend { rate: Some(20.0), lag_slope: Some(-2.0) });
+        assert_eq!(history.trend(&sample(10, 3, 70.0)).rate, None);
+    }
+
+    #[test]
+    fn memory_is_bounded_and_a_lasting_state_is_noted_once() {
+        let mut history = History::default();
+        for second in 0..1_000 {
+            history.add(sample(second, 0, 0.0));
+            history.note(json!({ "state": second / 2, "at": second }));
+        }
+        assert_eq!(history.samples.len(), MAX_SAMPLES);
+        assert_eq!(history.changes.len(), MAX_CHANGES);
+        assert_eq!(history.changes[0]["at"], 998);
+    }
+}

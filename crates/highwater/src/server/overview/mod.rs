@@ -1,0 +1,156 @@
+//! The state of the whole server and of one connector, for `highwater status` and the console.
+//! Uses nothing else in `server`.
+
+mod history;
+mod verdict;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use highwater_log::Log;
+use highwater_streams::Streams;
+use highwater_worker::{ConnectorSummary, Worker};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::error::http_error;
+use history::{History, Sample};
+use verdict::{State as Health, Verdict};
+
+/// The parts of the server that the overview reports on.
+pub(crate) struct Overview {
+    worker: Worker,
+    streams: Streams,
+    /// `None` on Apache Kafka.
+    log: Option<Log>,
+    histories: Mutex<HashMap<String, History>>,
+}
+
+/// Starts sampling the connectors, and returns the routes.
+pub(crate) fn router(worker: Worker, streams: Streams, log: Option<Log>) -> Router {
+    let overview = Arc::new(Overview { worker, streams, log, histories: Mutex::default() });
+    tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
+    Router::new()
+        .route("/highwater/v1/overview", get(server))
+        .route("/highwater/v1/connectors/{name}/overview", get(connector))
+        .with_state(overview)
+}
+
+async fn keep_sampling(overview: Weak<Overview>) {
+    while overview.upgrade().inspect(|overview| overview.sample()).is_some() {
+        tokio::time::sleep(history::INTERVAL).await;
+    }
+}
+
+async fn server(State(overview): State<Arc<Overview>>) -> Json<Value> {
+    let now = Timestamp::now();
+    let summaries = overview.worker.summaries();
+    let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
+    // Connectors that are well keep their place while they change between moving and idle.
+    connectors.sort_by_key(|(state, _)| if state.is_well() { Health::Moving } else { *state });
+    let mut counts: BTreeMap<Health, usize> = BTreeMap::new();
+    for (state, _) in &connectors {
+        *counts.entry(*state).or_default() += 1;
+    }
+    let streams = overview.streams.status();
+    let log = overview.log.as_ref().map(log_json);
+    let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
+        || streams.iter().chain(&log).any(|it| it["error"].is_object());
+    Json(json!({
+        "at": format!("{now:.0}"),
+        "version": env!("CARGO_PKG_VERSION"),
+        "blocked": is_blocked,
+        "counts": counts,
+        "connectors": connectors.into_iter().map(|(_, entry)| entry).collect::<Value>(),
+        "streams": streams,
+        "log": log,
+    }))
+}
+
+async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<String>) -> Response {
+    let Some(summary) = overview.worker.summary(&name) else { return connector_not_found(&name) };
+    let (_, mut entry) = overview.entry(&summary, Timestamp::now());
+    let histories = overview.histories.lock();
+    let history = histories.get(&name);
+    entry["samples"] = history.map_or_else(|| json!([]), History::points);
+    entry["changes"] = history.map_or_else(|| json!([]), History::changes);
+    Json(entry).into_response()
+}
+
+pub(super) fn connector_not_found(name: &str) -> Response {
+    let (what, remedy) = (format!("Connector {name} not found"), "highwater connector list");
+    http_error(StatusCode::NOT_FOUND, "CONNECTOR_NOT_FOUND", &what, remedy)
+}
+
+fn log_json(log: &Log) -> Value {
+    let text = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string());
+    let volume = log.volume();
+    json!({
+        "bytes": log.held_bytes().to_string(),
+        "limit_bytes": text(log.limit_bytes()),
+        "volume_bytes": text(volume.as_ref().map(|it| it.total)),
+        "volume_free_bytes": text(volume.as_ref().map(|it| it.free)),
+    })
+}
+
+fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
+    Sample { at, records: connector.records, lag_seconds: verdict::lag_seconds(connector, at) }
+}
+
+impl Overview {
+    fn sample(&self) {
+        let (now, connectors) = (Timestamp::now(), self.worker.summaries());
+        let mut histories = self.histories.lock();
+        // The histories of deleted connectors are left in `previous`.
+        let mut previous = std::mem::take(&mut *histories);
+        for connector in connectors {
+            let mut history = previous.remove(&connector.name).unwrap_or_default();
+            let sample = sample_of(&connector, now);
+            let Verdict { state, sentence, error, .. } =
+                verdict::decide(&connector, history.trend(&sample), now);
+            let state = if state.is_well() { json!("running") } else { json!(state) };
+            let (at, code) = (format!("{now:.0}"), &error["code"]);
+            history.note(json!({ "at": at, "state": state, "code": code, "sentence": sentence }));
+            history.add(sample);
+            histories.insert(connector.name, history);
+        }
+    }
+
+    /// Returns a connector's state and its JSON. 64-bit numbers are strings (rule U1).
+    fn entry(&self, connector: &ConnectorSummary, now: Timestamp) -> (Health, Value) {
+        let sample = sample_of(connector, now);
+        let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
+        let verdict = verdict::decide(connector, trend.unwrap_or_default(), now);
+        let own = &connector.status["connector"];
+        let hold = &own["highwater"]["hold"];
+        let behind = verdict::facts(connector, "behind_bytes").next();
+        let warnings = verdict::facts(connector, "warnings").flat_map(str::lines);
+        let entry = json!({
+            "name": connector.name,
+            "type": connector.status["type"],
+            "class": connector.class,
+            "state": verdict.state,
+            "sentence": verdict.sentence,
+            "at_rest": matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
+            "since": verdict.since,
+            "needs_attention": verdict.state <= Health::Behind || hold["pressing"] == true,
+            "error": verdict.error,
+            "warnings": warnings.collect::<Vec<_>>(),
+            "rate": trend.and_then(|it| it.rate),
+            "lag_seconds": sample.lag_seconds,
+            "lag_bytes": behind.or(hold["facts"]["behind_bytes"].as_str()),
+            "lag_records": connector.lag_records.map(|it| it.to_string()),
+            "records": connector.records.map(|it| it.to_string()),
+            "skipped": connector.skipped.to_string(),
+            "hold": hold,
+            "dead_letter_topic": connector.dead_letter_topic,
+        });
+        (verdict.state, entry)
+    }
+}

@@ -1,0 +1,246 @@
+//! Decides on one word and one sentence for a connector's state (rule U4). No I/O.
+
+use highwater_worker::ConnectorSummary;
+use jiff::Timestamp;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::history::Trend;
+use crate::output::items;
+use crate::units;
+
+/// A connector is moving for this long after it has delivered a record.
+const RECENT_MS: i64 = 15_000;
+
+/// A connector with less lag is not behind.
+const BEHIND_SECONDS: f64 = 10.0;
+
+/// The states of a connector, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    Failed,
+    /// The log or the sink accepts nothing.
+    Blocked,
+    /// A task is starting, or is retried after an error.
+    Waiting,
+    /// The lag is high and is not known to shrink.
+    Behind,
+    Stopped,
+    Paused,
+    Snapshot,
+    #[serde(rename = "catching up")]
+    CatchingUp,
+    Moving,
+    Idle,
+    /// All tasks run on other servers, which know the details.
+    Remote,
+}
+
+impl State {
+    /// Returns whether the connector is running without a known problem.
+    pub(super) fn is_well(self) -> bool {
+        self >= Self::CatchingUp
+    }
+}
+
+/// A connector's state, with the reason.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Verdict {
+    pub(super) state: State,
+    pub(super) sentence: String,
+    pub(super) since: Option<String>,
+    /// The `code`, `what`, `kept` and `do` of the cause, or null.
+    pub(super) error: Value,
+}
+
+/// Returns the current lag. A source's last measurement is void once its records stop.
+pub(super) fn lag_seconds(connector: &ConnectorSummary, now: Timestamp) -> Option<f64> {
+    let is_current = connector.status["type"] == "sink" || is_moving(connector, now);
+    let measured = connector.lag_ms.filter(|_| is_current).map(|ms| ms.max(0) as f64 / 1e3);
+    let reported = facts(connector, "lag_seconds").filter_map(|it| it.parse().ok());
+    measured.or_else(|| reported.reduce(f64::max))
+}
+
+/// Returns the values that the connector's tasks report for a fact.
+pub(super) fn facts<'a>(
+    connector: &'a ConnectorSummary,
+    name: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let tasks = items(&connector.status["tasks"]).iter();
+    tasks.filter_map(move |task| task["highwater"]["facts"][name].as_str())
+}
+
+fn is_moving(connector: &ConnectorSummary, now: Timestamp) -> bool {
+    connector.last_record_ms.is_some_and(|at| now.as_millisecond() - at < RECENT_MS)
+}
+
+/// Returns the verdict of the connector's worst part.
+pub(super) fn decide(connector: &ConnectorSummary, trend: Trend, now: Timestamp) -> Verdict {
+    let (own, tasks) = (&connector.status["connector"], items(&connector.status["tasks"]));
+    // A task's verdict wins a tie, because it has the details.
+    let troubled = tasks.iter().chain([own]).filter_map(|part| Some((trouble(part)?, part)));
+    if let Some((state, part)) = troubled.min_by_key(|(state, _)| *state) {
+        let mut verdict = of_part(state, part);
+        if tasks.len() > 1 && part["id"].is_number() {
+            verdict.sentence = format!("Task {}: {}", part["id"], verdict.sentence);
+        }
+        return verdict;
+    }
+    let has_snapshot = |task: &&Value| task["highwater"]["facts"]["snapshot_table"].is_string();
+    match (tasks.first(), tasks.iter().find(has_snapshot)) {
+        (None, _) => of_part(State::Waiting, own),
+        (_, Some(task)) => of_part(State::Snapshot, task),
+        (Some(task), _) if connector.records.is_none() => of_part(State::Remote, task),
+        (Some(task), _) if !is_moving(connector, now) => {
+            let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
+            let verdict = of_part(State::Idle, task);
+            Verdict { since: last.map(|at| at.to_string()).or(verdict.since.clone()), ..verdict }
+        }
+        _ => moving(trend, lag_seconds(connector, now)),
+    }
+}
+
+/// Returns the state of a task or connector that is not simply running.
+fn trouble(part: &Value) -> Option<State> {
+    let own = &part["highwater"];
+    match part["state"].as_str()? {
+        "FAILED" => Some(State::Failed),
+        "STOPPED" => Some(State::Stopped),
+        "PAUSED" => Some(State::Paused),
+        _ if own["blocked"].is_object() || own["error"]["code"] == "LOG_NO_SPACE" => {
+            Some(State::Blocked)
+        }
+        // A task that keeps failing is RUNNING for a moment after each restart.
+        "RUNNING" if own["restarts"].as_u64().unwrap_or(0) < 2 => None,
+        _ => Some(State::Waiting),
+    }
+}
+
+fn of_part(state: State, part: &Value) -> Verdict {
+    let own = &part["highwater"];
+    let cause = [&own["blocked"], &own["error"]].into_iter().find(|it| it.is_object());
+    let cause = cause.unwrap_or(&Value::Null);
+    let what = cause["what"].as_str().filter(|_| state <= State::Blocked);
+    Verdict {
+        state,
+        sentence: capitalized(what.or(own["activity"].as_str()).unwrap_or("The state is unknown")),
+        since: cause["since"].as_str().or(own["since"].as_str()).map(str::to_owned),
+        error: cause.clone(),
+    }
+}
+
+fn moving(trend: Trend, lag: Option<f64>) -> Verdict {
+    let pace =
+        trend.rate.filter(|rate| *rate > 0.0).map(|rate| format!(" at {}", units::rate(rate)));
+    let behind = lag.map(|lag| format!(", {} behind", units::duration(lag)));
+    let (state, outlook) = match (lag.filter(|lag| *lag >= BEHIND_SECONDS), trend.lag_slope) {
+        (None, _) => (State::Moving, String::new()),
+        (Some(lag), Some(slope)) if slope < -0.01 => {
+            (State::CatchingUp, format!("; caught up in about {}", units::duration(lag / -slope)))
+        }
+        (Some(_), Some(_)) => (State::Behind, "; the lag is not shrinking".to_owned()),
+        (Some(_), None) => (State::Behind, "; the trend is not known yet".to_owned()),
+    };
+    let (pace, behind) = (pace.unwrap_or_default(), behind.unwrap_or_default());
+    let sentence = format!("Delivering records{pace}{behind}{outlook}");
+    Verdict { state, sentence, since: None, error: Value::Null }
+}
+
+/// Capitalizes a plain first word. Names such as `public.orders` keep their spelling.
+fn capitalized(text: &str) -> String {
+    let is_word = text.split(' ').next().is_some_and(|it| it.chars().all(char::is_alphabetic));
+    match text.split_at_checked(1).filter(|_| is_word) {
+        Some((first, rest)) => first.to_ascii_uppercase() + rest,
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const NOW: Timestamp = Timestamp::constant(1_000, 0);
+
+    fn part(state: &str, own: Value) -> Value {
+        json!({ "id": 1, "state": state, "highwater": own })
+    }
+
+    fn running() -> Value {
+        part("RUNNING", json!({ "activity": "streaming from slot s" }))
+    }
+
+    fn connector(state: &str, tasks: &[Value]) -> ConnectorSummary {
+        let status = json!({ "type": "source", "connector": { "state": state }, "tasks": tasks });
+        ConnectorSummary { status, records: Some(7), ..ConnectorSummary::default() }
+    }
+
+    #[test]
+    fn a_connector_has_the_state_of_its_worst_part() {
+        let error = json!({ "code": "LOG_NO_SPACE", "what": "the log is full" });
+        let cases = [
+            ("RUNNING", running(), State::Idle),
+            ("RUNNING", part("FAILED", json!({})), State::Failed),
+            ("PAUSED", part("FAILED", json!({})), State::Failed),
+            ("FAILED", running(), State::Failed),
+            ("RUNNING", part("RUNNING", json!({ "blocked": error })), State::Blocked),
+            ("RUNNING", part("RESTARTING", json!({ "error": error })), State::Blocked),
+            ("RUNNING", part("RESTARTING", json!({})), State::Waiting),
+            ("RUNNING", part("UNASSIGNED", json!({})), State::Waiting),
+            ("RUNNING", part("RUNNING", json!({ "restarts": 1 })), State::Idle),
+            ("RUNNING", part("RUNNING", json!({ "restarts": 2 })), State::Waiting),
+            ("PAUSED", part("PAUSED", json!({})), State::Paused),
+            (
+                "RUNNING",
+                part("RUNNING", json!({ "facts": { "snapshot_table": "t" } })),
+                State::Snapshot,
+            ),
+        ];
+        for (state, task, expected) in cases {
+            let verdict =
+                decide(&connector(state, &[running(), task.clone()]), Trend::default(), NOW);
+            assert_eq!(verdict.state, expected, "{state} {task}");
+        }
+        let state = |connector| decide(&connector, Trend::default(), NOW).state;
+        assert_eq!(state(connector("STOPPED", &[])), State::Stopped);
+        assert_eq!(state(connector("RUNNING", &[])), State::Waiting);
+        let remote = ConnectorSummary { records: None, ..connector("RUNNING", &[running()]) };
+        assert_eq!(state(remote), State::Remote);
+    }
+
+    #[test]
+    fn a_failure_names_its_task_cause_and_time() {
+        let error = json!({ "code": "X", "what": "public.t is gone" });
+        let failed = part("FAILED", json!({ "error": error, "since": "then" }));
+        let verdict = decide(&connector("RUNNING", &[running(), failed]), Trend::default(), NOW);
+        assert_eq!(verdict.sentence, "Task 1: public.t is gone");
+        assert_eq!((verdict.since.as_deref(), verdict.error), (Some("then"), error));
+    }
+
+    #[test]
+    fn lag_counts_only_while_records_flow() {
+        let decided = |age_ms, lag_ms, lag_slope| {
+            let connector = ConnectorSummary {
+                last_record_ms: Some(NOW.as_millisecond() - age_ms),
+                lag_ms: Some(lag_ms),
+                ..connector("RUNNING", &[running()])
+            };
+            let verdict = decide(&connector, Trend { rate: Some(1204.0), lag_slope }, NOW);
+            (verdict.state, verdict.sentence, lag_seconds(&connector, NOW))
+        };
+        let text = |rest| format!("Delivering records at 1,204/s, {rest}");
+        assert_eq!(decided(100, 40, None), (State::Moving, text("40 ms behind"), Some(0.04)));
+        assert_eq!(
+            decided(100, 600_000, Some(-2.0)),
+            (State::CatchingUp, text("10 min behind; caught up in about 5 min"), Some(600.0))
+        );
+        assert_eq!(decided(100, 600_000, Some(0.5)).0, State::Behind);
+        assert_eq!(decided(100, 600_000, None).0, State::Behind);
+        assert_eq!(
+            decided(RECENT_MS, 600_000, None),
+            (State::Idle, "Streaming from slot s".into(), None)
+        );
+    }
+}

@@ -1,0 +1,223 @@
+//! Reads topics over HTTP, for the console: the list, records, and a connector's tables.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use highwater_access::{Operation, Pass, Resource};
+use highwater_connector::TableDescription;
+use highwater_kafka::{Bootstrap, OffsetSpec, ReadRecord};
+use highwater_worker::Worker;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::overview::connector_not_found;
+use crate::error::{CliError, Exit, http_error};
+use crate::kafka::Cluster;
+use crate::record_text;
+
+const DEFAULT_RECORDS: usize = 50;
+const MAX_RECORDS: usize = 500;
+
+/// The keys, values and headers of one answer share this many bytes. Longer ones are truncated.
+const MAX_BYTES: usize = 1 << 20;
+
+const FETCH_BYTES: u32 = 1 << 20;
+
+/// A request reads for this long, and then reports where to continue.
+const READ_BUDGET: Duration = Duration::from_secs(3);
+
+/// Searches take turns, so that they cannot occupy every core.
+const SEARCHES_AT_ONCE: usize = 1;
+
+struct Topics {
+    cluster: Cluster,
+    worker: Worker,
+    searches: Semaphore,
+}
+
+pub(crate) fn router(bootstrap: &Bootstrap, worker: Worker) -> Router {
+    let searches = Semaphore::new(SEARCHES_AT_ONCE);
+    Router::new()
+        .route("/highwater/v1/topics", get(list))
+        .route("/highwater/v1/topics/{topic}/records", get(records))
+        .route("/highwater/v1/connectors/{name}/tables", get(tables))
+        .with_state(Arc::new(Topics { cluster: Cluster::new(bootstrap), worker, searches }))
+}
+
+fn failed(error: impl Into<CliError>) -> Response {
+    let error = error.into();
+    let status = match error.exit {
+        Exit::Usage | Exit::Refused => StatusCode::BAD_REQUEST,
+        Exit::Denied => StatusCode::FORBIDDEN,
+        Exit::NotFound => StatusCode::NOT_FOUND,
+        Exit::Failed | Exit::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    http_error(status, &error.code, &error.what, &error.remedy)
+}
+
+async fn list(
+    State(topics): State<Arc<Topics>>,
+    Extension(pass): Extension<Pass>,
+) -> Result<Json<Value>, Response> {
+    let mut all = topics.cluster.admin.topics().await.map_err(failed)?;
+    all.retain(|topic| pass.allows(Operation::Describe, Resource::Topic(&topic.name)));
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    // Not every cluster reports sizes to every client.
+    let sizes = topics.cluster.admin.topic_sizes().await.unwrap_or_default();
+    let all = all.iter().map(|topic| {
+        json!({
+            "name": topic.name,
+            "partitions": topic.partitions,
+            "internal": topic.internal || highwater_access::is_internal(&topic.name),
+            "bytes": sizes.get(&topic.name).map(ToString::to_string),
+        })
+    });
+    Ok(Json(json!({ "topics": all.collect::<Value>() })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Selection {
+    #[serde(default)]
+    partition: i32,
+    /// The first offset. The default is the start for a search, and otherwise near the end.
+    from: Option<i64>,
+    limit: Option<usize>,
+    /// Text that the key or the value must contain.
+    #[serde(default)]
+    q: String,
+}
+
+async fn records(
+    State(topics): State<Arc<Topics>>,
+    Path(topic): Path<String>,
+    selection: Result<Query<Selection>, QueryRejection>,
+) -> Result<Json<Value>, Response> {
+    let remedy =
+        format!("send q, and partition, from and limit as numbers; limit is 1 to {MAX_RECORDS}");
+    let invalid =
+        |what: &str| http_error(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, &remedy);
+    let Query(selection) = selection.map_err(|error| invalid(&error.body_text()))?;
+    let limit = selection.limit.unwrap_or(DEFAULT_RECORDS);
+    if !(1..=MAX_RECORDS).contains(&limit) {
+        return Err(invalid("limit is out of range"));
+    }
+    if topic == topics.worker.configs_topic() {
+        let what = format!("topic {topic} contains passwords, so it cannot be read over HTTP");
+        let remedy =
+            "highwater connector show NAME prints a configuration with its passwords masked";
+        return Err(http_error(StatusCode::FORBIDDEN, "HTTP_NOT_ALLOWED", &what, remedy));
+    }
+    let _turn = if selection.q.is_empty() { None } else { topics.searches.acquire().await.ok() };
+    read(&topics.cluster, &topic, &selection, limit).await.map(Json).map_err(failed)
+}
+
+async fn read(
+    cluster: &Cluster,
+    topic: &str,
+    Selection { partition, from, q, .. }: &Selection,
+    limit: usize,
+) -> Result<Value, CliError> {
+    let partitions = cluster.partitions(topic).await?;
+    if partitions.iter().all(|it| it.index != *partition) {
+        let what = format!("topic {topic} has no partition {partition}");
+        return Err(CliError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
+            .remedy(format!("highwater topic show {topic}")));
+    }
+    let edge = async |spec| {
+        let found = cluster.reader.list_offset(topic, *partition, spec).await;
+        found.map(|found| found.map_or(0, |it| it.offset))
+    };
+    let start = edge(OffsetSpec::Earliest).await?;
+    let end = edge(OffsetSpec::Latest).await?.max(start);
+    let newest = end - i64::try_from(limit).unwrap_or(0);
+    let first = from.unwrap_or(if q.is_empty() { newest } else { start }).clamp(start, end);
+
+    let finder = memchr::memmem::Finder::new(q);
+    let matches = |record: &ReadRecord| {
+        q.is_empty()
+            || [&record.key, &record.value]
+                .into_iter()
+                .flatten()
+                .any(|it| finder.find(it).is_some())
+    };
+    let (began, mut next, mut found) = (Instant::now(), first, Vec::new());
+    while next < end && found.len() < limit && began.elapsed() < READ_BUDGET {
+        let fetched = cluster.reader.fetch(topic, *partition, next, FETCH_BYTES).await?;
+        if fetched.next_offset <= next {
+            break;
+        }
+        next = fetched.next_offset.min(end);
+        for record in fetched.records.into_iter().filter(|it| it.offset < end && matches(it)) {
+            if found.len() == limit {
+                next = record.offset;
+                break;
+            }
+            found.push(truncated(topic, *partition, record, MAX_BYTES / limit));
+        }
+    }
+    let stopped = [(next >= end, "end"), (found.len() == limit, "limit")];
+    Ok(json!({
+        "topic": topic,
+        "partition": partition,
+        "partitions": partitions.len(),
+        "start": start.to_string(),
+        "end": end.to_string(),
+        "from": first.to_string(),
+        "next": next.to_string(),
+        "stopped": stopped.into_iter().find(|it| it.0).map_or("time", |it| it.1),
+        "records": found,
+    }))
+}
+
+/// Returns the record's JSON, with at most `budget` bytes of its headers, key and value.
+fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: usize) -> Value {
+    let mut omitted = 0;
+    let headers = record.headers.iter_mut().map(|(_, value)| value);
+    for part in headers.chain(&mut record.key).chain(&mut record.value) {
+        let length = std::str::from_utf8(part)
+            .map_or(budget.min(part.len()), |text| text.floor_char_boundary(budget));
+        (omitted, budget) = (omitted + part.len() - length, budget - length);
+        part.truncate(length);
+    }
+    let mut object = record_text::object(topic, partition, &record);
+    if omitted > 0 {
+        object["omitted_bytes"] = omitted.to_string().into();
+    }
+    object
+}
+
+/// Lists the tables that the connector has described in its schema topic.
+async fn tables(State(topics): State<Arc<Topics>>, Path(name): Path<String>) -> Response {
+    let Some(connector) = topics.worker.summary(&name) else { return connector_not_found(&name) };
+    let tables = match &connector.schema_topic {
+        Some(topic) => newest_descriptions(&topics.cluster, topic).await.map(Some),
+        None => Ok(None),
+    };
+    tables.map(|tables| Json(json!({ "tables": tables }))).map_err(failed).into_response()
+}
+
+async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value>, CliError> {
+    let mut tables = BTreeMap::new();
+    let mut add = |record: ReadRecord| {
+        let value = record.value.unwrap_or_default();
+        if let Ok(it) = serde_json::from_slice::<TableDescription>(&value) {
+            let key: Vec<_> = it.key_columns().collect();
+            let entry = json!({ "table": it.table, "version": it.version, "columns": it.columns.len(), "key": key });
+            tables.insert(it.table, entry);
+        }
+    };
+    // A connector that has never started has no schema topic.
+    if cluster.admin.describe_topic(topic).await?.is_some() {
+        cluster.reader.read_all(topic, 0, &mut add).await?;
+    }
+    Ok(tables.into_values().collect())
+}

@@ -1,0 +1,70 @@
+//! A connector's status together with the totals of its tasks' metrics.
+
+use serde_json::Value;
+
+use crate::herder::Herder;
+use crate::plan::Plan;
+use crate::rest::status_json;
+use crate::telemetry::TaskMetrics;
+
+/// One connector, as the overview needs it. The numbers cover only the tasks on this worker.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectorSummary {
+    /// The connector's name.
+    pub name: String,
+    /// The answer of `GET /connectors/NAME/status`.
+    pub status: Value,
+    /// The connector's class.
+    pub class: Option<String>,
+    /// Records delivered since the tasks were created. `None` if no task is on this worker.
+    pub records: Option<u64>,
+    /// The Unix time of the last delivery, in milliseconds.
+    pub last_record_ms: Option<i64>,
+    /// The greatest lag of a task at its last delivery, in milliseconds.
+    pub lag_ms: Option<i64>,
+    /// The records that a sink has yet to deliver.
+    pub lag_records: Option<i64>,
+    /// Bad records that were skipped since the tasks were created.
+    pub skipped: u64,
+    /// The topic with the descriptions of a source's tables.
+    pub schema_topic: Option<String>,
+    /// The topic that receives skipped records.
+    pub dead_letter_topic: Option<String>,
+}
+
+/// Returns `None` if the connector does not exist.
+pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
+    let status = status_json(herder, name).ok()?;
+    let ids = status["tasks"].as_array()?.iter().filter_map(|task| task["id"].as_u64());
+    let meter = |id| herder.shared.meters.of(name, u32::try_from(id).ok()?);
+    let meters: Vec<_> = ids.filter_map(meter).collect();
+    let levels = |of: fn(&TaskMetrics) -> Option<i64>| meters.iter().filter_map(move |it| of(it));
+    let plugin = herder.plugin(&herder.properties(name).ok()?);
+    let plan = herder.plan(name).ok();
+    Some(ConnectorSummary {
+        name: name.to_owned(),
+        class: plugin.and_then(|it| it.classes().first()).map(|class| (*class).to_owned()),
+        records: meters.iter().map(|it| it.records.get()).reduce(u64::saturating_add),
+        last_record_ms: levels(|it| it.last_record.get()).max(),
+        lag_ms: levels(|it| it.lag.get()).max(),
+        lag_records: levels(|it| it.lag_records.get()).reduce(i64::saturating_add),
+        skipped: meters.iter().map(|it| it.skipped.get()).sum(),
+        schema_topic: plan.as_ref().and_then(|it| it.topics.as_ref()?.schema.clone()),
+        dead_letter_topic: plan.as_deref().and_then(dead_letter_topic),
+        status,
+    })
+}
+
+fn dead_letter_topic(plan: &Plan) -> Option<String> {
+    if let Some(sink) = plan.sink() {
+        return Some(sink.sink.dead_letters.as_ref()?.topic.clone());
+    }
+    let source = plan.tasks.first()?.source()?;
+    if let Some(settings) = &source.dead_letters {
+        return Some(settings.topic.clone());
+    }
+    // The Oracle source writes its own dead letters, to one of its side topics.
+    let configured = source.given.get("cdc.dlq.topic");
+    let mut side = source.topics.side.iter().map(|topic| &topic.name);
+    side.find(|name| Some(*name) == configured || name.ends_with(".cdc.dlq")).cloned()
+}
