@@ -75,6 +75,7 @@ Or step by step:
   highwater connector create --file shop.json       capture a database
   highwater stream create shop --trail shop         create a data stream of its changes
   highwater stream tail shop --begin earliest       print the changes
+  highwater status                                  show how everything is doing
   highwater doctor                                  check for problems
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 refused (nothing changed), 4 authentication or permission,

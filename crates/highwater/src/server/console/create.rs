@@ -16,6 +16,9 @@ const KEY_FIELD: &str = "key:";
 const WITHOUT_FIELD: [&str; 5] =
     ["name", "connector.class", "tasks.max", "debezium.defaults", "trail.retention.ms"];
 
+/// A second connector on the same database needs its own value of this key.
+const WITH_FIELD: &str = "publication.name";
+
 fn plugin_path(visit: &Visit) -> String {
     format!("/connector-plugins/{}/config", segment(visit.field("class")))
 }
@@ -35,7 +38,7 @@ async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
         let name =
             key["name"].as_str().filter(|it| !WITHOUT_FIELD.contains(it) && !it.contains('<'))?;
         let typed = (key["type"] != "PASSWORD").then(|| visit.field(&format!("{KEY_FIELD}{name}")));
-        (key["required"] == true || key["importance"] == "HIGH")
+        (key["required"] == true || key["importance"] == "HIGH" || name == WITH_FIELD)
             .then(|| json!({ "key": key, "typed": typed }))
     };
     let is_secret = |line: &str| {
