@@ -43,6 +43,7 @@ mod hold;
 mod hw;
 mod json;
 mod offset;
+mod offset_move;
 mod order;
 mod path;
 mod record;
@@ -69,6 +70,10 @@ pub use hold::{Claim, Fact, Hold};
 pub use hw::{HW_HEADER, Hw, HwError, RecordId};
 pub use json::Json;
 pub use offset::{Position, SourceOffset, SourcePartition};
+pub use offset_move::{
+    DeliveredRecord, MovePlan, MoveTarget, RecordCount, Redelivery, RedeliveryFilter, Repeats,
+    start_over_remedy,
+};
 pub use order::{Order, OrderedWrite, Outcome, SideTopics};
 pub use path::{DEBEZIUM_DEFAULTS, IGNORED, RecordPath};
 pub use record::{

@@ -1,5 +1,6 @@
 //! The traits that a source implements: [`SourceConnector`] and [`SourceTask`].
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -9,8 +10,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{
-    Claim, Config, ConfigDef, ConnectorError, Fact, Finding, Generation, Hold, Hw, Order, Outcome,
-    Position, Problem, SideTopics, SourceItem, SourceOffset, SourcePartition, TableDescription,
+    Claim, Config, ConfigDef, ConnectorError, Fact, Finding, Generation, Hold, Hw, MovePlan,
+    MoveTarget, Order, Outcome, Position, Problem, SideTopics, SourceItem, SourceOffset,
+    SourcePartition, TableDescription,
 };
 
 /// The topics that a source writes its records to.
@@ -348,6 +350,43 @@ pub trait SourceConnector: Send + Sync {
         change: &OffsetChange,
     ) -> Result<OffsetVerdict, ConnectorError> {
         self.check_offset_change(config, change).await
+    }
+
+    /// Returns an offset's position in the notation of [`MoveTarget::Position`]. The default has none.
+    fn position_text(&self, _offset: &SourceOffset) -> Option<String> {
+        None
+    }
+
+    /// Orders two offsets by how far the source has been read. Returns `None` if they cannot be
+    /// compared, as the default does.
+    fn compare_offsets(&self, _left: &SourceOffset, _right: &SourceOffset) -> Option<Ordering> {
+        None
+    }
+
+    /// Resolves and checks the target of a move, and describes its consequences. Skipping is allowed,
+    /// because the worker asks the operator to confirm it. Must not modify the source, and may be
+    /// called while the task runs. The default accepts only whole offsets, and counts nothing.
+    ///
+    /// # Errors
+    /// [`MoveTarget::invalid`], [`MoveTarget::refused`], or the error of querying the source.
+    async fn plan_move(
+        &self,
+        config: &Config,
+        current: Option<&SourceOffset>,
+        target: &MoveTarget,
+    ) -> Result<MovePlan, ConnectorError> {
+        let wanted = match target {
+            MoveTarget::Delete | MoveTarget::Snapshot => None,
+            MoveTarget::Offset(offset) | MoveTarget::Previous { offset, .. } => {
+                Some(offset.clone())
+            }
+            MoveTarget::Position(_) | MoveTarget::Time(_) => {
+                let what = "the connector cannot move to a time or a bare position";
+                return Err(MoveTarget::refused(what, "specify the offset as FIELD=VALUE pairs"));
+            }
+        };
+        let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
+        self.check_offset_change(config, &change).await?.accepted().map(MovePlan::new)
     }
 
     /// Checks the source for `highwater doctor`. Must not modify it. The default finds nothing.

@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind as Io};
 use std::path::Path;
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
 
 /// The system refuses a file.
 pub(crate) fn failed(path: &Path, what: &str, error: &Error) -> ConnectorError {
@@ -39,11 +39,7 @@ pub(crate) fn truncated(path: &Path, position: u64, length: u64) -> ConnectorErr
              so the connector cannot tell which lines it has already read",
             path.display()
         ),
-        format!(
-            "restore the file, or read the new file from the beginning: PUT \
-             /connectors/{CONNECTOR_NAME}/stop, DELETE /connectors/{CONNECTOR_NAME}/offsets, then PUT \
-             /connectors/{CONNECTOR_NAME}/resume"
-        ),
+        start_over_remedy("restore the file, or read the new file from the beginning"),
     )
 }
 
@@ -56,10 +52,7 @@ pub(crate) fn replaced(path: &Path, position: u64) -> ConnectorError {
             "{} was replaced by another file after it was read to its end at byte {position}",
             path.display()
         ),
-        format!(
-            "to read the new file from the beginning: PUT /connectors/{CONNECTOR_NAME}/stop, DELETE \
-             /connectors/{CONNECTOR_NAME}/offsets, then PUT /connectors/{CONNECTOR_NAME}/resume"
-        ),
+        start_over_remedy("read the new file from the beginning"),
     )
 }
 
@@ -110,10 +103,7 @@ pub(crate) fn offset_invalid(offset: &str) -> ConnectorError {
         "FILE_OFFSET_INVALID",
         ErrorKind::Position,
         format!("the stored offset {offset} has no position that is a non-negative integer"),
-        format!(
-            "PUT /connectors/{CONNECTOR_NAME}/stop, then PATCH /connectors/{CONNECTOR_NAME}/offsets \
-             with {{\"position\": BYTES}}, then PUT /connectors/{CONNECTOR_NAME}/resume"
-        ),
+        start_over_remedy("set a byte position with --to, or read the file from the beginning"),
     )
 }
 

@@ -8,6 +8,7 @@
 
 mod error;
 mod lines;
+mod move_plan;
 mod reader;
 mod sink;
 mod source;

@@ -1,17 +1,18 @@
 //! The kind of source.
 
+use std::cmp::Ordering;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, ExactlyOnce, Importance,
-    KeyType, OffsetChange, OffsetVerdict, Problem, RecordForm, Routing, SourceConnector,
-    SourceOffset, SourcePartition, SourceTask, Topics,
+    KeyType, MovePlan, MoveTarget, OffsetChange, OffsetVerdict, Problem, RecordForm, Repeats,
+    Routing, SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics,
 };
 
-use crate::error;
 use crate::reader::{Bounds, begins_line};
 use crate::source_task::FileSourceTask;
+use crate::{error, move_plan};
 
 pub(crate) const FILE: &str = "file";
 const TOPIC: &str = "topic";
@@ -213,6 +214,49 @@ impl SourceConnector for FileSourceConnector {
             ),
             _ => Ok(OffsetVerdict::Accepted(Some(wanted.clone()))),
         }
+    }
+
+    fn position_text(&self, offset: &SourceOffset) -> Option<String> {
+        position_of(offset).ok().map(|position| position.to_string())
+    }
+
+    fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+        Some(position_of(left).ok()?.cmp(&position_of(right).ok()?))
+    }
+
+    async fn plan_move(
+        &self,
+        config: &Config,
+        current: Option<&SourceOffset>,
+        target: &MoveTarget,
+    ) -> Result<MovePlan, ConnectorError> {
+        let wanted = match target {
+            MoveTarget::Delete | MoveTarget::Snapshot => None,
+            MoveTarget::Offset(offset) | MoveTarget::Previous { offset, .. } => {
+                Some(offset.clone())
+            }
+            MoveTarget::Position(text) => Some(offset_of(
+                text.parse().map_err(|_| MoveTarget::invalid(text, "a byte position"))?,
+            )),
+            MoveTarget::Time(_) => {
+                return Err(MoveTarget::refused(
+                    "the lines of a file have no time",
+                    "specify a byte position",
+                ));
+            }
+        };
+        let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
+        let mut plan = MovePlan::new(self.check_offset_change(config, &change).await?.accepted()?);
+        if let [Ok(from), Ok(to)] =
+            [current, plan.offset.as_ref()].map(|it| it.map_or(Ok(0), position_of))
+        {
+            let lines =
+                |bytes| move_plan::lines(config.text(FILE).into(), self.allowed.clone(), bytes);
+            (plan.again, plan.skipped) =
+                (Repeats::Counted(lines(to..from).await), lines(from..to).await);
+        }
+        "while the file is not truncated or replaced".clone_into(&mut plan.undo);
+        Ok(plan)
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SourceTask>, ConnectorError> {

@@ -1,12 +1,13 @@
 //! The connector for MySQL and MariaDB.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Claim, Config, ConfigDef, ExactlyOnce, Finding, OffsetChange, OffsetVerdict, Order, Outcome,
-    Problem, RecordForm, SideTopics, SourceConnector, SourceOffset, SourcePartition, SourceTask,
-    Topics,
+    Claim, Config, ConfigDef, ExactlyOnce, Finding, MovePlan, MoveTarget, OffsetChange,
+    OffsetVerdict, Order, Outcome, Problem, RecordForm, SideTopics, SourceConnector, SourceOffset,
+    SourcePartition, SourceTask, Topics,
 };
 
 use crate::error::Result;
@@ -95,6 +96,23 @@ impl SourceConnector for MySqlConnector {
         change: &OffsetChange,
     ) -> Result<OffsetVerdict> {
         preflight::check_offset_change(&Arc::new(Settings::new(config)?), change).await
+    }
+
+    fn position_text(&self, offset: &SourceOffset) -> Option<String> {
+        Offset::read(offset).ok().map(|it| it.place())
+    }
+
+    fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+        preflight::move_plan::compare(left, right)
+    }
+
+    async fn plan_move(
+        &self,
+        config: &Config,
+        current: Option<&SourceOffset>,
+        target: &MoveTarget,
+    ) -> Result<MovePlan> {
+        preflight::move_plan::plan(&Arc::new(Settings::new(config)?), current, target).await
     }
 
     async fn examine(

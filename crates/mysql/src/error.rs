@@ -1,6 +1,6 @@
 //! The error codes of this connector, and the errors that several parts share.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 
 use crate::reader::Malformed;
 
@@ -43,8 +43,7 @@ pub(crate) fn while_stopped(step: &str) -> String {
 }
 
 pub(crate) fn start_over() -> String {
-    let commands = while_stopped(&format!("offsets delete {CONNECTOR_NAME}"));
-    format!("start over with a new snapshot: {commands}")
+    start_over_remedy("start over with a new snapshot")
 }
 
 pub(crate) fn patch(setting: &str) -> String {

@@ -1,14 +1,16 @@
 //! The connector: one value for all Oracle sources.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Claim, Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, Keeps, OffsetChange,
-    OffsetVerdict, Order, Outcome, Problem, RecordForm, Routing, SideTopic, SideTopics,
-    SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics, Writers, schema_topic,
+    Claim, Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, Keeps, MovePlan,
+    MoveTarget, OffsetChange, OffsetVerdict, Order, Outcome, Problem, RecordForm, Routing,
+    SideTopic, SideTopics, SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics,
+    Writers, schema_topic,
 };
 
 use crate::mining::MiningError;
@@ -151,6 +153,27 @@ impl SourceConnector for OracleConnector {
         change: &OffsetChange,
     ) -> Result<OffsetVerdict, ConnectorError> {
         self.check_move(config, change, true).await
+    }
+
+    fn position_text(&self, offset: &SourceOffset) -> Option<String> {
+        Position::read(offset).ok().map(|it| it.lanes.lowest().scn.to_string())
+    }
+
+    fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+        orders::move_plan::compare(left, right)
+    }
+
+    async fn plan_move(
+        &self,
+        config: &Config,
+        current: Option<&SourceOffset>,
+        target: &MoveTarget,
+    ) -> Result<MovePlan, ConnectorError> {
+        let (settings, current, target) = (checked(config)?, current.cloned(), target.clone());
+        let sessions = Arc::clone(&self.sessions);
+        let plan =
+            move || orders::move_plan::plan(&*sessions, &settings, current.as_ref(), &target);
+        session_factory::aside(plan).await
     }
 
     async fn examine(

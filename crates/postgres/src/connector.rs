@@ -1,18 +1,20 @@
 //! The connector: one value for all PostgreSQL sources.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, Hold, OffsetChange,
-    OffsetVerdict, Order, Outcome, Problem, RecordForm, SideTopics, SourceConnector, SourceOffset,
-    SourcePartition, SourceTask, Topics,
+    Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, Hold, MovePlan, MoveTarget,
+    OffsetChange, OffsetVerdict, Order, Outcome, Problem, RecordForm, SideTopics, SourceConnector,
+    SourceOffset, SourcePartition, SourceTask, Topics,
 };
 
 use crate::catalog::Catalog;
 use crate::checks::offset_edit;
 use crate::monitor::doctor;
 use crate::monitor::drop_slot;
+use crate::move_plan;
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debeziums;
 use crate::settings::{self, Settings, definition, fingerprint};
@@ -119,6 +121,23 @@ impl SourceConnector for PostgresConnector {
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
         let slot = catalog.slot(&settings.slot).await?;
         Ok(offset_edit::judge(&change, &settings.slot, slot.as_ref(), &server))
+    }
+
+    fn position_text(&self, offset: &SourceOffset) -> Option<String> {
+        move_plan::positioned(offset).map(|it| it.lsn.to_string())
+    }
+
+    fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+        move_plan::compare(left, right)
+    }
+
+    async fn plan_move(
+        &self,
+        config: &Config,
+        current: Option<&SourceOffset>,
+        target: &MoveTarget,
+    ) -> Result<MovePlan, ConnectorError> {
+        move_plan::plan(&Settings::new(config)?, current, target).await
     }
 
     async fn examine(

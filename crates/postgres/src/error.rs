@@ -1,18 +1,14 @@
 //! The codes of this connector, and the errors that several parts share.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 
 use crate::client::byte_reader::DecodeError;
 use crate::table_name::literal;
 
-/// The commands that let a connector begin again; a slot that stands is dropped meanwhile.
+/// Returns the remedy that starts over. Its plan says what happens to the slot.
 pub(crate) fn begin_again(slot: Option<&str>) -> String {
-    let drop = |slot| format!("in the database {}; ", drop_statement(slot));
-    let between = slot.map(drop).unwrap_or_default();
-    format!(
-        "start over with a new snapshot: highwater connector stop {CONNECTOR_NAME}; highwater offsets delete \
-         {CONNECTOR_NAME}; {between}highwater connector resume {CONNECTOR_NAME}"
-    )
+    let slot = slot.map(|slot| format!(" that replaces slot {slot}")).unwrap_or_default();
+    start_over_remedy(&format!("start over with a new snapshot{slot}"))
 }
 
 /// What drops a slot by hand.

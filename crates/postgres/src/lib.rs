@@ -52,6 +52,7 @@ pub mod fuzz;
 mod inventory;
 mod lsn;
 mod monitor;
+mod move_plan;
 mod offset;
 mod output;
 pub mod pgoutput;

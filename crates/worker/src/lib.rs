@@ -74,6 +74,7 @@ pub use connectors_dir::declaration::Declaration;
 pub use connectors_dir::files::check_connector_files;
 pub use highwater_data::Role;
 pub use plugins::Plugin;
+pub use rest::Requester;
 pub use rest::forward::{Caller, ON_BEHALF_OF};
 pub use secrets::providers::SecretProviders;
 pub use summary::ConnectorSummary;

@@ -8,7 +8,6 @@ use crate::random::Random;
 
 /// 2026-01-05 08:00:00 UTC, in milliseconds since 1970.
 const FIRST_TIME_MS: i64 = 1_767_600_000_000;
-const FIRST_SCN: u64 = 4_710_000;
 
 /// The SCN and the time of day. Both rise; the SCN with ties, as redo records of one moment have one.
 #[derive(Clone, Debug)]
@@ -20,8 +19,8 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    pub(crate) fn new() -> Self {
-        let mut clock = Self { scn: FIRST_SCN, time_ms: FIRST_TIME_MS, seconds: BTreeMap::new() };
+    pub(crate) fn new(scn: u64) -> Self {
+        let mut clock = Self { scn, time_ms: FIRST_TIME_MS, seconds: BTreeMap::new() };
         clock.note();
         clock
     }
@@ -91,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_scn_rises_with_ties() {
-        let (mut clock, mut random) = (Clock::new(), Random::new(3));
+        let (mut clock, mut random) = (Clock::new(4_710_000), Random::new(3));
         let scns: Vec<_> = (0..100).map(|_| clock.tick(&mut random)).collect();
         assert!(scns.is_sorted());
         assert!(scns.windows(2).any(|pair| pair[0] == pair[1]));
@@ -100,7 +99,7 @@ mod tests {
 
     #[test]
     fn times_are_whole_seconds() {
-        let (mut clock, mut random) = (Clock::new(), Random::new(3));
+        let (mut clock, mut random) = (Clock::new(4_710_000), Random::new(3));
         for _ in 0..100 {
             let before = clock.time_us();
             clock.pass(&mut random);

@@ -54,7 +54,7 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) fn new(settings: SimulationSettings) -> Self {
         let threads = settings.threads.clamp(1, 3);
-        let clock = Clock::new();
+        let clock = Clock::new(settings.first_scn);
         let redo = |thread| {
             let sequence = FIRST_SEQUENCE - 2 * u64::from(thread);
             RedoLogs::new(RedoThread(thread), sequence, clock.scn())

@@ -65,6 +65,8 @@ impl FolderSettings {
         let simulation = SimulationSettings {
             clients: Some(small("clients")).filter(|clients| *clients > 0).unwrap_or(usual.clients),
             first_rows: read["first_rows"].as_u64().unwrap_or(usual.first_rows),
+            first_scn: read["first_scn"].as_u64().unwrap_or(usual.first_scn),
+            kept_logs: read["kept_logs"].as_u64(),
             threads: small("threads").max(1),
             pdbs: small("pdbs"),
             quirks: names.map(quirk).collect::<io::Result<_>>()?,

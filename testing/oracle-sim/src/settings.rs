@@ -7,6 +7,8 @@ use crate::quirk::{Quirk, Quirks};
 pub struct SimulationSettings {
     /// Everything random comes from it.
     pub seed: u64,
+    /// The SCN at which the database starts.
+    pub first_scn: u64,
     /// Redo threads, 1 to 3; each has an instance of its own.
     pub threads: u32,
     /// Clients of each thread.
@@ -72,6 +74,7 @@ impl Default for SimulationSettings {
             strand_records: 6,
             archive_delay: 12,
             kept_logs: None,
+            first_scn: 4_710_000,
             large_transaction: 200,
             rows_per_table: 60,
             first_rows: 5,

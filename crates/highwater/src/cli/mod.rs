@@ -9,6 +9,7 @@ mod completions;
 mod connector;
 mod doctor;
 mod explain;
+mod offset_moves;
 mod offsets;
 mod oracle;
 mod servicenow;

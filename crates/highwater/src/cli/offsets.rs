@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use super::api::{Api, segment};
 use super::args::{Cli, OffsetsCommand};
 use super::connector;
+use super::offset_moves::{self, Move};
 use super::oracle::actions;
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, Report};
@@ -14,17 +15,28 @@ pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), CliEr
     let api = Api::of(cli)?;
     let report = match command {
         OffsetsCommand::Show { name } => return show(&api, cli.output, name).await,
-        OffsetsCommand::Set { name, to_scn, allow_skip, reason, .. } if to_scn.scn.is_some() => {
-            actions::set_scn(&api, name, to_scn, *allow_skip, reason).await
+        OffsetsCommand::History { name } => offset_moves::history(&api, name).await,
+        OffsetsCommand::Set(asked) => {
+            let (name, reason, resume) = (&asked.name, &asked.reason, asked.resume);
+            let partition = pairs(&asked.partition, |text| Value::from(text))?;
+            let ((fields, count), allow_skip) =
+                (asked.fields_and_count()?, asked.allow_skip.is_some());
+            if asked.to.is_some() || asked.dry_run || asked.plan.is_some() || count.is_some() {
+                let (to, hash) = (asked.target(&fields)?, asked.plan.as_deref());
+                let planned = Move { name, to, partition, hash, reason, allow_skip: count, resume };
+                if asked.dry_run { planned.dry_run(&api).await } else { planned.apply(&api).await }
+            } else if asked.to_scn.scn.is_some() {
+                actions::set_scn(&api, name, &asked.to_scn, (allow_skip, resume), reason).await
+            } else {
+                let stored = chosen(name, stored(&api, name).await?, &partition)?;
+                let body = json!({ "offsets": [edited(stored, &fields, &asked.remove)?] });
+                change(&api, Method::PATCH, name, &query(allow_skip, reason), Some(&body)).await
+            }
         }
-        OffsetsCommand::Set { name, fields, remove, partition, allow_skip, reason, .. } => {
-            let stored = stored(&api, name).await?;
-            let stored = chosen(name, stored, &pairs(partition, |text| Value::from(text))?)?;
-            let body = json!({ "offsets": [edited(stored, fields, remove)?] });
-            let query = query(*allow_skip, reason);
-            change(&api, Method::PATCH, name, &query, Some(&body)).await
+        OffsetsCommand::Delete { name, reason, dry_run: true } => {
+            Move { name, reason, to: "none".to_owned(), ..Move::default() }.dry_run(&api).await
         }
-        OffsetsCommand::Delete { name, reason } => {
+        OffsetsCommand::Delete { name, reason, .. } => {
             change(&api, Method::DELETE, name, &query(false, reason), None).await
         }
     };

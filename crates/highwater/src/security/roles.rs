@@ -90,7 +90,8 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
         ["connectors", name, rest @ ..] => {
             (connector(method, rest, looks), Target::Connector((*name).to_owned()))
         }
-        ["highwater", "v1", "connectors", name, "snapshots"] => {
+        ["highwater", "v1", "connectors", name, "snapshots" | "history"]
+        | ["highwater", "v1", "connectors", name, "offsets", "plan" | "apply"] => {
             let operation = if looks { Operation::Describe } else { Operation::AlterConfigs };
             (operation, Target::Connector((*name).to_owned()))
         }
@@ -221,6 +222,9 @@ mod tests {
         ("GET", "/connectors/c/offsets", View),
         ("PATCH", "/connectors/c/offsets", Admin),
         ("DELETE", "/connectors/c/offsets", Admin),
+        ("POST", "/highwater/v1/connectors/c/offsets/plan", Admin),
+        ("POST", "/highwater/v1/connectors/c/offsets/apply", Admin),
+        ("GET", "/highwater/v1/connectors/c/history", View),
         ("GET", "/connectors/c/reports/r", View),
         ("POST", "/connectors/c/orders/o", Admin),
         ("GET", "/highwater/v1/connectors/c/snapshots", View),

@@ -23,6 +23,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_access::{Pass, Principal};
 use highwater_kafka::{Bootstrap, KafkaError};
 use highwater_streams::{Streams, StreamsConfig};
 use highwater_worker::{Worker, WorkerError};
@@ -204,7 +205,8 @@ impl Server {
         let backups = embedded.as_ref().map(|embedded| embedded.backups(settings));
         let ours = backups.as_ref().map_or_else(axum::Router::new, BackupJobs::router);
         let ours = ours.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
-        gate.open(ours.merge(reports).merge(streams.router()).merge(worker.router()));
+        let connect = worker.router().layer(axum::middleware::map_request(with_requester));
+        gate.open(ours.merge(reports).merge(streams.router()).merge(connect));
         Ok(Self { embedded, worker, streams, backups, gate, http_address, http, stop_http })
     }
 
@@ -334,4 +336,14 @@ async fn start_streams(
     Streams::start(config)
         .await
         .map_err(|error| CliError::new(Exit::Failed, "STREAMS_START", error.to_string()))
+}
+
+/// Tells the worker which user the gate has authenticated, for the history of moves.
+async fn with_requester(mut request: axum::extract::Request) -> axum::extract::Request {
+    let user = match request.extensions().get::<Pass>().map(Pass::principal) {
+        Some(Principal::User(name)) => Some(name.to_string()),
+        _ => None,
+    };
+    request.extensions_mut().insert(highwater_worker::Requester(user));
+    request
 }

@@ -1,6 +1,7 @@
 //! Checks the server, the grants and the tables before a start and for the doctor, and checks an
 //! operator's change to the offset. Changes nothing in the database. Uses `catalog` and `delivery`.
 
+pub(crate) mod move_plan;
 mod offset_edit;
 mod server_settings;
 mod tables;

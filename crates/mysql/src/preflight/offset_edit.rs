@@ -113,7 +113,7 @@ fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Off
     })
 }
 
-fn is_at_or_before(offset: &Offset, current: &Offset) -> bool {
+pub(super) fn is_at_or_before(offset: &Offset, current: &Offset) -> bool {
     match (
         offset.location.as_ref().zip(current.location.as_ref()),
         offset.gtids.as_ref().zip(current.gtids.as_ref()),

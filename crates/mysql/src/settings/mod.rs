@@ -60,9 +60,9 @@ impl Settings {
         if self.snapshot != SnapshotMode::NoData {
             return error;
         }
-        let delete = format!("highwater offsets delete {CONNECTOR_NAME}");
-        let steps = format!("{}; {delete}", patch("snapshot.mode=initial"));
-        ConnectorError { remedy: error.remedy.replace(&delete, &steps), ..error }
+        let plan = format!("highwater offsets set {CONNECTOR_NAME} --to snapshot");
+        let steps = format!("{}; {plan}", patch("snapshot.mode=initial"));
+        ConnectorError { remedy: error.remedy.replace(&plan, &steps), ..error }
     }
 
     pub(crate) fn new(config: &Config) -> Result<Self> {

@@ -39,6 +39,7 @@ pub use internal::dead_letter::{DeadLetter, DeadLetterKind};
 pub use internal::heartbeat::{Heartbeat, HeartbeatReason};
 pub use internal::ops::{OpsEvent, OpsKind};
 pub use output::{DebeziumSettings, Delivery, OnDecodeError, Output, OversizedLob};
+pub(crate) use position_text::ordered;
 pub use snapshot_record::{SnapshotRow, SnapshotTable};
 pub use split::SplitLimits;
 pub use template::Template;

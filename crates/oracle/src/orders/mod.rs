@@ -1,6 +1,7 @@
 //! What an operator orders: a move of the offset, a new snapshot, a signal. Each is a decision on what is stored
 //! and what the database says; the worker writes its outcome.
 
+pub(crate) mod move_plan;
 mod offset_move;
 mod resnapshot;
 mod signal;

@@ -123,7 +123,7 @@ impl OffsetMove {
     }
 }
 
-fn no_offset() -> ConnectorError {
+pub(super) fn no_offset() -> ConnectorError {
     let remedy = format!("highwater connector patch {CONNECTOR_NAME} cdc.start.scn=SCN");
     ConnectorError::stop(
         "NO_OFFSET",

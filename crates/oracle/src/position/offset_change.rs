@@ -39,7 +39,7 @@ fn checked(
     }
     // What is stored and cannot be read is no reason against a better one.
     let current = change.current.as_ref().and_then(|offset| Position::read(offset).ok());
-    let edited = &with_journal(edited, current.as_ref());
+    let edited = &with_journal(&without_stale_address(edited, change), current.as_ref());
     let mut wanted = Position::read(edited)
         .map_err(|error| (error.what, "correct the edited offset".to_owned()))?;
     same_database(&wanted, current.as_ref(), available)?;
@@ -76,6 +76,18 @@ fn note_gap(wanted: &mut Position, current: &Position, is_forward: bool) {
     let (from, to) = (current.lanes.lowest().scn, wanted.lanes.lowest().scn);
     let unreported = current.base.skipped_from.filter(|start| *start < to);
     Arc::make_mut(&mut wanted.base).skipped_from = unreported.or(is_forward.then_some(from));
+}
+
+/// Removes the stored address if only `resume_scn` was changed, because the address would take precedence.
+fn without_stale_address(edited: &SourceOffset, change: &OffsetChange) -> SourceOffset {
+    let mut edited = edited.clone();
+    if let Some(current) = &change.current
+        && edited.number("resume_scn") != current.number("resume_scn")
+        && edited.text("resume_rs_id") == current.text("resume_rs_id")
+    {
+        edited.0.retain(|field, _| field != "resume_rs_id" && field != "resume_ssn");
+    }
+    edited
 }
 
 /// What is said of the journal is the task's own, and stays whatever is given: by another generation, parts of

@@ -91,11 +91,12 @@ fn settled(
     if wanted.state != State::Streaming {
         return Err(only("state can only be streaming"));
     }
-    let same_place = current.is_some_and(|current| current.lsn == wanted.lsn);
-    if wanted.partial.is_some()
-        && !(same_place && current.is_some_and(|current| current.partial == wanted.partial))
-    {
+    if wanted.partial.is_some() && wanted.partial != current.and_then(|current| current.partial) {
         return Err(only("commit_lsn and event_index cannot be set"));
+    }
+    // The stored values describe the transaction after the stored lsn, and no other.
+    if current.is_some_and(|current| current.lsn != wanted.lsn) {
+        wanted.partial = None;
     }
     let known = current.map(|current| current.snapshot.as_slice()).unwrap_or_default();
     if !wanted.snapshot.is_empty() && wanted.snapshot != known {
@@ -213,6 +214,12 @@ mod tests {
     }
 
     #[test]
+    fn moving_the_lsn_drops_the_stored_partial_transaction() {
+        let offset = edit(&CURRENT.replace("0/600", "0/800"), true).unwrap();
+        assert_eq!((offset.text("lsn"), offset.text("commit_lsn")), (Some("0/800"), None));
+    }
+
+    #[test]
     fn below_the_confirmed_position_is_refused() {
         assert!(edit(r#"{"lsn":"0/4FF"}"#, true).unwrap_err().contains("0/500"));
     }
@@ -232,7 +239,7 @@ mod tests {
     fn nothing_but_lsn_can_be_set() {
         for wanted in [
             r#"{"lsn":"0/600","commit_lsn":"0/700","event_index":1}"#,
-            r#"{"lsn":"0/580","commit_lsn":"0/700","event_index":2}"#,
+            r#"{"lsn":"0/580","commit_lsn":"0/700","event_index":3}"#,
             r#"{"lsn":"0/600","state":"snapshot"}"#,
             r#"{"lsn":"0/600","snapshot":"{}","state":"intent"}"#,
             r#"{"lsn":"0/600","snapshot":"{\"public.b\":{\"done\":true}}"}"#,

@@ -1,14 +1,16 @@
 //! The source as the worker sees it.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConfigDef, ConnectorError, Finding, OffsetChange, OffsetVerdict, Position as _,
-    Problem, RecordForm, Routing, SourceConnector, SourceOffset, SourcePartition, SourceTask,
-    Topics,
+    Config, ConfigDef, ConnectorError, Finding, MovePlan, MoveTarget, OffsetChange, OffsetVerdict,
+    Position as _, Problem, RecordForm, Routing, SourceConnector, SourceOffset, SourcePartition,
+    SourceTask, Topics,
 };
 
+use super::move_plan;
 use super::offset::{self, Offset};
 use super::table::Table;
 use super::task::TableTask;
@@ -176,6 +178,26 @@ impl SourceConnector for ServiceNowSource {
             }
         }
         Ok(OffsetVerdict::Accepted(wanted.map(|wanted| wanted.offset())))
+    }
+
+    fn position_text(&self, offset: &SourceOffset) -> Option<String> {
+        offset.text("timestamp").map(str::to_owned)
+    }
+
+    fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+        move_plan::compare(left, right)
+    }
+
+    async fn plan_move(
+        &self,
+        config: &Config,
+        current: Option<&SourceOffset>,
+        target: &MoveTarget,
+    ) -> Result<MovePlan, ConnectorError> {
+        let wanted = move_plan::wanted(current, target)?;
+        let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
+        let offset = self.check_offset_change(config, &change).await?.accepted()?;
+        Ok(move_plan::described(&Table::first(config).map_err(invalid)?, current, offset))
     }
 
     async fn examine(

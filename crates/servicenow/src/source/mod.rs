@@ -7,6 +7,7 @@ mod connector;
 mod dedup;
 mod feeds;
 mod keys;
+mod move_plan;
 pub(crate) mod offset;
 pub(crate) mod page;
 pub(crate) mod reader;

@@ -6,11 +6,11 @@ use highwater_connector::{ConnectorError, ErrorKind, Order, OrderedWrite, Outcom
 use highwater_kafka::OutgoingRecord;
 use serde_json::Value;
 
-use super::Herder;
 use super::error::{Refusal, Thing};
+use super::{Herder, Terms};
 use crate::plan::SourcePipeline;
 use crate::plugins::silent;
-use crate::storage::{TargetState, offset_store, topics};
+use crate::storage::{PartitionMove, TargetState, topics};
 
 impl Herder {
     /// A report of a connector's source.
@@ -37,16 +37,27 @@ impl Herder {
         order: &str,
         arguments: &Value,
     ) -> Result<Value, Refusal> {
+        self.order_by(None, name, order, arguments).await
+    }
+
+    /// Carries out an order as [`Self::order`] does, and records a move of the offset as `who`'s.
+    pub(crate) async fn order_by(
+        &self,
+        who: Option<String>,
+        name: &str,
+        order: &str,
+        arguments: &Value,
+    ) -> Result<Value, Refusal> {
         let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
         if !outcome.moves_offset() {
-            return self.carry_out(&pipeline, outcome, false).await;
+            return self.carry_out(&pipeline, outcome, (false, None)).await;
         }
         self.set_target(name, TargetState::Stopped).await?;
         let done = async {
             let _turn = self.turn().await?;
             self.fence(&*self.stopped(name)?).await?;
             let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
-            self.carry_out(&pipeline, outcome, true).await
+            self.carry_out(&pipeline, outcome, (true, who)).await
         };
         done.await.map_err(|refusal| after_stop(name, refusal))
     }
@@ -95,13 +106,13 @@ impl Herder {
         &self,
         pipeline: &SourcePipeline,
         Outcome { writes, mut answer }: Outcome,
-        is_stopped: bool,
+        (is_stopped, who): (bool, Option<String>),
     ) -> Result<Value, Refusal> {
         // A connector that has never run has none.
         let made = topics::ensure_connector(&self.shared.cluster.admin, pipeline).await;
         made.map_err(Refusal::Source)?;
         for write in writes {
-            self.shared.journal.write(self.records(pipeline, write)).await.map_err(Refusal::Log)?;
+            self.write_ordered(pipeline, write, who.clone()).await?;
         }
         if let Some(answer) = answer.as_object_mut() {
             answer.insert("stopped".to_owned(), is_stopped.into());
@@ -109,21 +120,30 @@ impl Herder {
         Ok(pipeline.redactor.json(answer))
     }
 
-    fn records(&self, pipeline: &SourcePipeline, write: OrderedWrite) -> Vec<OutgoingRecord> {
+    async fn write_ordered(
+        &self,
+        pipeline: &SourcePipeline,
+        write: OrderedWrite,
+        who: Option<String>,
+    ) -> Result<(), Refusal> {
         match write {
-            OrderedWrite::Record { topic, key, value } => vec![OutgoingRecord {
-                topic: topic.into(),
-                partition: Some(0),
-                key: Some(key),
-                value: Some(value),
-                headers: Vec::new(),
-            }],
+            OrderedWrite::Record { topic, key, value } => {
+                let record = OutgoingRecord {
+                    topic: topic.into(),
+                    partition: Some(0),
+                    key: Some(key),
+                    value: Some(value),
+                    headers: Vec::new(),
+                };
+                self.shared.journal.write(vec![record]).await.map_err(Refusal::Log)
+            }
             OrderedWrite::Offset { offset, reason } => {
-                let key = offset_store::key(&pipeline.name, &pipeline.partition);
-                let named = pipeline.settings.offsets_topic.as_deref();
-                let record =
-                    |topic| offset_store::edited_record(topic, &key, Some(&offset), &reason);
-                self.shared.offsets.edited(named, Some(&offset)).into_iter().map(record).collect()
+                let (partition, before) =
+                    (pipeline.partition.clone(), self.offset_of(pipeline).await?);
+                let change = PartitionMove { partition, before, after: Some(offset) };
+                let plan = self.plan(&pipeline.name).map_err(Refusal::Invalid)?;
+                self.write_offsets(&plan, vec![change], &Terms { reason, who, ..Terms::default() })
+                    .await
             }
         }
     }

@@ -33,6 +33,8 @@ pub(crate) enum Refusal {
     },
     /// 400: the connector of this name must be stopped first.
     NotStopped(String),
+    /// 409: a move no longer has the consequences that its plan showed.
+    StalePlan(String),
     /// 409: the consumer group of a sink has members, who alone may store its offsets.
     GroupInUse {
         /// The connector.
@@ -115,6 +117,7 @@ impl Refusal {
             Self::NotFound(text)
             | Self::Exists(text)
             | Self::BadRequest(text)
+            | Self::StalePlan(text)
             | Self::Broken(text)
             | Self::Rebalancing(text)
             | Self::Unknown(_, text)

@@ -7,6 +7,7 @@ mod connector_runner;
 mod error;
 mod group;
 pub(crate) mod health;
+mod moves;
 mod offset_changes;
 mod reconciler;
 mod restore;
@@ -19,6 +20,7 @@ mod validation;
 pub(crate) use connector_changes::Put;
 pub(crate) use error::{Refusal, Thing};
 pub(crate) use health::Health;
+pub(crate) use moves::{Approval, MoveRequest};
 pub(crate) use offset_changes::{Terms, Wanted};
 pub(crate) use reconciler::Reconciler;
 

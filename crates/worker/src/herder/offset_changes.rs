@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use highwater_connector::{
-    ConnectorError, OffsetChange, OffsetVerdict, SourceOffset, SourcePartition,
-};
-use highwater_kafka::OutgoingRecord;
+use highwater_connector::{OffsetChange, SourceOffset, SourcePartition};
 
 use super::Herder;
 use super::error::Refusal;
@@ -14,7 +11,7 @@ use crate::config::{Delivery, keys};
 use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::silent;
 use crate::status::State;
-use crate::storage::{StoredOffset, TargetState, offset_store};
+use crate::storage::{PartitionMove, StoredOffset, TargetState, offset_store};
 use crate::task::Shared;
 
 /// One entry of a request: an offset to store, or `None` to reset.
@@ -31,6 +28,10 @@ pub(crate) struct Terms {
     pub(crate) allow_skip: Option<bool>,
     /// Why, kept beside the offset.
     pub(crate) reason: String,
+    /// The authenticated user, for the history.
+    pub(crate) who: Option<String>,
+    /// The history's sentence, if a plan has provided one.
+    pub(crate) summary: Option<String>,
 }
 
 impl Herder {
@@ -82,7 +83,7 @@ impl Herder {
         let _turn = self.turn().await?;
         let plan = self.stopped(name)?;
         if let Some(pipeline) = plan.sink() {
-            return self.alter_sink_offsets(pipeline, wanted).await;
+            return self.alter_sink_offsets(pipeline, wanted, terms).await;
         }
         self.fence(&plan).await?;
         let stored = self.offsets(name).await?;
@@ -98,7 +99,7 @@ impl Herder {
         let _turn = self.turn().await?;
         let plan = self.stopped(name)?;
         if let Some(pipeline) = plan.sink() {
-            return self.reset_sink_offsets(pipeline).await;
+            return self.reset_sink_offsets(pipeline, terms).await;
         }
         self.fence(&plan).await?;
         let stored = self.offsets(name).await?;
@@ -154,18 +155,35 @@ impl Herder {
     ) -> Result<(), Refusal> {
         // At once: others wait for the turn.
         let edits = wanted.into_iter().map(|wanted| self.edit(plan, stored, wanted, terms));
-        let records: Vec<_> = join_all(edits).await.into_iter().collect::<Result<_, _>>()?;
-        self.shared.journal.write(records.concat()).await.map_err(Refusal::Log)
+        let changes = join_all(edits).await.into_iter().collect::<Result<_, _>>()?;
+        self.write_offsets(plan, changes, terms).await
     }
 
-    /// The offset records of one entry, after the source has been asked.
+    /// Stores a source's offsets. The history's record goes first, so that no move is unrecorded.
+    pub(super) async fn write_offsets(
+        &self,
+        plan: &Plan,
+        changes: Vec<PartitionMove>,
+        terms: &Terms,
+    ) -> Result<(), Refusal> {
+        let mut records = self.history_record(&plan.name, changes.clone(), terms).await?;
+        for PartitionMove { partition, after, .. } in &changes {
+            let (key, after) = (offset_store::key(&plan.name, partition), after.as_ref());
+            let topics = self.shared.offsets.edited(plan.settings.offsets_topic.as_deref(), after);
+            let record = |topic| offset_store::edited_record(topic, &key, after, &terms.reason);
+            records.extend(topics.into_iter().map(record));
+        }
+        self.shared.journal.write(records).await.map_err(Refusal::Log)
+    }
+
+    /// Returns the change of one entry, after the source has accepted it.
     async fn edit(
         &self,
         plan: &Plan,
         stored: &[StoredOffset],
         wanted: Wanted,
         terms: &Terms,
-    ) -> Result<Vec<OutgoingRecord>, Refusal> {
+    ) -> Result<PartitionMove, Refusal> {
         let Wanted { partition, offset } = wanted;
         let is_stored = stored.iter().any(|stored| stored.partition == partition);
         let partition = if is_stored { partition } else { completed(plan, partition) };
@@ -181,12 +199,8 @@ impl Herder {
             (None, None, Some(_)) => None,
             (None, ..) => return Err(foreign(plan, &partition)),
         };
-        let key = offset_store::key(&plan.name, &partition);
-        let topics =
-            self.shared.offsets.edited(plan.settings.offsets_topic.as_deref(), offset.as_ref());
-        let record =
-            |topic| offset_store::edited_record(topic, &key, offset.as_ref(), &terms.reason);
-        Ok(topics.into_iter().map(record).collect())
+        let before = current.and_then(|stored| stored.offset.clone());
+        Ok(PartitionMove { partition, before, after: offset })
     }
 
     async fn ask(
@@ -202,9 +216,8 @@ impl Herder {
         };
         let asked = pipeline.redacted(asked);
         match tokio::time::timeout(self.config.source_timeout, asked).await {
-            Ok(Ok(OffsetVerdict::Accepted(offset))) => Ok(offset),
-            Ok(Ok(OffsetVerdict::Refused { what, remedy })) => {
-                Err(Refusal::Connector(refused(what, remedy).of(&pipeline.name)))
+            Ok(Ok(verdict)) => {
+                verdict.accepted().map_err(|it| Refusal::Connector(it.of(&pipeline.name)))
             }
             Ok(Err(error)) => Err(Refusal::Source(error.of(&pipeline.name))),
             Err(_) => Err(Refusal::Source(
@@ -213,16 +226,6 @@ impl Herder {
             )),
         }
     }
-}
-
-fn refused(what: String, remedy: String) -> ConnectorError {
-    ConnectorError::stop(
-        "OFFSET_CHANGE_REFUSED",
-        highwater_connector::ErrorKind::Position,
-        what,
-        remedy,
-    )
-    .keeping("the stored offset; nothing was changed")
 }
 
 /// Some of its fields name a partition, where the connector has no other with them: nobody can know a

@@ -5,19 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, SourceOffset, SourcePartition, Tail, TopicPartition};
-use highwater_kafka::{ErrorCode, GroupMemberDescription, KafkaError, TopicDescription};
+use highwater_kafka::{
+    ErrorCode, GroupMemberDescription, KafkaError, OutgoingRecord, TopicDescription,
+};
 use serde_json::{Map, Value, json};
 
 use super::Herder;
 use super::error::Refusal;
-use super::offset_changes::Wanted;
+use super::offset_changes::{Terms, Wanted};
 use crate::plan::SinkPipeline;
 use crate::plugins::{isolated, silent};
-use crate::storage::StoredOffset;
+use crate::storage::{PartitionMove, StoredOffset};
 
-const TOPIC: &str = "kafka_topic";
-const PARTITION: &str = "kafka_partition";
-const OFFSET: &str = "kafka_offset";
+pub(super) const TOPIC: &str = "kafka_topic";
+pub(super) const PARTITION: &str = "kafka_partition";
+pub(super) const OFFSET: &str = "kafka_offset";
 
 /// Offsets to store; `None` removes one.
 type Wishes = BTreeMap<TopicPartition, Option<i64>>;
@@ -46,11 +48,13 @@ impl Herder {
         &self,
         pipeline: &Arc<SinkPipeline>,
         wanted: Vec<Wanted>,
+        terms: &Terms,
     ) -> Result<(), Refusal> {
         let wishes: Wishes = wanted.iter().map(wish).collect::<Result<_, _>>()?;
         self.check_partitions(pipeline, &wishes).await?;
         self.check_group(pipeline).await?;
         self.ask_sink(pipeline, &wishes).await?;
+        let record = self.sink_history_record(pipeline, &wishes, terms).await?;
         let refused = |error| refusal(pipeline, error);
         let (admin, group) = (&self.shared.cluster.admin, &pipeline.sink.consumer.group);
         let removed: BTreeSet<_> = wishes
@@ -63,10 +67,10 @@ impl Herder {
         }
         let set: BTreeMap<_, _> =
             wishes.into_iter().filter_map(|(at, offset)| Some((at, offset?))).collect();
-        if set.is_empty() {
-            return Ok(());
+        if !set.is_empty() {
+            admin.alter_group_offsets(group, &set).await.map_err(refused)?;
         }
-        admin.alter_group_offsets(group, &set).await.map_err(refused)
+        self.shared.journal.write(record).await.map_err(Refusal::Log)
     }
 
     /// Deletes the group; where there is none, that is done.
@@ -76,14 +80,34 @@ impl Herder {
     pub(crate) async fn reset_sink_offsets(
         &self,
         pipeline: &Arc<SinkPipeline>,
+        terms: &Terms,
     ) -> Result<(), Refusal> {
         self.check_group(pipeline).await?;
         let (admin, group) = (&self.shared.cluster.admin, &pipeline.sink.consumer.group);
         let offsets = admin.group_offsets(group).await.map_err(Refusal::Unread)?;
         let wishes = offsets.into_keys().map(|partition| (partition, None)).collect();
         self.ask_sink(pipeline, &wishes).await?;
-        let deleted = admin.delete_group(group).await;
-        deleted.map(drop).map_err(|error| refusal(pipeline, error))
+        let record = self.sink_history_record(pipeline, &wishes, terms).await?;
+        admin.delete_group(group).await.map_err(|error| refusal(pipeline, error))?;
+        self.shared.journal.write(record).await.map_err(Refusal::Log)
+    }
+
+    /// Returns the history record, which is written once the group has accepted the change.
+    async fn sink_history_record(
+        &self,
+        pipeline: &Arc<SinkPipeline>,
+        wishes: &Wishes,
+        terms: &Terms,
+    ) -> Result<Vec<OutgoingRecord>, Refusal> {
+        let committed =
+            self.shared.cluster.admin.group_offsets(&pipeline.sink.consumer.group).await;
+        let committed = committed.map_err(Refusal::Unread)?;
+        let changes = wishes.iter().map(|(at, wish)| {
+            let [before, after] = [committed.get(at).copied(), *wish]
+                .map(|offset| offset.and_then(|offset| stored(at, offset).offset));
+            PartitionMove { partition: stored(at, 0).partition, before, after }
+        });
+        self.history_record(&pipeline.name, changes.collect(), terms).await
     }
 
     /// An offset is set where there is something to read. A broker would store the others and say of
@@ -176,7 +200,7 @@ fn refusal(pipeline: &SinkPipeline, error: KafkaError) -> Refusal {
     }
 }
 
-fn stored(at: &TopicPartition, offset: i64) -> StoredOffset {
+pub(super) fn stored(at: &TopicPartition, offset: i64) -> StoredOffset {
     let object = |pairs: &[(&str, Value)]| -> Map<String, Value> {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
     };
@@ -192,7 +216,7 @@ fn stored(at: &TopicPartition, offset: i64) -> StoredOffset {
 }
 
 /// One entry of a request. Numbers may stand as text.
-fn wish(wanted: &Wanted) -> Result<(TopicPartition, Option<i64>), Refusal> {
+pub(super) fn wish(wanted: &Wanted) -> Result<(TopicPartition, Option<i64>), Refusal> {
     let refused = |what: String| Refusal::BadRequest(what);
     let partition = &wanted.partition.0;
     let topic = partition.get(TOPIC).and_then(Value::as_str).filter(|topic| !topic.is_empty());

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::request::{Body, Form, Segments};
-use super::{Answer, App};
+use super::{Answer, App, Requester};
 
 /// Body of an order.
 #[derive(Deserialize)]
@@ -27,7 +27,8 @@ pub(crate) async fn report(
 pub(crate) async fn order(
     State(herder): App,
     Segments((name, order)): Segments<(String, String)>,
+    Requester(who): Requester,
     Body(Arguments(arguments)): Body<Arguments>,
 ) -> Answer {
-    herder.order(&name, &order, &arguments.into()).await.map(Json)
+    herder.order_by(who, &name, &order, &arguments.into()).await.map(Json)
 }

@@ -133,6 +133,7 @@ pub(crate) async fn delete(
     State(herder): App,
     Segments(name): Segments<String>,
     Params(query): Params<Delete>,
+    super::Requester(who): super::Requester,
 ) -> Result<Response, Refusal> {
     herder.check_undeclared(&name)?;
     if !query.release {
@@ -144,6 +145,8 @@ pub(crate) async fn delete(
     let terms = Terms {
         allow_skip: Some(true),
         reason: "the source resources for this offset were released".to_owned(),
+        who,
+        summary: None,
     };
     herder.reset_offsets(&name, &terms).await?;
     herder.delete(&name).await?;

@@ -49,6 +49,7 @@ impl Refusal {
             Self::Exists(_)
             | Self::Declared { .. }
             | Self::GroupInUse { .. }
+            | Self::StalePlan(_)
             | Self::Rebalancing(_)
             | Self::Unreached { .. } => StatusCode::CONFLICT,
             Self::BadRequest(_)
@@ -91,6 +92,11 @@ impl Refusal {
                 "CONNECTOR_NOT_STOPPED",
                 UNCHANGED,
                 &format!("highwater connector stop {name}"),
+            ),
+            Self::StalePlan(_) => parts(
+                "OFFSET_PLAN_STALE",
+                UNCHANGED,
+                "stop the connector if it is busy, request a new plan, and apply that",
             ),
             Self::GroupInUse { session, .. } => parts(
                 "SINK_GROUP_IN_USE",

@@ -10,6 +10,7 @@ pub(crate) mod forward;
 mod key_groups;
 mod loggers;
 mod middleware;
+mod moves;
 pub(crate) mod offsets;
 mod openapi;
 mod plugins;
@@ -18,10 +19,12 @@ mod schemas;
 mod snapshots;
 mod topics;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::routing::{MethodRouter, get, post, put};
 use axum::{Json, Router};
@@ -36,6 +39,19 @@ pub(crate) type App = State<Arc<Herder>>;
 
 /// A handler's JSON response, or why the request was rejected.
 type Answer = Result<Json<Value>, Refusal>;
+
+/// The authenticated user of a request, which the history of moves records. The server that
+/// authenticates puts it among the request's extensions, which a client cannot set.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Requester(pub Option<String>);
+
+impl<S: Sync> FromRequestParts<S> for Requester {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(parts.extensions.get().cloned().unwrap_or_default())
+    }
+}
 
 /// The version of Kafka Connect whose API this is: clients read in it what they may ask for.
 const CONNECT_VERSION: &str = "4.3.1";
@@ -66,6 +82,9 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
         ("/connectors/{connector}/tasks/{task}/status", get(connectors::task_status)),
         ("/connectors/{connector}/tasks/{task}/restart", post(connectors::restart_task)),
         ("/connectors/{connector}/offsets", stored),
+        (moves::PLAN, post(moves::plan)),
+        (moves::APPLY, post(moves::apply)),
+        (moves::HISTORY, get(moves::history)),
         ("/connectors/{connector}/reports/{report}", get(actions::report)),
         ("/connectors/{connector}/orders/{order}", post(actions::order)),
         (

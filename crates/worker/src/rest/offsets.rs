@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::request::{Body, Form, Params, Segments};
-use super::{Answer, App};
+use super::{Answer, App, Requester};
 use crate::herder::{Refusal, Terms, Wanted};
 
 /// Query of a change; ours, beside Kafka Connect's body.
@@ -19,9 +19,9 @@ pub(crate) struct ChangeQuery {
     reason: String,
 }
 
-impl From<ChangeQuery> for Terms {
-    fn from(ChangeQuery { allow_skip, reason }: ChangeQuery) -> Self {
-        Self { allow_skip, reason }
+impl ChangeQuery {
+    fn by(self, Requester(who): Requester) -> Terms {
+        Terms { allow_skip: self.allow_skip, reason: self.reason, who, summary: None }
     }
 }
 
@@ -68,10 +68,11 @@ pub(crate) async fn alter(
     State(herder): App,
     Segments(name): Segments<String>,
     Params(query): Params<ChangeQuery>,
+    requester: Requester,
     Body(body): Body<Offsets>,
 ) -> Answer {
     let wanted = wanted(body)?;
-    herder.alter_offsets(&name, wanted, &query.into()).await?;
+    herder.alter_offsets(&name, wanted, &query.by(requester)).await?;
     Ok(message("altered"))
 }
 
@@ -79,8 +80,9 @@ pub(crate) async fn reset(
     State(herder): App,
     Segments(name): Segments<String>,
     Params(query): Params<ChangeQuery>,
+    requester: Requester,
 ) -> Answer {
-    herder.reset_offsets(&name, &query.into()).await?;
+    herder.reset_offsets(&name, &query.by(requester)).await?;
     Ok(message("reset"))
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use serde_json::{Map, Value, json};
 
-use super::{schemas, snapshots};
+use super::{moves, schemas, snapshots};
 
 /// A method of a path.
 pub(crate) struct Operation {
@@ -225,6 +225,24 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .refused(&[400, 404, 409])
     .asked(&["allowSkip", "reason"]),
+    operation(
+        "post",
+        moves::PLAN,
+        "Plan a move of the offsets; changes nothing",
+        &[(200, "MovePlan")],
+    )
+    .refused(&[404, 409])
+    .taking("MoveRequest"),
+    operation("post", moves::APPLY, "Stop the connector and apply a plan", &[(200, "MoveResult")])
+        .refused(&[404, 409])
+        .taking("MoveApproval"),
+    operation(
+        "get",
+        moves::HISTORY,
+        "List the last 50 moves of the offsets",
+        &[(200, "MoveHistory")],
+    )
+    .refused(&[404]),
     operation(
         "get",
         "/connectors/{connector}/reports/{report}",

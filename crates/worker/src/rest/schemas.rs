@@ -6,9 +6,17 @@ use serde_json::{Value, json};
 /// All shapes by their names.
 pub(crate) fn all() -> Value {
     let mut all = json!({});
-    for part in
-        [errors(), worker(), connectors(), states(), offsets(), snapshots(), plugins(), loggers()]
-    {
+    for part in [
+        errors(),
+        worker(),
+        connectors(),
+        states(),
+        offsets(),
+        moves(),
+        snapshots(),
+        plugins(),
+        loggers(),
+    ] {
         if let (Value::Object(all), Value::Object(part)) = (&mut all, part) {
             all.extend(part);
         }
@@ -165,6 +173,41 @@ fn offsets() -> Value {
         "WantedOffsets": object(json!({ "offsets": list(object(wanted, &["offset"])) }), &[]),
         "OfSource": { "type": "object", "description": "Defined by the connector's source." },
         "Message": object(json!({ "message": text() }), &[]),
+    })
+}
+
+fn moves() -> Value {
+    let fields = json!({ "type": ["object", "null"], "additionalProperties": text() });
+    let position = json!({ "words": list(text()), "offset": fields, "position": text_or_null() });
+    let side = reference("MovePosition");
+    let certainty = one_of(&["exact", "estimate", "unknown"]);
+    let count =
+        object(json!({ "records": text_or_null(), "certainty": certainty, "words": text() }), &[]);
+    let error =
+        object(json!({ "code": text(), "what": text(), "kept": text(), "do": text() }), &[]);
+    let plan = json!({
+        "connector": text(), "from": side, "to": side,
+        "direction": one_of(&["back", "forward", "same", "reset", "unknown"]),
+        "summary": text(), "again": count, "skipped": count, "effects": list(text()), "undo": text(),
+        "needs": object(json!({ "allow_skip": text_or_null() }), &[]), "running": truth(),
+        "refused": { "oneOf": [error, { "type": "null" }] }, "hash": text_or_null(),
+    });
+    let approval = json!({
+        "to": text(), "partition": map(text()), "hash": text(), "reason": text(),
+        "allow_skip": text_or_null(), "resume": truth(),
+    });
+    let result = json!({ "before": side, "after": side, "summary": text(), "resumed": truth() });
+    let entry = json!({
+        "at": text(), "who": text_or_null(), "reason": text(), "before": side, "after": side,
+        "summary": text(),
+    });
+    json!({
+        "MovePosition": object(position, &[]),
+        "MoveRequest": object(json!({ "to": text(), "partition": map(text()) }), &["partition"]),
+        "MovePlan": object(plan, &[]),
+        "MoveApproval": object(approval, &["partition", "allow_skip", "resume"]),
+        "MoveResult": object(result, &[]),
+        "MoveHistory": object(json!({ "moves": list(object(entry, &[])) }), &[]),
     })
 }
 

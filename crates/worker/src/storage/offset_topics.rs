@@ -19,12 +19,19 @@ pub(crate) struct OffsetTopics {
     own: OffsetStore,
     /// Opened when first needed; at most one a connector.
     named: Mutex<BTreeMap<String, Arc<OffsetStore>>>,
+    /// Held while a plan is applied, which stops and resumes its connector in several steps.
+    pub(crate) moving: Mutex<()>,
 }
 
 impl OffsetTopics {
     pub(crate) async fn open(cluster: &Cluster, own: &str) -> Result<Self, KafkaError> {
         let own = OffsetStore::open(cluster, own).await?;
-        Ok(Self { cluster: cluster.clone(), own, named: Mutex::default() })
+        Ok(Self {
+            cluster: cluster.clone(),
+            own,
+            named: Mutex::default(),
+            moving: Mutex::default(),
+        })
     }
 
     /// The topic that a connector's offsets are written to, where it names `named`.

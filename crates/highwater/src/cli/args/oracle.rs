@@ -161,7 +161,7 @@ pub(crate) struct Translate {
 
 /// What `highwater offsets set` takes of an Oracle source in place of fields.
 #[derive(Debug, Args)]
-#[group(requires_all = ["scn", "reason"], conflicts_with_all = ["fields", "remove", "partition"])]
+#[group(requires_all = ["scn", "why"], conflicts_with_all = ["fields", "remove", "partition", "to"])]
 #[command(next_help_heading = "Oracle source options")]
 pub(crate) struct ToScn {
     /// Read redo starting at this SCN. The SCN is checked against the database first. A running connector is
@@ -173,11 +173,8 @@ pub(crate) struct ToScn {
     pub(crate) deliver_again: bool,
     /// Remove these transactions, or all if none is listed, from released_xids. The SCN must be before their
     /// first changes; otherwise they are published only in part.
-    #[arg(long, value_name = "XID", num_args = 0.., value_delimiter = ',')]
+    #[arg(long, value_name = "XID", num_args = 0.., value_delimiter = ',', conflicts_with_all = ["dry_run", "plan"])]
     pub(crate) forget_released: Option<Vec<String>>,
-    /// Resume the connector afterwards.
-    #[arg(long)]
-    pub(crate) resume: bool,
 }
 
 /// See `cdc.decode.quoting`.

@@ -22,14 +22,14 @@ pub(crate) async fn set_scn(
     api: &Api,
     connector: &str,
     to: &ToScn,
-    allow_skip: bool,
+    (allow_skip, resume): (bool, bool),
     reason: &str,
 ) -> Result<Report, CliError> {
     let arguments = json!({
         "scn": to.scn, "reason": reason, "allow_skip": allow_skip,
         "deliver_again": to.deliver_again, "forget_released": to.forget_released,
     });
-    Order { connector, name: "set-scn", arguments, resume: to.resume }.give(api, moved).await
+    Order { connector, name: "set-scn", arguments, resume }.give(api, moved).await
 }
 
 pub(crate) async fn resnapshot(api: &Api, asked: &Resnapshot) -> Result<Report, CliError> {

@@ -166,9 +166,12 @@ fn more_of_the_last_commit_counts_only_if_asked() {
 }
 
 #[test]
-fn an_scn_that_is_moved_without_its_address_is_refused() {
-    let refused = edit(json!({"resume_scn": 250}), true).unwrap_err();
-    assert!(refused.contains("would have no effect"), "{refused}");
+fn moving_the_scn_drops_the_stored_address() {
+    for stored in [stored(), stored_of_two()] {
+        let wanted = edited(stored.clone(), json!({"resume_scn": 250}));
+        let moved = asked(Some(&stored), &wanted, false).unwrap();
+        assert_eq!((&moved["resume_scn"], moved.get("resume_rs_id")), (&json!(250), None));
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_cdc::schema::topic::History;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, GenerationMark, RecordForm, Routing, Start,
-    TableDescription, Tail, TaskStore,
+    TableDescription, Tail, TaskStore, start_over_remedy,
 };
 use highwater_kafka::{ReadRecord, Writer};
 use tokio::sync::{Mutex, watch};
@@ -100,11 +100,9 @@ fn undamaged(
         "OFFSET_UNREADABLE",
         ErrorKind::Position,
         format!("the stored offset of connector {name} cannot be read: {damage}"),
-        format!(
-            "PUT /connectors/{name}/stop, PATCH /connectors/{name}/offsets with the position to resume from, \
-             then PUT /connectors/{name}/resume"
-        ),
+        start_over_remedy("pass the position to resume from to --to, or start over"),
     )
+    .of(name)
     .keeping("everything already in the log; nothing was read from the source"))
 }
 

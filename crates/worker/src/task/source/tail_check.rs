@@ -1,7 +1,7 @@
 //! Whether the log still holds what the stored offset relies on (rule P2).
 
 use highwater_cdc::decode::hw_header;
-use highwater_connector::{ConnectorError, ErrorKind, Routing, Tail, TailEntry};
+use highwater_connector::{ConnectorError, ErrorKind, Routing, Tail, TailEntry, start_over_remedy};
 use highwater_kafka::{ErrorCode, KafkaError, OffsetSpec, ReadRecord, Reader};
 
 /// Bytes fetched to see one record.
@@ -95,11 +95,9 @@ fn behind(connector: &str, what: String) -> ConnectorError {
         "LOG_BEHIND_OFFSETS",
         ErrorKind::Position,
         what,
-        format!(
-            "restore the topic, or accept the loss of its records: PUT /connectors/{connector}/stop, then \
-             PATCH or DELETE /connectors/{connector}/offsets, then PUT /connectors/{connector}/resume"
-        ),
+        start_over_remedy("restore the topic, or accept the loss of its records and start over"),
     )
+    .of(connector)
     .keeping("the stored offset; nothing was read from the source")
 }
 

@@ -1,0 +1,177 @@
+//! Plans for moving a stored offset: the target that an operator names, and its consequences.
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::{CONNECTOR_NAME, ConnectorError, ErrorKind, Hw, OffsetVerdict, SourceOffset};
+
+/// Returns the remedy for a position from which a connector cannot resume. It ends with a command.
+pub fn start_over_remedy(goal: &str) -> String {
+    format!(
+        "{goal} (this prints the plan and the command that applies it): highwater offsets set \
+         {CONNECTOR_NAME} --to snapshot --dry-run"
+    )
+}
+
+/// The destination of a move.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MoveTarget {
+    /// No stored offset.
+    Delete,
+    /// Whatever makes the connector start over like a new one. For most sources that is no offset.
+    Snapshot,
+    /// A position in the source's own notation, such as an LSN.
+    Position(String),
+    /// The first change at or after this time, in microseconds since the Unix epoch.
+    Time(i64),
+    /// The stored offset with the operator's edits.
+    Offset(SourceOffset),
+    /// The offset that was stored before the last move.
+    Previous {
+        /// That offset.
+        offset: SourceOffset,
+        /// Whether no task has started since the move, so that the state it refers to is unchanged.
+        is_intact: bool,
+    },
+}
+
+/// A number of records, as far as it is known.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RecordCount {
+    /// The exact number.
+    Exact(u64),
+    /// A lower bound, and a sentence that says why there may be more.
+    AtLeast(u64, String),
+    /// A sentence that says what is affected, and why it cannot be counted.
+    Unknown(String),
+}
+
+/// A record of the connector in the log.
+#[derive(Clone, Copy, Debug)]
+pub struct DeliveredRecord<'a> {
+    /// Its place in the source's history.
+    pub hw: &'a Hw,
+    /// All of its headers.
+    pub headers: &'a [(String, Bytes)],
+    /// Value, or `None` for a tombstone.
+    pub value: Option<&'a [u8]>,
+}
+
+/// The effect of a move on a [`DeliveredRecord`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Redelivery {
+    /// It is delivered again.
+    Again,
+    /// Its transaction committed before the new position.
+    Before,
+    /// Its transaction is delivered again without it, because it was open at the new position.
+    Truncated,
+    /// It is not a change in the source's log, such as a snapshot row.
+    Unrelated,
+    /// The record does not say.
+    Unknown,
+}
+
+/// Decides the [`Redelivery`] of each record.
+pub type RedeliveryFilter = Box<dyn Fn(DeliveredRecord<'_>) -> Redelivery + Send + Sync>;
+
+/// The records that a move delivers again.
+pub enum Repeats {
+    /// The source has counted them.
+    Counted(RecordCount),
+    /// The worker counts them in the log.
+    InLog(RedeliveryFilter),
+}
+
+impl fmt::Debug for Repeats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Counted(count) => count.fmt(f),
+            Self::InLog(_) => f.write_str("InLog"),
+        }
+    }
+}
+
+/// A move that the source accepts.
+#[derive(Debug)]
+pub struct MovePlan {
+    /// The offset to store, or `None` to remove the stored one.
+    pub offset: Option<SourceOffset>,
+    /// The records that are delivered again.
+    pub again: Repeats,
+    /// The records that are never delivered.
+    pub skipped: RecordCount,
+    /// Sentences on other consequences, and on what the operator must also do.
+    pub effects: Vec<String>,
+    /// The end of the sentence "The move can be undone …", such as "while the redo logs exist".
+    pub undo: String,
+}
+
+impl MovePlan {
+    /// Creates a plan whose consequences are unknown.
+    pub fn new(offset: Option<SourceOffset>) -> Self {
+        let unknown = |what: &str| {
+            RecordCount::Unknown(format!("The source cannot count the records that are {what}."))
+        };
+        Self {
+            offset,
+            again: Repeats::Counted(unknown("delivered again")),
+            skipped: unknown("skipped"),
+            effects: Vec::new(),
+            undo: "while the source can resume from the previous offset".to_owned(),
+        }
+    }
+
+    /// Creates the plan of a database source that starts over. `has_snapshot` says whether its
+    /// configuration then reads the tables.
+    pub fn starting_over(has_snapshot: bool) -> Self {
+        let (again, skipped) = if has_snapshot {
+            (
+                "Every row of the captured tables is delivered again by a new snapshot.",
+                "Undelivered changes arrive only as the current rows, so consumers miss their deletes.",
+            )
+        } else {
+            (
+                "The configuration takes no snapshot, so existing rows are not read.",
+                "Changes between the stored position and the new start are never delivered.",
+            )
+        };
+        Self {
+            again: Repeats::Counted(RecordCount::Unknown(again.to_owned())),
+            skipped: RecordCount::Unknown(skipped.to_owned()),
+            ..Self::new(None)
+        }
+    }
+}
+
+impl MoveTarget {
+    /// Returns the error for a position that is not in the source's notation.
+    pub fn invalid(text: &str, expected: &str) -> ConnectorError {
+        ConnectorError::stop(
+            "REQUEST_INVALID",
+            ErrorKind::Configuration,
+            format!("{text:?} is not a target for this connector"),
+            format!("specify {expected}, previous, snapshot, or FIELD=VALUE pairs"),
+        )
+    }
+
+    /// Returns the error for a target from which the source cannot resume.
+    pub fn refused(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
+        ConnectorError::stop("OFFSET_CHANGE_REFUSED", ErrorKind::Position, what, remedy)
+            .keeping("the stored offset; nothing was changed")
+    }
+}
+
+impl OffsetVerdict {
+    /// Returns the accepted offset.
+    ///
+    /// # Errors
+    /// The refusal.
+    pub fn accepted(self) -> Result<Option<SourceOffset>, ConnectorError> {
+        match self {
+            Self::Accepted(offset) => Ok(offset),
+            Self::Refused { what, remedy } => Err(MoveTarget::refused(what, remedy)),
+        }
+    }
+}

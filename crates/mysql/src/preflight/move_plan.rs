@@ -1,0 +1,140 @@
+//! Plans an operator's move of the offset.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use highwater_connector::{
+    MovePlan, MoveTarget, OffsetChange, Position as _, RecordCount, Redelivery, RedeliveryFilter,
+    Repeats, SourceOffset,
+};
+
+use super::offset_edit::{check_offset_change, is_at_or_before};
+use super::source;
+use crate::catalog::{Variables, server_log};
+use crate::error::Result;
+use crate::position::{Gtids, Location, Offset, Start};
+use crate::settings::{Settings, SnapshotMode};
+
+pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+    let (left, right) = (Offset::read(left).ok()?, Offset::read(right).ok()?);
+    match (is_at_or_before(&left, &right), is_at_or_before(&right, &left)) {
+        (true, true) => Some(left.partial.cmp(&right.partial)),
+        (true, false) => Some(Ordering::Less),
+        (false, true) => Some(Ordering::Greater),
+        (false, false) => None,
+    }
+}
+
+pub(crate) async fn plan(
+    settings: &Arc<Settings>,
+    current: Option<&SourceOffset>,
+    target: &MoveTarget,
+) -> Result<MovePlan> {
+    let stored = current.and_then(|it| Offset::read(it).ok());
+    let at = |location, gtids| {
+        let base = stored.clone().unwrap_or_default();
+        Offset { location, gtids, ..base }.offset()
+    };
+    let (base, wanted) = match target {
+        MoveTarget::Delete | MoveTarget::Snapshot => {
+            return Ok(MovePlan::starting_over(settings.snapshot != SnapshotMode::NoData));
+        }
+        MoveTarget::Position(text) => {
+            let (location, gtids) = position(text)?;
+            (current, at(location, gtids))
+        }
+        MoveTarget::Time(time_us) => {
+            (current, at(Some(location_at(settings, *time_us).await?), None))
+        }
+        MoveTarget::Offset(offset) => (current, offset.clone()),
+        MoveTarget::Previous { offset, is_intact } => match Offset::read(offset) {
+            // The state topic has moved on, so only the position is restored.
+            Ok(earlier) if !is_intact => {
+                let is_same = stored.as_ref().is_none_or(|it| it.server == earlier.server);
+                (current, at(earlier.location.filter(|_| is_same), earlier.gtids))
+            }
+            _ => (Some(offset), offset.clone()),
+        },
+    };
+    let change = OffsetChange { current: base.cloned(), wanted: Some(wanted), allow_skip: true };
+    let mut plan = MovePlan::new(check_offset_change(settings, &change).await?.accepted()?);
+    let Some(to) = plan.offset.as_ref().and_then(|it| Offset::read(it).ok()) else {
+        return Ok(plan);
+    };
+    plan.skipped = match stored {
+        Some(from) if is_at_or_before(&to, &from) => RecordCount::Exact(0),
+        _ => RecordCount::Unknown(format!(
+            "Undelivered transactions before {} are skipped; their records cannot be counted without \
+             decoding them.",
+            to.place()
+        )),
+    };
+    plan.again = Repeats::InLog(redelivery(to));
+    "while the server has the binary logs from the previous position on".clone_into(&mut plan.undo);
+    Ok(plan)
+}
+
+/// Reads `FILE:POS` or a GTID set.
+fn position(text: &str) -> Result<(Option<Location>, Option<Gtids>)> {
+    let gtids = text.strip_prefix("GTID set ").unwrap_or(text);
+    if let Ok(gtids) = gtids.parse() {
+        return Ok((None, Some(gtids)));
+    }
+    let location = text.rsplit_once(':').and_then(|(file, offset)| {
+        Some(Location::new(file, offset.parse().ok()?)).filter(|_| !file.is_empty())
+    });
+    let invalid = || MoveTarget::invalid(text, "FILE:POS, a GTID set, an RFC 3339 time");
+    Ok((Some(location.ok_or_else(invalid)?), None))
+}
+
+/// Returns the start of the first transaction that committed at or after a time.
+async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location> {
+    let mut session = settings.login.connect().await?;
+    let (variables, log) = (Variables::read(&mut session).await?, server_log(&mut session).await?);
+    let source = source(settings, &session, &variables);
+    for file in log.files.iter().rev() {
+        let mut dump = source.scan(&Start::File(file.at(Location::FIRST), None)).await?;
+        while dump.assembler.file_created.is_none() {
+            let Some(event) = dump.next_event().await? else { break };
+            dump.assembler.push(event).map_err(|why| crate::error::unreadable(file, why))?;
+        }
+        // Times are whole seconds, so the previous file may end with transactions of that second.
+        let created_us = dump.assembler.file_created.map(|it| i64::from(it) * 1_000_000);
+        let is_first_ever = file.at(0) == Location::new(".1", 0);
+        if created_us.is_none_or(|created| created >= time_us) && !is_first_ever {
+            continue;
+        }
+        while let Some(transaction) = dump.next_transaction().await? {
+            if transaction.time_us >= time_us {
+                return Ok(transaction.body.start);
+            }
+        }
+        return Ok(log.end());
+    }
+    let oldest = log.files.first().map(|it| it.at(Location::FIRST)).unwrap_or_default();
+    Err(MoveTarget::refused(
+        format!("the binary logs of that time were purged; the oldest file is {}", oldest.file),
+        format!("specify a later time, or the oldest position, {oldest}"),
+    ))
+}
+
+fn redelivery(to: Offset) -> RedeliveryFilter {
+    let first = to.location.as_ref().map(Location::sortable);
+    Box::new(move |record| {
+        let hw = record.hw;
+        let Some(lane) = hw.lane.as_deref() else { return Redelivery::Unrelated };
+        let is_before = match first.as_ref().filter(|_| to.server.as_deref() == Some(lane)) {
+            // A record's position is the end of its transaction.
+            Some(first) => Some(hw.position <= *first),
+            None => {
+                let own = hw.xid.as_deref().and_then(|xid| xid.parse::<Gtids>().ok());
+                own.zip(to.gtids.as_ref()).map(|(own, earlier)| own.is_within(earlier))
+            }
+        };
+        match is_before {
+            Some(true) => Redelivery::Before,
+            Some(false) => Redelivery::Again,
+            None => Redelivery::Unknown,
+        }
+    })
+}

@@ -1,0 +1,182 @@
+//! Plans an operator's move of the offset, and says which delivered records it repeats.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use highwater_connector::{
+    ConnectorError, DeliveredRecord, MovePlan, MoveTarget, OffsetChange, RecordCount, Redelivery,
+    Repeats, SourceOffset,
+};
+use serde_json::Value;
+
+use super::offset_move::{OffsetMove, no_offset};
+use crate::delivery::ordered;
+use crate::position::{self, Lane, Position};
+use crate::session_factory::{self, Sessions};
+use crate::settings::Settings;
+use crate::snapshot::SnapshotMode;
+use crate::{Scn, Session};
+
+/// Orders two offsets. One that is ahead in any respect is the greater, because it may skip changes.
+pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+    let (left, right) = (Position::read(left).ok()?, Position::read(right).ok()?);
+    let orders = left.lanes.iter().flat_map(|lane| {
+        let other = lane_of(&right, lane.thread.0);
+        let (resume, mark) = other.map_or((right.lanes.lowest(), None), |it| (it.resume, it.mark));
+        let reading = match (lane.resume.address, resume.address) {
+            (Some(left), Some(right)) => left.cmp(&right),
+            _ => lane.resume.scn.cmp(&resume.scn),
+        };
+        let [left, right] = [lane.mark, mark].map(|mark| {
+            mark.map(|it| (it.commit.at.address, it.commit.at.scn, it.acknowledged.changes()))
+        });
+        [reading, left.cmp(&right)]
+    });
+    let order = orders.filter(|it| it.is_ne()).max().unwrap_or(Ordering::Equal);
+    (left.base.identity == right.base.identity).then_some(order)
+}
+
+/// A position with one lane may not name its thread.
+fn lane_of(position: &Position, thread: u32) -> Option<&Lane> {
+    position.lanes.iter().find(|it| it.thread.0 == thread || !position.lanes.are_several())
+}
+
+pub(crate) fn plan(
+    sessions: &dyn Sessions,
+    settings: &Settings,
+    current: Option<&SourceOffset>,
+    target: &MoveTarget,
+) -> Result<MovePlan, ConnectorError> {
+    let check = |current: Option<&SourceOffset>, wanted| {
+        let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
+        let check = |session: &mut dyn Session| position::check(session, &settings.mining, &change);
+        session_factory::ask(sessions, settings, check)?.1.accepted()
+    };
+    let stored = || Ok::<_, ConnectorError>(Position::read(current.ok_or_else(no_offset)?)?);
+    let scn = match target {
+        MoveTarget::Position(text) => {
+            let scn = text.parse::<i64>().ok().and_then(|it| u64::try_from(it).ok());
+            Some(Scn(scn.ok_or_else(|| MoveTarget::invalid(text, "an SCN, an RFC 3339 time"))?))
+        }
+        MoveTarget::Time(time_us) => Some(scn_at(sessions, settings, *time_us)?),
+        _ => None,
+    };
+    let offset = match (target, scn) {
+        (_, Some(scn)) => check(current, at_scn(&stored()?, scn)?)?,
+        (MoveTarget::Offset(offset), _) => check(current, Some(offset.clone()))?,
+        (MoveTarget::Previous { offset, is_intact: true }, _) => check(None, Some(offset.clone()))?,
+        (MoveTarget::Previous { offset, .. }, _) => {
+            let (before, wanted) = restored(&stored()?, Position::read(offset)?)?;
+            check(None, check(Some(&before), wanted)?)?
+        }
+        _ => return Ok(MovePlan::starting_over(settings.snapshot.mode != SnapshotMode::OnSignal)),
+    };
+    let mut plan = MovePlan::new(offset);
+    let Some(offset) = &plan.offset else { return Ok(plan) };
+    let to = Position::read(offset)?;
+    let first = to.lanes.lowest().scn;
+    plan.skipped = match current.and_then(|current| compare(offset, current)) {
+        Some(Ordering::Less | Ordering::Equal) => RecordCount::Exact(0),
+        _ => RecordCount::Unknown(format!(
+            "Undelivered changes before SCN {first} are skipped, also those of transactions that commit \
+             later; they cannot be counted without mining the redo."
+        )),
+    };
+    plan.effects.extend(scn.filter(|scn| first < *scn).map(|scn| {
+        format!("Reading starts at SCN {first}, because redo before SCN {scn} may be undelivered.")
+    }));
+    plan.again = Repeats::InLog(Box::new(move |record| redelivery(&to, record)));
+    "while the database has the redo logs from the previous position on".clone_into(&mut plan.undo);
+    Ok(plan)
+}
+
+fn scn_at(
+    sessions: &dyn Sessions,
+    settings: &Settings,
+    time_us: i64,
+) -> Result<Scn, ConnectorError> {
+    let (mut session, scn) = session_factory::ask(sessions, settings, |it| it.scn_at(time_us))?;
+    scn.ok_or_else(|| {
+        let available = position::Available::ask(&mut *session, &settings.mining).ok();
+        let oldest = available.and_then(|it| it.oldest.into_values().max());
+        MoveTarget::refused(
+            "the database no longer maps that time to an SCN",
+            oldest.map_or_else(
+                || "specify an SCN".to_owned(),
+                |oldest| format!("specify an SCN; the oldest redo starts at SCN {oldest}"),
+            ),
+        )
+    })
+}
+
+/// Returns the edit that delivers the commits from `scn` on. A rewind never passes the stored resume
+/// point, where an open transaction may begin.
+fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, ConnectorError> {
+    let mut marks = stored.lanes.iter().filter_map(|lane| lane.mark);
+    let deliver_again = marks.any(|mark| scn <= mark.commit.at.scn);
+    let scn = if deliver_again { scn.min(stored.lanes.lowest().scn) } else { scn };
+    Ok(OffsetMove { scn: scn.0, deliver_again, ..OffsetMove::default() }.change(stored)?.wanted)
+}
+
+/// Returns an earlier position with the present state, and the edit that it needs: the journal has
+/// changed since, so transactions that it held then are read from redo.
+fn restored(
+    stored: &Position,
+    earlier: Position,
+) -> Result<(SourceOffset, Option<SourceOffset>), ConnectorError> {
+    earlier.check_identity(stored.base.identity)?;
+    let oldest = earlier.base.journaled.values().map(|first| first.scn).min();
+    let mut position = Position { base: Arc::clone(&stored.base), lanes: earlier.lanes };
+    let base = Arc::make_mut(&mut position.base);
+    (base.journal_generation, base.journaled, base.chunks, base.skipped_from) = Default::default();
+    base.floor.clone_from(&earlier.base.floor);
+    let wanted = match oldest.filter(|scn| *scn <= position.lanes.lowest().scn) {
+        Some(scn) => OffsetMove { scn: scn.0, ..OffsetMove::default() }.change(&position)?.wanted,
+        None => Some(position.write()),
+    };
+    Ok((position.write(), wanted))
+}
+
+fn redelivery(to: &Position, record: DeliveredRecord<'_>) -> Redelivery {
+    let hw = record.hw;
+    let thread = hw.position.split_once('/').and_then(|(thread, _)| thread.parse().ok());
+    // Snapshot rows and gap records name no thread.
+    let Some(thread) = thread else { return Redelivery::Unrelated };
+    let (Some(lane), Some((scn, commit_scn))) = (lane_of(to, thread), scns(record)) else {
+        return Redelivery::Unknown;
+    };
+    let is_covered = match lane.mark {
+        Some(mark) => {
+            let at = mark.commit.at;
+            let order = match at.address.filter(|_| hw.lane.is_some()) {
+                Some(address) => hw.position.cmp(&ordered(at.thread, address)),
+                None => commit_scn.cmp(&at.scn),
+            };
+            order.is_lt() || order.is_eq() && hw.index < mark.acknowledged.changes()
+        }
+        None => to.floor().is_some_and(|floor| commit_scn < floor.scn),
+    };
+    // An address selects rows whatever their SCN, and precedes every transaction that was open.
+    let first = if lane.resume.address.is_some() { Scn(0) } else { lane.resume.scn };
+    if is_covered || commit_scn < first {
+        Redelivery::Before
+    } else if scn < first {
+        Redelivery::Truncated
+    } else {
+        Redelivery::Again
+    }
+}
+
+/// Returns the SCNs of a change and of its commit. A DDL record has them only in its value.
+fn scns(record: DeliveredRecord<'_>) -> Option<(Scn, Scn)> {
+    let parsed = |text: &str| text.parse().ok().map(Scn);
+    let header = |name: &str| {
+        let (_, value) = record.headers.iter().find(|(key, _)| key == name)?;
+        parsed(str::from_utf8(value).ok()?)
+    };
+    header("cdc.scn").zip(header("cdc.commit_scn")).or_else(|| {
+        let value: Value = serde_json::from_slice(record.value?).ok()?;
+        let source = value.get("payload").unwrap_or(&value).get("source")?;
+        parsed(source.get("scn")?.as_str()?).zip(parsed(source.get("commit_scn")?.as_str()?))
+    })
+}

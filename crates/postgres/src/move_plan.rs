@@ -1,0 +1,164 @@
+//! Plans an operator's move of the offset.
+
+use std::cmp::Ordering;
+
+use highwater_connector::{
+    ConnectorError, MovePlan, MoveTarget, OffsetChange, OffsetVerdict, RecordCount, Redelivery,
+    RedeliveryFilter, Repeats, SourceOffset,
+};
+
+use crate::checks::offset_edit;
+use crate::checks::start_decision::{Server, Slot};
+use crate::error::{begin_again, drop_statement};
+use crate::lsn::Lsn;
+use crate::monitor::drop_slot;
+use crate::offset::debezium::is_debeziums;
+use crate::offset::{State, StoredOffset};
+use crate::settings::{Adopt, Settings, SnapshotMode};
+use crate::startup::{Connections, forms_unstated};
+
+/// Reads an offset that has a position in the WAL.
+pub(crate) fn positioned(offset: &SourceOffset) -> Option<StoredOffset> {
+    StoredOffset::read(offset).ok().filter(|it| it.state != State::Intent)
+}
+
+pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+    let (left, right) = (positioned(left)?, positioned(right)?);
+    let systems = left.system_id.as_ref().zip(right.system_id.as_ref());
+    let order = (left.lsn, left.partial).cmp(&(right.lsn, right.partial));
+    systems.is_none_or(|(left, right)| left == right).then_some(order)
+}
+
+pub(crate) async fn plan(
+    settings: &Settings,
+    current: Option<&SourceOffset>,
+    target: &MoveTarget,
+) -> Result<MovePlan, ConnectorError> {
+    let Connections { catalog, server, .. } = Connections::open(settings).await?;
+    let slot = catalog.slot(&settings.slot).await?;
+    let stored = current.and_then(positioned);
+    let at = |lsn: Lsn| {
+        let base = stored.clone().unwrap_or_default();
+        StoredOffset { lsn, partial: None, ..base }.write()
+    };
+    let (base, wanted) = match target {
+        MoveTarget::Delete | MoveTarget::Snapshot => {
+            let stored = current.and_then(|it| StoredOffset::read(it).ok());
+            let owner = stored.as_ref().filter(|_| *target == MoveTarget::Snapshot);
+            return Ok(start_over(settings, owner, slot.as_ref(), &server));
+        }
+        MoveTarget::Time(_) => return Err(no_time(settings, slot.as_ref())),
+        MoveTarget::Position(text) => {
+            let invalid = |_| MoveTarget::invalid(text, "an LSN such as 0/1A2B3C8");
+            (current, at(text.parse().map_err(invalid)?))
+        }
+        MoveTarget::Offset(offset) => (current, offset.clone()),
+        MoveTarget::Previous { offset, is_intact } => match positioned(offset) {
+            // The state topic has moved on, so only the position is restored.
+            Some(earlier) if !is_intact => (current, at(earlier.lsn)),
+            _ => (Some(offset), offset.clone()),
+        },
+    };
+    if is_debeziums(&wanted) && settings.modes.is_none() {
+        return Err(forms_unstated(&wanted));
+    }
+    let change = OffsetChange { current: base.cloned(), wanted: Some(wanted), allow_skip: true };
+    moved(offset_edit::judge(&change, &settings.slot, slot.as_ref(), &server), stored.as_ref())
+}
+
+fn moved(verdict: OffsetVerdict, from: Option<&StoredOffset>) -> Result<MovePlan, ConnectorError> {
+    let mut plan = MovePlan::new(verdict.accepted()?);
+    let Some(to) = plan.offset.as_ref().and_then(positioned) else { return Ok(plan) };
+    match from.map(|from| to.lsn.0.saturating_sub(from.lsn.0)) {
+        Some(0) => plan.skipped = RecordCount::Exact(0),
+        Some(bytes) => {
+            plan.skipped = RecordCount::Unknown(format!(
+                "Transactions that commit in {bytes} bytes of WAL are skipped; their records cannot be \
+                 counted without decoding them."
+            ));
+        }
+        None => {}
+    }
+    plan.again = Repeats::InLog(redelivery(&to));
+    "until the connector is resumed, because PostgreSQL never sends changes from before the slot's \
+     confirmed position"
+        .clone_into(&mut plan.undo);
+    Ok(plan)
+}
+
+fn redelivery(to: &StoredOffset) -> RedeliveryFilter {
+    let first = to.lsn.sortable();
+    let partial = to.partial.map(|it| (it.commit_lsn.sortable(), it.event_index));
+    Box::new(move |record| {
+        let hw = record.hw;
+        let is_covered = partial.as_ref().is_some_and(|it| it.0 == hw.position && hw.index < it.1);
+        match hw.lane {
+            None => Redelivery::Unrelated,
+            Some(_) if hw.position < first || is_covered => Redelivery::Before,
+            Some(_) => Redelivery::Again,
+        }
+    })
+}
+
+/// Plans a new start. If `owner` proves that the slot is this connector's, an intent is stored, which
+/// makes the next start replace the slot (rule P3).
+fn start_over(
+    settings: &Settings,
+    owner: Option<&StoredOffset>,
+    slot: Option<&Slot>,
+    server: &Server,
+) -> MovePlan {
+    let mut plan = MovePlan::starting_over(settings.snapshot.reads_data());
+    let name = &settings.slot;
+    let Some(slot) = slot else {
+        plan.effects.push(format!("Slot {name} does not exist, so nothing has to be dropped."));
+        "only if the slot is restored".clone_into(&mut plan.undo);
+        return plan;
+    };
+    "until the slot is dropped".clone_into(&mut plan.undo);
+    // The connector's own task may still be reading the slot.
+    let idle = Slot { active_pid: None, ..slot.clone() };
+    let is_own = owner.is_some_and(|it| it.slot.is_some() && !it.state.is_slotless())
+        && drop_slot::check(name, &idle, owner, server).is_ok();
+    let is_once = settings.snapshot == SnapshotMode::InitialOnly;
+    let effect = if is_own && !is_once {
+        let intent = StoredOffset {
+            state: State::Intent,
+            slot: Some(name.clone()),
+            system_id: Some(server.system_id.clone()),
+            timeline: Some(server.timeline),
+            database: Some(server.database.clone()),
+            ..StoredOffset::default()
+        };
+        plan.offset = Some(intent.write());
+        format!("When it is resumed, the connector drops its slot {name} and creates a new one.")
+    } else {
+        let drop =
+            format!("If no other client uses it, run in the database: {}", drop_statement(name));
+        match settings.adopt {
+            _ if is_once => format!("Slot {name} keeps retaining WAL. {drop}"),
+            Adopt::Resnapshot => format!("The next start replaces slot {name} (slot.adopt)."),
+            Adopt::Stream => format!(
+                "The next start resumes from slot {name} without a snapshot (slot.adopt), unless the \
+                 slot is dropped. {drop}"
+            ),
+            Adopt::No => format!("The connector does not start while slot {name} exists. {drop}"),
+        }
+    };
+    plan.effects.push(effect);
+    plan
+}
+
+fn no_time(settings: &Settings, slot: Option<&Slot>) -> ConnectorError {
+    let (name, what) = (&settings.slot, "PostgreSQL cannot convert a time to an LSN");
+    match slot.and_then(|slot| slot.confirmed_flush) {
+        Some(oldest) => MoveTarget::refused(
+            format!("{what}, and slot {name} sends no WAL from before {oldest}"),
+            format!("specify an LSN of at least {oldest}, or {}", begin_again(None)),
+        ),
+        None => MoveTarget::refused(
+            format!("{what}, and slot {name} has no position"),
+            begin_again(None),
+        ),
+    }
+}

@@ -1,0 +1,72 @@
+//! Resolves the target of an operator's move, and describes its consequences.
+
+use std::cmp::Ordering;
+
+use highwater_connector::{
+    ConnectorError, MovePlan, MoveTarget, RecordCount, Repeats, SourceOffset,
+};
+
+use super::table::Table;
+use crate::clock::Second;
+
+/// Returns the offset that a target asks for.
+pub(super) fn wanted(
+    current: Option<&SourceOffset>,
+    target: &MoveTarget,
+) -> Result<Option<SourceOffset>, ConnectorError> {
+    let second = match target {
+        MoveTarget::Delete | MoveTarget::Snapshot => return Ok(None),
+        MoveTarget::Offset(offset) | MoveTarget::Previous { offset, .. } => {
+            return Ok(Some(offset.clone()));
+        }
+        // A cursor without an id is after its whole second.
+        MoveTarget::Time(time_us) => Second(time_us.div_euclid(1_000_000)).minus(1),
+        MoveTarget::Position(text) => Second::parse(text).ok_or_else(|| {
+            MoveTarget::invalid(text, "an RFC 3339 time, yyyy-MM-dd HH:mm:ss in UTC")
+        })?,
+    };
+    let mut offset = current.cloned().unwrap_or_default();
+    let has_deletes = offset.text("deletes_timestamp").is_some();
+    for prefix in [""].into_iter().chain(has_deletes.then_some("deletes_")) {
+        offset.set(&format!("{prefix}timestamp"), second.to_string());
+        offset.set(&format!("{prefix}sys_id"), "");
+    }
+    Ok(Some(offset))
+}
+
+/// Orders two offsets. One that is ahead in rows or in deletes is the greater.
+pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+    fn cursor<'a>(offset: &'a SourceOffset, prefix: &str) -> Option<(&'a str, bool, &'a str)> {
+        let id = offset.text(&format!("{prefix}sys_id")).unwrap_or_default();
+        Some((offset.text(&format!("{prefix}timestamp"))?, id.is_empty(), id))
+    }
+    let orders = ["", "deletes_"].map(|prefix| cursor(left, prefix).cmp(&cursor(right, prefix)));
+    let order = orders.into_iter().filter(|it| it.is_ne()).max().unwrap_or(Ordering::Equal);
+    (left.text("fingerprint") == right.text("fingerprint")).then_some(order)
+}
+
+/// Describes an accepted move. The instance keeps only the current version of a row, so the log does
+/// not say what a rewind delivers.
+pub(super) fn described(
+    table: &Table,
+    current: Option<&SourceOffset>,
+    offset: Option<SourceOffset>,
+) -> MovePlan {
+    let (name, overlap) = (&table.name, table.overlap);
+    let time = offset.as_ref().and_then(|it| it.text("timestamp"));
+    let time = time.map_or_else(|| table.start.to_string(), str::to_owned);
+    let is_back = |to| current.and_then(|from| compare(to, from)).is_some_and(Ordering::is_le);
+    let skipped = if offset.as_ref().is_none_or(is_back) {
+        RecordCount::Exact(0)
+    } else {
+        RecordCount::Unknown(format!(
+            "Undelivered rows of {name} that were last updated up to {time} UTC are skipped."
+        ))
+    };
+    let again = RecordCount::Unknown(format!(
+        "Delivered rows of {name} that were updated after {time} UTC, less an overlap of {overlap} s, \
+         are delivered again in their current versions."
+    ));
+    let undo = "at any time, but only the current version of each row is read".to_owned();
+    MovePlan { again: Repeats::Counted(again), skipped, undo, ..MovePlan::new(offset) }
+}

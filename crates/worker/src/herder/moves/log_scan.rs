@@ -1,0 +1,224 @@
+//! Reads partitions within a budget, to count the records that a move repeats or skips.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use highwater_connector::{
+    DeliveredRecord, Generation, HW_HEADER, Hw, RecordCount, Redelivery, RedeliveryFilter,
+    TopicPartition,
+};
+use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord, Reader};
+use tokio::time::Instant;
+
+/// The time for all counts of one plan.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// The offsets that a backward scan reads at a time. Only their identities are kept in memory.
+const WINDOW: i64 = 8192;
+const FETCH_BYTES: u32 = 1 << 20;
+/// The most restarts and moves that a count looks across in one lane.
+const MAX_RUNS: usize = 1000;
+
+/// A reader with a deadline.
+pub(super) struct LogScan<'a> {
+    reader: &'a Reader,
+    deadline: Instant,
+}
+
+fn out_of_time(records: u64) -> RecordCount {
+    RecordCount::AtLeast(records, format!("Counting stopped after {} s.", TIME_LIMIT.as_secs()))
+}
+
+impl<'a> LogScan<'a> {
+    pub(super) fn new(reader: &'a Reader) -> Self {
+        Self { reader, deadline: Instant::now() + TIME_LIMIT }
+    }
+
+    pub(super) async fn offset(
+        &self,
+        at: &TopicPartition,
+        spec: OffsetSpec,
+    ) -> Result<Option<i64>, KafkaError> {
+        Ok(self.reader.list_offset(&at.topic, at.partition, spec).await?.map(|it| it.offset))
+    }
+
+    /// Returns the offsets that a partition holds.
+    pub(super) async fn extent(&self, at: &TopicPartition) -> Result<Range<i64>, KafkaError> {
+        let start = self.offset(at, OffsetSpec::Earliest).await?.unwrap_or(0);
+        Ok(start..self.offset(at, OffsetSpec::Latest).await?.unwrap_or(start))
+    }
+
+    /// Passes the committed records of a range to `take`. Returns false if the time ran out.
+    async fn read(
+        &self,
+        at: &TopicPartition,
+        range: Range<i64>,
+        take: &mut (dyn FnMut(&ReadRecord) + Send),
+    ) -> Result<bool, KafkaError> {
+        let mut next = range.start;
+        while next < range.end {
+            let fetch = self.reader.fetch(&at.topic, at.partition, next, FETCH_BYTES);
+            let Ok(fetched) = tokio::time::timeout_at(self.deadline, fetch).await else {
+                return Ok(false);
+            };
+            let fetched = fetched?;
+            fetched.records.iter().filter(|it| it.offset < range.end).for_each(&mut *take);
+            next = fetched.next_offset.max(next);
+            if next < range.end && Instant::now() >= self.deadline {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Counts the records of a range. Offsets alone would include markers and compacted records.
+    pub(super) async fn records(
+        &self,
+        at: &TopicPartition,
+        range: Range<i64>,
+    ) -> Result<RecordCount, KafkaError> {
+        let mut records = 0;
+        let is_whole = self.read(at, range, &mut |_| records += 1).await?;
+        Ok(if is_whole { RecordCount::Exact(records) } else { out_of_time(records) })
+    }
+
+    /// Counts the distinct records of a partition that a source delivers again, newest first.
+    pub(super) async fn repeats(
+        &self,
+        at: &TopicPartition,
+        filter: &RedeliveryFilter,
+        tally: &mut Tally,
+    ) -> Result<RecordCount, KafkaError> {
+        let Range { start, mut end } = self.extent(at).await?;
+        while end > start {
+            let (from, mut window) = (start.max(end - WINDOW), Vec::new());
+            let mut take = |record: &ReadRecord| {
+                let Some(hw) = record.header(HW_HEADER).and_then(|it| Hw::decode(it).ok()) else {
+                    return;
+                };
+                let (headers, value) = (&record.headers[..], record.value.as_deref());
+                let fate = filter(DeliveredRecord { hw: &hw, headers, value });
+                window.push((hw, fate, record.timestamp));
+            };
+            if !self.read(at, from..end, &mut take).await? {
+                return Ok(out_of_time(tally.again));
+            }
+            if let Some(count) = tally.add_window(window) {
+                return Ok(count);
+            }
+            end = from;
+        }
+        Ok(if start == 0 || tally.boundary.is_some() {
+            RecordCount::Exact(tally.again)
+        } else {
+            let why = format!("Retention has deleted earlier records of topic {}.", at.topic);
+            RecordCount::AtLeast(tally.again, why)
+        })
+    }
+}
+
+type Identity = (String, u64, u32);
+
+/// Consecutive records of one lane and generation: the generation, the lowest and the highest.
+type Run = (Generation, Identity, Identity);
+
+/// Counts distinct records, newest first. A restart or a move repeats a range of a lane, so
+/// remembering the ranges is enough to recognize a repeat.
+#[derive(Default)]
+pub(super) struct Tally {
+    /// The time of the oldest rewind that has not caught up. The records that it has yet to repeat
+    /// were written before that time.
+    rewound_at_ms: Option<i64>,
+    runs: BTreeMap<Option<String>, Vec<Run>>,
+    /// The generation in which the new position was found.
+    boundary: Option<Generation>,
+    again: u64,
+    /// The records of transactions that are repeated without them.
+    pub(super) truncated: u64,
+}
+
+impl Tally {
+    pub(super) fn new(rewound_at_ms: Option<i64>) -> Self {
+        Self { rewound_at_ms, ..Self::default() }
+    }
+
+    /// Takes the next older records, in log order. Returns the result once older ones cannot matter.
+    fn add_window(&mut self, window: Vec<(Hw, Redelivery, i64)>) -> Option<RecordCount> {
+        let unknown = |why: &str| Some(RecordCount::Unknown(why.to_owned()));
+        let counted = self.again;
+        for (hw, fate, written_ms) in window.into_iter().rev() {
+            if self.boundary.is_some_and(|generation| generation != hw.generation) {
+                return Some(RecordCount::Exact(self.again));
+            }
+            match fate {
+                Redelivery::Before if self.rewound_at_ms.is_none_or(|at| written_ms < at) => {
+                    self.boundary = Some(hw.generation);
+                }
+                Redelivery::Again | Redelivery::Truncated => {
+                    let Some(is_new) = self.note(hw) else {
+                        return unknown("The log has too many restarts to count the repeats.");
+                    };
+                    self.again += u64::from(is_new && fate == Redelivery::Again);
+                    self.truncated += u64::from(is_new && fate == Redelivery::Truncated);
+                }
+                Redelivery::Unknown if self.boundary.is_none() => {
+                    return unknown(
+                        "The log has records that cannot be compared with the position.",
+                    );
+                }
+                _ => {}
+            }
+        }
+        // Lanes interleave, so the scan ends only after a whole window without a repeat.
+        (self.boundary.is_some() && self.again == counted).then_some(RecordCount::Exact(self.again))
+    }
+
+    /// Returns whether the record is new, or `None` at the limit of runs.
+    fn note(&mut self, hw: Hw) -> Option<bool> {
+        let (runs, id) = (self.runs.entry(hw.lane).or_default(), (hw.position, hw.index, hw.part));
+        let is_new = !runs.iter().any(|(_, low, high)| *low <= id && id <= *high);
+        match runs.last_mut() {
+            Some((generation, low, _)) if *generation == hw.generation && id < *low => *low = id,
+            _ => runs.push((hw.generation, id.clone(), id)),
+        }
+        (runs.len() <= MAX_RUNS).then_some(is_new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Counts the positions from `first` on, in a log of (generation, positions) runs. The records of
+    /// a run have its index as their time.
+    fn again(log: &[(u64, Range<u32>)], first: u32, rewound_at_ms: Option<i64>) -> u64 {
+        let records = log.iter().zip(0..).flat_map(|((generation, positions), time)| {
+            positions.clone().map(move |position| {
+                let header = format!(
+                    r#"{{"v":1,"g":"{generation}","lane":"a","pos":"{position:04}","i":0}}"#
+                );
+                let fate = if position < first { Redelivery::Before } else { Redelivery::Again };
+                (Hw::decode(header.as_bytes()).unwrap(), fate, time)
+            })
+        });
+        let mut tally = Tally::new(rewound_at_ms);
+        tally.add_window(records.collect());
+        tally.again
+    }
+
+    #[test]
+    fn earlier_repeats_are_counted_once() {
+        assert_eq!(again(&[(1, 0..60), (1, 55..100), (2, 50..100)], 20, None), 80);
+    }
+
+    #[test]
+    fn skipped_ranges_are_not_counted() {
+        assert_eq!(again(&[(1, 0..30), (2, 70..100)], 20, None), 40);
+    }
+
+    #[test]
+    fn an_unfinished_rewind_does_not_hide_later_records() {
+        let log = [(1, 0..100), (2, 10..30)];
+        assert_eq!((again(&log, 20, Some(1)), again(&log, 20, None)), (80, 10));
+    }
+}

@@ -1,0 +1,247 @@
+//! Plans, applies and records moves of a connector's offsets (rule P8).
+//!
+//! `source` and `sink` find the consequences, with `log_scan` for the counts. `proposal` and
+//! `description` put them into words.
+
+mod description;
+mod log_scan;
+mod proposal;
+mod sink;
+mod source;
+mod target;
+
+pub(crate) use target::MoveRequest;
+
+use highwater_connector::{MoveTarget, SourcePartition};
+use highwater_kafka::OutgoingRecord;
+use serde_json::{Value, json};
+
+use super::{Herder, Refusal, Terms, Wanted};
+use crate::storage::{Move, PartitionMove, TargetState};
+use description::{Describer, Direction, label};
+use proposal::{Proposal, digest};
+use target::Target;
+
+const UNCHANGED: &str = "the stored offset; nothing was changed";
+
+/// The most characters of a reason. The history truncates a longer one from Kafka Connect's routes.
+const MAX_REASON: usize = 1000;
+
+/// The operator's consent to a plan.
+#[derive(Clone, Debug)]
+pub(crate) struct Approval {
+    /// The plan's hash.
+    pub(crate) hash: String,
+    /// The text that confirms a skip.
+    pub(crate) allow_skip: Option<String>,
+    /// Whether the connector runs afterwards.
+    pub(crate) resume: bool,
+    pub(crate) terms: Terms,
+}
+
+impl Herder {
+    /// Describes what a move would do, and changes nothing.
+    ///
+    /// # Errors
+    /// Not found, an invalid target, or the source or the log cannot be queried.
+    pub(crate) async fn plan_move(
+        &self,
+        name: &str,
+        request: &MoveRequest,
+    ) -> Result<Value, Refusal> {
+        Ok(self.propose(name, request).await?.json(name))
+    }
+
+    /// Applies a plan. It is checked before the connector is stopped, so that a refusal rarely
+    /// interrupts it, and again with the offset at which it has stopped.
+    ///
+    /// # Errors
+    /// As [`Self::plan_move`], a refused or stale plan, or an unconfirmed skip.
+    pub(crate) async fn apply_move(
+        &self,
+        name: &str,
+        request: &MoveRequest,
+        approval: &Approval,
+    ) -> Result<Value, Refusal> {
+        let reason = &approval.terms.reason;
+        if reason.trim().is_empty() || reason.chars().count() > MAX_REASON {
+            let text = format!("A move requires a reason of 1 to {MAX_REASON} characters");
+            return Err(Refusal::BadRequest(text));
+        }
+        let _alone = self.shared.offsets.moving.lock().await;
+        approve(name, &self.propose(name, request).await?, approval)?;
+        let earlier = self.configs().target(name);
+        self.set_target(name, TargetState::Stopped).await?;
+        let written = self.write_move(name, request, approval).await;
+        // After a failed write the offset is unknown, so the connector stays stopped.
+        if written.as_ref().is_err_and(|it| !matches!(it, Refusal::Log(_))) {
+            self.set_target(name, earlier).await?;
+        }
+        let proposal = written?;
+        let (stored, mut changes) =
+            (self.offsets(name).await?, proposal.consequences.changes.clone());
+        for change in &mut changes {
+            let own = stored.iter().find(|it| it.partition == change.partition);
+            change.after = own.and_then(|it| it.offset.clone());
+        }
+        if approval.resume {
+            self.set_target(name, TargetState::Started).await?;
+        }
+        Ok(json!({
+            "before": proposal.describer.side(&changes, |it| it.before.as_ref()),
+            "after": proposal.describer.side(&changes, |it| it.after.as_ref()),
+            "summary": proposal.summary(),
+            "resumed": approval.resume,
+        }))
+    }
+
+    /// Returns a connector's moves, newest first.
+    ///
+    /// # Errors
+    /// Not found, or the log cannot be read.
+    pub(crate) async fn move_history(&self, name: &str) -> Result<Value, Refusal> {
+        self.properties(name)?;
+        let moves = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
+        let describer = Describer::of(self.plan(name).ok().as_deref());
+        let entry = |it: &Move| {
+            json!({
+                "at": jiff::Timestamp::from_millisecond(it.at_ms).unwrap_or_default().to_string(),
+                "who": it.who,
+                "reason": it.reason,
+                "before": describer.side(&it.changes, |it| it.before.as_ref()),
+                "after": describer.side(&it.changes, |it| it.after.as_ref()),
+                "summary": it.summary,
+            })
+        };
+        Ok(json!({ "moves": moves.iter().map(entry).collect::<Vec<_>>() }))
+    }
+
+    /// Returns the history record of a move, or none if nothing moves. The caller holds the turn.
+    pub(super) async fn history_record(
+        &self,
+        name: &str,
+        changes: Vec<PartitionMove>,
+        terms: &Terms,
+    ) -> Result<Vec<OutgoingRecord>, Refusal> {
+        if changes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let moves = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
+        let describer = Describer::of(self.plan(name).ok().as_deref());
+        let headline = || describer.headline(&changes, describer.direction(&changes)) + ".";
+        let moved = Move {
+            sequence: moves.first().map_or(0, |last| last.sequence.saturating_add(1)),
+            at_ms: jiff::Timestamp::now().as_millisecond(),
+            who: terms.who.clone(),
+            reason: terms.reason.chars().take(MAX_REASON).collect(),
+            summary: terms.summary.clone().unwrap_or_else(headline),
+            changes,
+        };
+        Ok(vec![self.shared.offsets.move_record(name, &moved)])
+    }
+
+    async fn propose(&self, name: &str, request: &MoveRequest) -> Result<Proposal, Refusal> {
+        let (properties, target) = (self.properties(name)?, Target::parse(&request.to)?);
+        let plan = self.plan(name).map_err(Refusal::Invalid)?;
+        let history = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
+        let mut consequences = match plan.sink() {
+            Some(pipeline) => self.plan_sink_move(pipeline, (request, &target), &history).await?,
+            None => self.plan_source_move(&plan, (request, &target), &history).await?,
+        };
+        if consequences.changes.is_empty() {
+            let what = format!("connector {name} has no recorded move that can be undone");
+            consequences.refused = Some(MoveTarget::refused(what, "specify a position or a time"));
+        }
+        let describer = Describer::of(Some(&plan));
+        let direction = match (&consequences.refused, &target) {
+            (Some(_), _) => Direction::Unknown,
+            (None, Target::Other(MoveTarget::Snapshot)) => Direction::Reset,
+            (None, _) => describer.direction(&consequences.changes),
+        };
+        let is_running = self.configs().target(name) == TargetState::Started;
+        if consequences.refused.is_some() {
+            consequences.effects.clear();
+        } else if is_running && direction != Direction::Reset {
+            consequences.effects.push(STILL_RUNNING.to_owned());
+        }
+        // A digest of secret values could be used to test guesses of them.
+        let mut settings = properties;
+        settings.retain(|key, _| !crate::is_suspect(key));
+        let basis = digest((name, settings, history.first().map(|it| (it.sequence, it.at_ms))));
+        Ok(Proposal { describer, consequences, direction, basis, is_running })
+    }
+
+    async fn write_move(
+        &self,
+        name: &str,
+        request: &MoveRequest,
+        approval: &Approval,
+    ) -> Result<Proposal, Refusal> {
+        let _turn = self.turn().await?;
+        let plan = self.stopped(name)?;
+        if plan.sink().is_none() {
+            self.fence(&plan).await?;
+        }
+        let proposal = self.propose(name, request).await?;
+        approve(name, &proposal, approval)?;
+        let terms = Terms { summary: Some(proposal.summary()), ..approval.terms.clone() };
+        let changes = proposal.consequences.changes.clone();
+        if let Some(pipeline) = plan.sink() {
+            let wanted = |it: PartitionMove| Wanted { partition: it.partition, offset: it.after };
+            self.alter_sink_offsets(pipeline, changes.into_iter().map(wanted).collect(), &terms)
+                .await?;
+        } else {
+            self.write_offsets(&plan, changes, &terms).await?;
+        }
+        Ok(proposal)
+    }
+}
+
+const STILL_RUNNING: &str = "The move stops the connector. If it delivers records before then, the \
+    counts change and the plan becomes stale, so stop a busy connector before planning.";
+
+fn approve(name: &str, proposal: &Proposal, approval: &Approval) -> Result<(), Refusal> {
+    let stale =
+        |why: &str| Refusal::StalePlan(format!("The plan for connector {name} is stale: {why}"));
+    if proposal.has_other_basis(&approval.hash) {
+        return Err(stale("its offset was moved or its configuration was changed since"));
+    }
+    if let Some(error) = &proposal.consequences.refused {
+        return Err(Refusal::Connector(error.clone()));
+    }
+    if proposal.hash().as_ref() != Some(&approval.hash) {
+        return Err(stale(&format!(
+            "the hash does not match the current plan. {}",
+            proposal.summary()
+        )));
+    }
+    match proposal.confirmation() {
+        Some(needed) if approval.allow_skip.as_ref() != Some(&needed) => {
+            Err(Refusal::Connector(MoveTarget::refused(
+                format!("the skip is not confirmed. {}", proposal.summary().trim_end_matches('.')),
+                format!("to accept the loss, add --allow-skip '{needed}' (REST: allow_skip)"),
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a request selects a partition, and only one if the target needs that.
+fn check_selection(
+    name: &str,
+    partitions: &[SourcePartition],
+    request: &MoveRequest,
+    target: &Target,
+) -> Result<(), Refusal> {
+    let selected = partitions.iter().filter(|it| request.selects(it)).count();
+    if selected == 1 || selected > 1 && !target.needs_one_partition() {
+        return Ok(());
+    }
+    let fields = |it: &SourcePartition| format!("{} ({})", label(it), json!(it));
+    let example = partitions.first().map(|it| format!(", such as {}", fields(it)));
+    Err(Refusal::BadRequest(format!(
+        "The request matches {selected} partitions of connector {name}; select one by its fields with \
+         --partition (REST: partition){}",
+        example.unwrap_or_default()
+    )))
+}

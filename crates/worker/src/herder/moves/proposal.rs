@@ -1,0 +1,191 @@
+//! A planned move: its consequences, the confirmation that it needs, and its hash. No I/O.
+
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use highwater_connector::{ConnectorError, RecordCount};
+use serde_json::{Value, json};
+
+use super::description::{Describer, Direction};
+use crate::status::error_json;
+use crate::storage::PartitionMove;
+
+/// The length of each half of a plan's hash, in hexadecimal digits.
+const HALF: usize = 8;
+
+/// The most sentences of different partitions that are joined for one count.
+const MAX_SENTENCES: usize = 5;
+
+/// The consequences of a move, summed over its partitions.
+#[derive(Debug)]
+pub(super) struct Consequences {
+    pub(super) changes: Vec<PartitionMove>,
+    pub(super) again: Vec<RecordCount>,
+    pub(super) skipped: Vec<RecordCount>,
+    pub(super) effects: Vec<String>,
+    /// The end of the sentence "The move can be undone …".
+    pub(super) undo: String,
+    pub(super) refused: Option<ConnectorError>,
+}
+
+impl Consequences {
+    pub(super) const fn new() -> Self {
+        Self {
+            changes: Vec::new(),
+            again: Vec::new(),
+            skipped: Vec::new(),
+            effects: Vec::new(),
+            undo: String::new(),
+            refused: None,
+        }
+    }
+}
+
+/// A move as the operator sees it.
+pub(super) struct Proposal {
+    pub(super) describer: Describer,
+    pub(super) consequences: Consequences,
+    pub(super) direction: Direction,
+    /// The digest of the configuration and the last move, which is the first half of the hash.
+    pub(super) basis: String,
+    /// Whether the operator wants the connector to run.
+    pub(super) is_running: bool,
+}
+
+/// Returns one half of a hash. It only detects changes, and authorizes nothing.
+pub(super) fn digest(value: impl Hash) -> String {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    format!("{:0HALF$x}", hasher.finish() >> 32)
+}
+
+fn total(counts: &[RecordCount]) -> RecordCount {
+    let (mut sum, mut is_known, mut sentences) = (0, true, Vec::new());
+    for count in counts {
+        match count {
+            RecordCount::Exact(records) => sum += records,
+            RecordCount::AtLeast(records, why) => {
+                sum += records;
+                sentences.push(why.as_str());
+            }
+            RecordCount::Unknown(why) => {
+                is_known = false;
+                sentences.push(why);
+            }
+        }
+    }
+    sentences.dedup();
+    sentences.truncate(MAX_SENTENCES);
+    match (is_known, sentences.join(" ")) {
+        (false, why) => RecordCount::Unknown(why),
+        (true, why) if why.is_empty() => RecordCount::Exact(sum),
+        (true, why) => RecordCount::AtLeast(sum, why),
+    }
+}
+
+fn exact(counts: &[RecordCount]) -> Option<u64> {
+    if let RecordCount::Exact(records) = total(counts) { Some(records) } else { None }
+}
+
+/// Returns the subject and verb of a sentence, such as "3 records are".
+fn amount(count: &RecordCount) -> String {
+    match count {
+        RecordCount::Exact(0) => "no records are".to_owned(),
+        RecordCount::Exact(1) => "1 record is".to_owned(),
+        RecordCount::Exact(records) => format!("{records} records are"),
+        RecordCount::AtLeast(records, _) => format!("at least {records} records are"),
+        RecordCount::Unknown(_) => "an unknown number of records is".to_owned(),
+    }
+}
+
+fn count_json(count: &RecordCount, verb: &str) -> Value {
+    let mut sentence = format!("{} {verb}.", amount(count));
+    sentence[..1].make_ascii_uppercase();
+    let (records, certainty, words) = match count {
+        RecordCount::Exact(records) => (Some(records), "exact", sentence),
+        RecordCount::AtLeast(records, why) => {
+            (Some(records), "estimate", format!("{sentence} {why}"))
+        }
+        RecordCount::Unknown(why) => (None, "unknown", why.clone()),
+    };
+    json!({ "records": records.map(u64::to_string), "certainty": certainty, "words": words })
+}
+
+impl Proposal {
+    pub(super) fn summary(&self) -> String {
+        let Consequences { changes, again, skipped, refused, .. } = &self.consequences;
+        if let Some(error) = refused {
+            return format!("The move is refused: {}.", error.what);
+        }
+        format!(
+            "{}: {} delivered again, and {} skipped.",
+            self.describer.headline(changes, self.direction),
+            amount(&total(again)),
+            amount(&total(skipped))
+        )
+    }
+
+    fn places(&self) -> Vec<String> {
+        let changes = self.consequences.changes.iter();
+        changes.map(|it| self.describer.place(it.after.as_ref())).collect()
+    }
+
+    /// Returns the text that confirms a skip: the number of records, or else the new position.
+    pub(super) fn confirmation(&self) -> Option<String> {
+        let Consequences { skipped, refused, .. } = &self.consequences;
+        if refused.is_some() || self.direction == Direction::Reset {
+            return None;
+        }
+        match (exact(skipped), &self.places()[..]) {
+            (Some(0), _) => None,
+            (Some(records), _) => Some(records.to_string()),
+            (None, [place]) if !place.contains(['=', '{']) => Some(place.clone()),
+            (None, _) => Some("unknown".to_owned()),
+        }
+    }
+
+    /// Leaves out the stored position, which a running connector advances without any record.
+    pub(super) fn hash(&self) -> Option<String> {
+        let Consequences { changes, again, skipped, refused, .. } = &self.consequences;
+        let partitions: Vec<_> = changes.iter().map(|it| json!(it.partition).to_string()).collect();
+        let outcome = (partitions, self.places(), self.direction, exact(again), exact(skipped));
+        refused.is_none().then(|| format!("{}{}", self.basis, digest(outcome)))
+    }
+
+    /// Returns true if `hash` is that of a plan from before a move or a configuration change.
+    pub(super) fn has_other_basis(&self, hash: &str) -> bool {
+        let is_hash = hash.len() == 2 * HALF && hash.bytes().all(|it| it.is_ascii_hexdigit());
+        is_hash && !hash.starts_with(&self.basis)
+    }
+
+    pub(super) fn json(&self, connector: &str) -> Value {
+        let Consequences { changes, again, skipped, effects, undo, refused } = &self.consequences;
+        let nothing = || RecordCount::Unknown("The move is refused.".to_owned());
+        let [again, skipped] =
+            [again, skipped].map(|it| if refused.is_some() { nothing() } else { total(it) });
+        let (to, undo) = match refused {
+            None => (
+                self.describer.side(changes, |it| it.after.as_ref()),
+                format!("The move can be undone with the target previous {undo}."),
+            ),
+            Some(_) => (
+                json!({ "words": [], "offset": null, "position": null }),
+                "There is nothing to undo.".to_owned(),
+            ),
+        };
+        json!({
+            "connector": connector,
+            "from": self.describer.side(changes, |it| it.before.as_ref()),
+            "to": to,
+            "direction": self.direction.name(),
+            "summary": self.summary(),
+            "again": count_json(&again, "delivered again"),
+            "skipped": count_json(&skipped, "skipped"),
+            "effects": effects,
+            "undo": undo,
+            "needs": { "allow_skip": self.confirmation() },
+            "running": self.is_running,
+            "refused": refused.as_ref().map(error_json),
+            "hash": self.hash(),
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! Plans the move of a sink's offsets.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use highwater_connector::{MoveTarget, RecordCount, TopicPartition};
+use highwater_kafka::{OffsetReset, OffsetSpec, Subscription};
+
+use super::log_scan::LogScan;
+use super::proposal::Consequences;
+use super::target::{MoveRequest, Target};
+use crate::herder::sink_offsets::{OFFSET, stored, wish};
+use crate::herder::{Herder, Refusal, Wanted};
+use crate::plan::SinkPipeline;
+use crate::storage::{Move, PartitionMove};
+
+impl Herder {
+    pub(super) async fn plan_sink_move(
+        &self,
+        pipeline: &Arc<SinkPipeline>,
+        (request, target): (&MoveRequest, &Target),
+        history: &[Move],
+    ) -> Result<Consequences, Refusal> {
+        let (cluster, consumer) = (&self.shared.cluster, &pipeline.sink.consumer);
+        let committed = self.sink_offsets(pipeline).await?;
+        let mut topics = cluster.admin.topics().await.map_err(Refusal::Unread)?;
+        topics.retain(|topic| match &consumer.subscription {
+            Subscription::Topics(names) => names.contains(&topic.name),
+            Subscription::Pattern { pattern, except } => {
+                !topic.internal && !topic.name.starts_with(except) && pattern.is_match(&topic.name)
+            }
+        });
+        topics.sort_by(|left, right| left.name.cmp(&right.name));
+        let places = topics.iter().flat_map(|topic| {
+            (0..topic.partitions).map(|index| TopicPartition::new(topic.name.as_str(), index))
+        });
+        let places: Vec<_> = places.collect();
+        let partitions: Vec<_> = places.iter().map(|at| stored(at, 0).partition).collect();
+        super::check_selection(&pipeline.name, &partitions, request, target)?;
+        let (scan, mut all) = (LogScan::new(&cluster.reader), Consequences::new());
+        for (at, partition) in places.iter().zip(partitions).filter(|it| request.selects(&it.1)) {
+            let own = committed.iter().find(|it| it.partition == partition);
+            let before = own.and_then(|it| it.offset.clone());
+            let since = (history.first(), false);
+            let Some(target) = target.of(&partition, before.as_ref(), since) else { continue };
+            let extent = scan.extent(at).await.map_err(Refusal::Unread)?;
+            let offset = resolved(&scan, at, target, extent.end).await?;
+            let kept = extent.start..=extent.end;
+            if let Some(offset) = offset.filter(|it| !kept.contains(it)) {
+                all.refused = Some(out_of_range(at, offset, &extent));
+            } else {
+                // A missing or deleted offset is replaced as `auto.offset.reset` says.
+                let reset =
+                    if consumer.reset == OffsetReset::Latest { extent.end } else { extent.start };
+                let from = before.as_ref().and_then(|it| it.number(OFFSET));
+                let [from, to] =
+                    [from.filter(|it| kept.contains(it)), offset].map(|it| it.unwrap_or(reset));
+                let count = async |range| scan.records(at, range).await.map_err(Refusal::Unread);
+                let again =
+                    if before.is_some() { count(to..from).await? } else { RecordCount::Exact(0) };
+                all.again.push(again);
+                all.skipped.push(count(from..to).await?);
+            }
+            let after = offset.and_then(|offset| stored(at, offset).offset);
+            all.changes.push(PartitionMove { partition, before, after });
+        }
+        "until retention deletes the records at the previous offsets".clone_into(&mut all.undo);
+        Ok(all)
+    }
+}
+
+async fn resolved(
+    scan: &LogScan<'_>,
+    at: &TopicPartition,
+    target: MoveTarget,
+    end: i64,
+) -> Result<Option<i64>, Refusal> {
+    Ok(match target {
+        MoveTarget::Delete | MoveTarget::Snapshot => None,
+        MoveTarget::Time(time_us) => {
+            // Negative timestamps have other meanings in the protocol.
+            let found = scan.offset(at, OffsetSpec::Timestamp((time_us / 1000).max(0))).await;
+            Some(found.map_err(Refusal::Unread)?.unwrap_or(end))
+        }
+        MoveTarget::Position(text) => Some(text.parse().map_err(|_| {
+            let error = MoveTarget::invalid(&text, "an offset, an RFC 3339 time");
+            Refusal::Connector(error.keeping(super::UNCHANGED))
+        })?),
+        MoveTarget::Offset(offset) | MoveTarget::Previous { offset, .. } => {
+            wish(&Wanted { partition: stored(at, 0).partition, offset: Some(offset) })?.1
+        }
+    })
+}
+
+fn out_of_range(
+    at: &TopicPartition,
+    offset: i64,
+    Range { start, end }: &Range<i64>,
+) -> highwater_connector::ConnectorError {
+    MoveTarget::refused(
+        format!(
+            "partition {at} has no offset {offset}: its oldest is {start}, and it ends at {end}"
+        ),
+        format!("specify an offset from {start} to {end}"),
+    )
+}

@@ -1,0 +1,148 @@
+//! Plans the move of a source's offsets.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use highwater_connector::{
+    MoveTarget, RecordCount, RedeliveryFilter, Repeats, Retry, Routing, TopicPartition,
+};
+use highwater_kafka::KafkaError;
+
+use super::description::Describer;
+use super::log_scan::{LogScan, Tally};
+use super::proposal::Consequences;
+use super::target::{MoveRequest, Target};
+use crate::herder::{Herder, Refusal};
+use crate::plan::{Plan, SourcePipeline};
+use crate::plugins::silent;
+use crate::storage::{Move, PartitionMove};
+
+impl Herder {
+    pub(super) async fn plan_source_move(
+        &self,
+        plan: &Plan,
+        (request, target): (&MoveRequest, &Target),
+        history: &[Move],
+    ) -> Result<Consequences, Refusal> {
+        let mut readers = plan.readers();
+        let partitions: Vec<_> = readers.iter().map(|it| it.partition.clone()).collect();
+        super::check_selection(&plan.name, &partitions, request, target)?;
+        readers.retain(|it| request.selects(&it.partition));
+        let (stored, mut all) = (self.offsets(&plan.name).await?, Consequences::new());
+        for reader in readers {
+            let partition = reader.partition.clone();
+            let own = stored.iter().find(|it| it.partition == partition);
+            let before = own.and_then(|it| it.offset.clone());
+            let since = (history.first(), own.is_some_and(|it| it.mark.is_some()));
+            let Some(target) = target.of(&partition, before.as_ref(), since) else { continue };
+            let mut change = PartitionMove { partition, before, after: None };
+            let rewound_at_ms = unfinished_rewind(&Describer::of(Some(plan)), history, &change);
+            if all.refused.is_none() {
+                self.plan_reader(reader, (&target, rewound_at_ms), &mut change, &mut all).await?;
+            }
+            all.changes.push(change);
+        }
+        if all.refused.is_none() {
+            all.effects.push(NEW_GENERATION.to_owned());
+        }
+        Ok(all)
+    }
+
+    async fn plan_reader(
+        &self,
+        planned: &Arc<SourcePipeline>,
+        (target, rewound_at_ms): (&MoveTarget, Option<i64>),
+        change: &mut PartitionMove,
+        all: &mut Consequences,
+    ) -> Result<(), Refusal> {
+        let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
+        let (limit, current) = (self.config.source_timeout, change.before.as_ref());
+        let asked = pipeline.connector.plan_move(&pipeline.config, current, target);
+        let answer = tokio::time::timeout(limit, pipeline.redacted(asked)).await;
+        let answer = answer.unwrap_or_else(|_| Err(silent("a request to plan a move", limit)));
+        let plan = match answer.map_err(|it| it.of(&pipeline.name).keeping(super::UNCHANGED)) {
+            Ok(plan) => plan,
+            Err(error) if error.retry == Retry::Backoff => return Err(Refusal::Source(error)),
+            Err(error) if error.code == "REQUEST_INVALID" => return Err(Refusal::Connector(error)),
+            Err(error) => {
+                all.refused = Some(error);
+                return Ok(());
+            }
+        };
+        all.effects.extend(plan.effects.iter().map(|it| pipeline.redactor.text(it).to_string()));
+        match plan.again {
+            Repeats::Counted(count) => all.again.push(count),
+            Repeats::InLog(filter) => {
+                let counted = self.count_repeats(&pipeline, &filter, rewound_at_ms, all).await;
+                counted.map_err(Refusal::Unread)?;
+            }
+        }
+        all.skipped.push(plan.skipped);
+        (change.after, all.undo) = (plan.offset, plan.undo);
+        Ok(())
+    }
+
+    async fn count_repeats(
+        &self,
+        pipeline: &SourcePipeline,
+        filter: &RedeliveryFilter,
+        rewound_at_ms: Option<i64>,
+        all: &mut Consequences,
+    ) -> Result<(), KafkaError> {
+        let (cluster, used) = (&self.shared.cluster, self.shared.active_topics.of(&pipeline.name));
+        let (scan, mut truncated) = (LogScan::new(&cluster.reader), 0);
+        let mut topics = cluster.admin.topics().await?;
+        topics.retain(|it| holds_changes(pipeline, &it.name, used.contains(&it.name)));
+        for topic in topics {
+            let config = cluster.admin.topic_config(&topic.name).await?;
+            let is_compacted =
+                config.get("cleanup.policy").is_some_and(|it| it.contains("compact"));
+            for partition in 0..topic.partitions {
+                let at = TopicPartition::new(topic.name.as_str(), partition);
+                let mut tally = Tally::new(rewound_at_ms);
+                all.again.push(match scan.repeats(&at, filter, &mut tally).await? {
+                    RecordCount::Exact(records) if is_compacted && records > 0 => {
+                        let why = format!("Compaction may have removed records of {}.", topic.name);
+                        RecordCount::AtLeast(records, why)
+                    }
+                    count => count,
+                });
+                truncated += tally.truncated;
+            }
+        }
+        all.effects.extend((truncated > 0).then(|| {
+            format!(
+                "Transactions that were open at the new position are repeated without their earlier \
+                 changes ({truncated} records)."
+            )
+        }));
+        Ok(())
+    }
+}
+
+const NEW_GENERATION: &str = "The records that follow have a new generation, so data streams, sinks \
+    and Kafka clients receive repeated changes as new records.";
+
+/// `is_used` covers the topics that a transform routes records to.
+fn holds_changes(pipeline: &SourcePipeline, topic: &str, is_used: bool) -> bool {
+    let topics = &pipeline.topics;
+    let is_side = topics.schema.as_deref() == Some(topic)
+        || topics.side.iter().any(|it| it.name == topic)
+        || pipeline.dead_letters.as_ref().is_some_and(|it| it.topic == topic);
+    let is_routed = match &topics.routing {
+        Routing::Trail(trail) => return trail == topic,
+        Routing::Tables(prefix) => topic.strip_prefix(prefix).is_some_and(|it| it.starts_with('.')),
+        Routing::Shared(topics) => topics.iter().any(|it| it == topic),
+    };
+    !is_side && (is_used || is_routed)
+}
+
+/// Returns the time of the oldest move from a position that the connector has not reached again.
+fn unfinished_rewind(describer: &Describer, history: &[Move], now: &PartitionMove) -> Option<i64> {
+    let is_ahead = |change: &PartitionMove| {
+        let offsets = change.before.as_ref().zip(now.before.as_ref());
+        let order = offsets.and_then(|(then, now)| describer.compare(then, now));
+        change.partition == now.partition && order == Some(Ordering::Greater)
+    };
+    history.iter().filter(|it| it.changes.iter().any(is_ahead)).map(|it| it.at_ms).min()
+}
