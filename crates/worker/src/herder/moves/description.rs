@@ -93,6 +93,7 @@ impl Describer {
         };
         let (from, to) = (self.place(before.as_ref()), self.place(after.as_ref()));
         match direction {
+            Direction::Reset if before.is_none() => "Start over".to_owned(),
             Direction::Reset => format!("Start over instead of resuming from {from}"),
             Direction::Same => format!("Stay at {to}"),
             _ => format!("Move{way} from {from} to {to}"),

@@ -1,6 +1,7 @@
 //! Reads partitions within a budget, to count the records that a move repeats or skips.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher as _;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ const WINDOW: i64 = 8192;
 const FETCH_BYTES: u32 = 1 << 20;
 /// The most restarts and moves that a count looks across in one lane.
 const MAX_RUNS: usize = 1000;
+/// The most transactions whose sizes are remembered, which takes about 13 MiB.
+const MAX_TRANSACTIONS: usize = 400_000;
 
 /// A reader with a deadline.
 pub(super) struct LogScan<'a> {
@@ -82,16 +85,17 @@ impl<'a> LogScan<'a> {
         Ok(if is_whole { RecordCount::Exact(records) } else { out_of_time(records) })
     }
 
-    /// Counts the distinct records of a partition that a source delivers again, newest first.
+    /// Counts the distinct records of a partition that a source delivers again, newest first. No record
+    /// before offset `floor` is among them.
     pub(super) async fn repeats(
         &self,
-        at: &TopicPartition,
+        (at, floor): (&TopicPartition, i64),
         filter: &RedeliveryFilter,
         tally: &mut Tally,
     ) -> Result<RecordCount, KafkaError> {
         let Range { start, mut end } = self.extent(at).await?;
-        while end > start {
-            let (from, mut window) = (start.max(end - WINDOW), Vec::new());
+        while end > start.max(floor) {
+            let (from, mut window) = (start.max(floor).max(end - WINDOW), Vec::new());
             let mut take = |record: &ReadRecord| {
                 let Some(hw) = record.header(HW_HEADER).and_then(|it| Hw::decode(it).ok()) else {
                     return;
@@ -108,8 +112,8 @@ impl<'a> LogScan<'a> {
             }
             end = from;
         }
-        Ok(if start == 0 || tally.boundary.is_some() {
-            RecordCount::Exact(tally.again)
+        Ok(if start <= floor || tally.boundary.is_some() {
+            tally.result()
         } else {
             let why = format!("Retention has deleted earlier records of topic {}.", at.topic);
             RecordCount::AtLeast(tally.again, why)
@@ -122,6 +126,14 @@ type Identity = (String, u64, u32);
 /// Consecutive records of one lane and generation: the generation, the lowest and the highest.
 type Run = (Generation, Identity, Identity);
 
+/// The records of one transaction. A move into a transaction repeats only its later changes, and
+/// numbers them from 0, so generations are compared by how many records they have of it.
+struct Transaction {
+    counted: u32,
+    /// The generation that is being scanned, and its records so far.
+    current: (Generation, u32),
+}
+
 /// Counts distinct records, newest first. A restart or a move repeats a range of a lane, so
 /// remembering the ranges is enough to recognize a repeat.
 #[derive(Default)]
@@ -130,6 +142,10 @@ pub(super) struct Tally {
     /// were written before that time.
     rewound_at_ms: Option<i64>,
     runs: BTreeMap<Option<String>, Vec<Run>>,
+    /// By the hash of a transaction's position.
+    transactions: HashMap<u64, Transaction>,
+    /// Whether a repeat could not be compared because of [`MAX_TRANSACTIONS`].
+    is_uncertain: bool,
     /// The generation in which the new position was found.
     boundary: Option<Generation>,
     again: u64,
@@ -148,18 +164,16 @@ impl Tally {
         let counted = self.again;
         for (hw, fate, written_ms) in window.into_iter().rev() {
             if self.boundary.is_some_and(|generation| generation != hw.generation) {
-                return Some(RecordCount::Exact(self.again));
+                return Some(self.result());
             }
             match fate {
                 Redelivery::Before if self.rewound_at_ms.is_none_or(|at| written_ms < at) => {
                     self.boundary = Some(hw.generation);
                 }
                 Redelivery::Again | Redelivery::Truncated => {
-                    let Some(is_new) = self.note(hw) else {
+                    if !self.add(hw, fate) {
                         return unknown("The log has too many restarts to count the repeats.");
-                    };
-                    self.again += u64::from(is_new && fate == Redelivery::Again);
-                    self.truncated += u64::from(is_new && fate == Redelivery::Truncated);
+                    }
                 }
                 Redelivery::Unknown if self.boundary.is_none() => {
                     return unknown(
@@ -170,18 +184,56 @@ impl Tally {
             }
         }
         // Lanes interleave, so the scan ends only after a whole window without a repeat.
-        (self.boundary.is_some() && self.again == counted).then_some(RecordCount::Exact(self.again))
+        (self.boundary.is_some() && self.again == counted).then(|| self.result())
     }
 
-    /// Returns whether the record is new, or `None` at the limit of runs.
-    fn note(&mut self, hw: Hw) -> Option<bool> {
-        let (runs, id) = (self.runs.entry(hw.lane).or_default(), (hw.position, hw.index, hw.part));
-        let is_new = !runs.iter().any(|(_, low, high)| *low <= id && id <= *high);
-        match runs.last_mut() {
-            Some((generation, low, _)) if *generation == hw.generation && id < *low => *low = id,
-            _ => runs.push((hw.generation, id.clone(), id)),
+    fn result(&self) -> RecordCount {
+        if !self.is_uncertain {
+            return RecordCount::Exact(self.again);
         }
-        (runs.len() <= MAX_RUNS).then_some(is_new)
+        let why =
+            format!("Earlier repeats are compared for at most {MAX_TRANSACTIONS} transactions.");
+        RecordCount::AtLeast(self.again, why)
+    }
+
+    /// Counts a record unless it is a repeat. Returns false at the limit of runs.
+    fn add(&mut self, hw: Hw, fate: Redelivery) -> bool {
+        let (generation, key) = (hw.generation, self.transactions.hasher().hash_one(&hw.position));
+        let (runs, id) = (self.runs.entry(hw.lane).or_default(), (hw.position, hw.index, hw.part));
+        let covering = || runs.iter().filter(|(_, low, high)| *low <= id && id <= *high);
+        let (is_seen, is_own) =
+            (covering().next().is_some(), covering().any(|it| it.0 == generation));
+        match runs.last_mut() {
+            Some((own, low, _)) if *own == generation && id < *low => *low = id,
+            _ => runs.push((generation, id.clone(), id)),
+        }
+        let has_room = runs.len() <= MAX_RUNS;
+        if fate == Redelivery::Truncated {
+            self.truncated += u64::from(!is_seen);
+        } else if !is_own {
+            let is_new = self.exceeds_later_generations(key, generation, is_seen);
+            self.again += u64::from(is_new);
+        }
+        has_room
+    }
+
+    fn exceeds_later_generations(
+        &mut self,
+        key: u64,
+        generation: Generation,
+        is_seen: bool,
+    ) -> bool {
+        if self.transactions.len() >= MAX_TRANSACTIONS && !self.transactions.contains_key(&key) {
+            self.is_uncertain |= is_seen;
+            return !is_seen;
+        }
+        let new = Transaction { counted: 0, current: (generation, 0) };
+        let Transaction { counted, current } = self.transactions.entry(key).or_insert(new);
+        *current =
+            (generation, if current.0 == generation { current.1.saturating_add(1) } else { 1 });
+        let is_new = !is_seen || current.1 > *counted;
+        *counted = counted.saturating_add(is_new.into());
+        is_new
     }
 }
 
@@ -209,6 +261,21 @@ mod tests {
     #[test]
     fn earlier_repeats_are_counted_once() {
         assert_eq!(again(&[(1, 0..60), (1, 55..100), (2, 50..100)], 20, None), 80);
+    }
+
+    #[test]
+    fn a_transaction_that_was_repeated_in_part_is_counted_whole() {
+        let log = [(1, 'a', 0..10), (1, 'b', 0..1), (2, 'a', 0..6), (2, 'b', 0..1)];
+        let records = log.into_iter().flat_map(|(generation, position, indexes)| {
+            indexes.map(move |index| {
+                let header =
+                    format!(r#"{{"v":1,"g":"{generation}","pos":"{position}","i":{index}}}"#);
+                (Hw::decode(header.as_bytes()).unwrap(), Redelivery::Again, 0)
+            })
+        });
+        let mut tally = Tally::new(None);
+        tally.add_window(records.collect());
+        assert_eq!(tally.again, 11);
     }
 
     #[test]

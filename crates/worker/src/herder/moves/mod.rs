@@ -158,6 +158,9 @@ impl Herder {
             (None, Target::Other(MoveTarget::Snapshot)) => Direction::Reset,
             (None, _) => describer.direction(&consequences.changes),
         };
+        if target == Target::Previous && direction == Direction::Forward {
+            consequences.effects.push(RETURNS.to_owned());
+        }
         let is_running = self.configs().target(name) == TargetState::Started;
         if consequences.refused.is_some() {
             consequences.effects.clear();
@@ -196,6 +199,9 @@ impl Herder {
         Ok(proposal)
     }
 }
+
+const RETURNS: &str = "The connector was at this position before the last move, so the skipped records \
+    had been delivered or skipped by then.";
 
 const STILL_RUNNING: &str = "The move stops the connector. If it delivers records before then, the \
     counts change and the plan becomes stale, so stop a busy connector before planning.";

@@ -132,12 +132,13 @@ impl Proposal {
     /// Returns the text that confirms a skip: the number of records, or else the new position.
     pub(super) fn confirmation(&self) -> Option<String> {
         let Consequences { skipped, refused, .. } = &self.consequences;
-        if refused.is_some() || self.direction == Direction::Reset {
+        if refused.is_some() {
             return None;
         }
         match (exact(skipped), &self.places()[..]) {
             (Some(0), _) => None,
             (Some(records), _) => Some(records.to_string()),
+            (None, _) if self.direction == Direction::Reset => None,
             (None, [place]) if !place.contains(['=', '{']) => Some(place.clone()),
             (None, _) => Some("unknown".to_owned()),
         }

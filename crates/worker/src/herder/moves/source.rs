@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use highwater_connector::{
-    MoveTarget, RecordCount, RedeliveryFilter, Repeats, Retry, Routing, TopicPartition,
+    MoveTarget, RecordCount, RedeliveryFilter, Repeats, Retry, Routing, Tail, TopicPartition,
 };
 use highwater_kafka::KafkaError;
 
@@ -16,6 +16,14 @@ use crate::herder::{Herder, Refusal};
 use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::silent;
 use crate::storage::{Move, PartitionMove};
+
+/// Limits how much of the log must be read to count repeats.
+struct Written {
+    /// See [`unfinished_rewind`].
+    rewound_at_ms: Option<i64>,
+    /// The last records that the stored offset covers. Only a rewind repeats them or earlier ones.
+    tail: Tail,
+}
 
 impl Herder {
     pub(super) async fn plan_source_move(
@@ -36,9 +44,12 @@ impl Herder {
             let since = (history.first(), own.is_some_and(|it| it.mark.is_some()));
             let Some(target) = target.of(&partition, before.as_ref(), since) else { continue };
             let mut change = PartitionMove { partition, before, after: None };
-            let rewound_at_ms = unfinished_rewind(&Describer::of(Some(plan)), history, &change);
+            let written = Written {
+                rewound_at_ms: unfinished_rewind(&Describer::of(Some(plan)), history, &change),
+                tail: own.map(|it| it.tail.clone()).unwrap_or_default(),
+            };
             if all.refused.is_none() {
-                self.plan_reader(reader, (&target, rewound_at_ms), &mut change, &mut all).await?;
+                self.plan_reader(reader, (&target, written), &mut change, &mut all).await?;
             }
             all.changes.push(change);
         }
@@ -51,7 +62,7 @@ impl Herder {
     async fn plan_reader(
         &self,
         planned: &Arc<SourcePipeline>,
-        (target, rewound_at_ms): (&MoveTarget, Option<i64>),
+        (target, mut written): (&MoveTarget, Written),
         change: &mut PartitionMove,
         all: &mut Consequences,
     ) -> Result<(), Refusal> {
@@ -73,7 +84,13 @@ impl Herder {
         match plan.again {
             Repeats::Counted(count) => all.again.push(count),
             Repeats::InLog(filter) => {
-                let counted = self.count_repeats(&pipeline, &filter, rewound_at_ms, all).await;
+                let offsets = plan.offset.as_ref().zip(current);
+                let order =
+                    offsets.and_then(|(to, from)| pipeline.connector.compare_offsets(to, from));
+                if order.is_none_or(Ordering::is_lt) || written.rewound_at_ms.is_some() {
+                    written.tail = Tail::default();
+                }
+                let counted = self.count_repeats(&pipeline, &filter, &written, all).await;
                 counted.map_err(Refusal::Unread)?;
             }
         }
@@ -86,7 +103,7 @@ impl Herder {
         &self,
         pipeline: &SourcePipeline,
         filter: &RedeliveryFilter,
-        rewound_at_ms: Option<i64>,
+        written: &Written,
         all: &mut Consequences,
     ) -> Result<(), KafkaError> {
         let (cluster, used) = (&self.shared.cluster, self.shared.active_topics.of(&pipeline.name));
@@ -99,8 +116,14 @@ impl Herder {
                 config.get("cleanup.policy").is_some_and(|it| it.contains("compact"));
             for partition in 0..topic.partitions {
                 let at = TopicPartition::new(topic.name.as_str(), partition);
-                let mut tally = Tally::new(rewound_at_ms);
-                all.again.push(match scan.repeats(&at, filter, &mut tally).await? {
+                let mut tally = Tally::new(written.rewound_at_ms);
+                let last = written
+                    .tail
+                    .0
+                    .iter()
+                    .find(|it| it.topic == topic.name && it.partition == partition);
+                let floor = last.map_or(0, |it| it.offset.saturating_add(1));
+                all.again.push(match scan.repeats((&at, floor), filter, &mut tally).await? {
                     RecordCount::Exact(records) if is_compacted && records > 0 => {
                         let why = format!("Compaction may have removed records of {}.", topic.name);
                         RecordCount::AtLeast(records, why)
