@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import tempfile
@@ -15,6 +14,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import processes
+from chromium import CHROMIUM, FLAGS
 from npm_package import application
 from pages import LIBRARY_PAGE, WEBSOCKET_PAGE, samples
 from scripted import Scripted, change, ending
@@ -22,13 +22,6 @@ from shop import opened, wait_until
 from websockets import InvalidStatus
 from websockets.sync.client import connect
 
-CHROMIUM = shutil.which("chromium")
-FLAGS = [
-    "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--enable-logging=stderr",
-    *(["--no-sandbox"] if os.geteuid() == 0 else []),
-]  # fmt: skip
 RELOAD = '<script>console.log("page loaded"); fetch("/reload").then(() => location.reload())</script>'
 SCRIPT = """<script type="module">
 import * as client from "/node_modules/highwater-client/dist/browser.js";
@@ -82,7 +75,7 @@ class Site(ThreadingHTTPServer):
     def open(self, page):
         """Serves the page and opens it in a new browser."""
         self.page = page
-        command = [CHROMIUM, *FLAGS, f"--user-data-dir={self.folder}/profile", self.origin]
+        command = [CHROMIUM, *FLAGS, "--enable-logging=stderr", f"--user-data-dir={self.folder}/profile", self.origin]
         self.browser = processes.start(command, self.folder / "log")
         self.test.addCleanup(self.close_browser)
 
