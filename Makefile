@@ -1,4 +1,4 @@
-.PHONY: help demo demo-mysql demo-oracle demo-servicenow test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams compat compat-connect compat-debezium compat-debezium-mysql compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
+.PHONY: help demo demo-mysql demo-oracle demo-servicenow test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console compat compat-connect compat-debezium compat-debezium-mysql compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -33,6 +33,7 @@ help:
 	@echo "make bench-oracle  measure the Oracle source's cost per change, and its decoder against Debezium's, in the same run"
 	@echo "make bench-servicenow  measure requests, bytes, memory and speed of the source and sink, on a SIMULATED instance"
 	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
+	@echo "make bench-console  measure the console's overview with 200 connectors, and what 20 open consoles cost capture"
 	@echo "make bench-postgres  measure the cost per change against pg_recvlogical and Debezium Engine, in the same run"
 	@echo "make bench-mysql   measure the cost per change against mysqlbinlog and Debezium Engine, in the same run"
 	@echo
@@ -116,6 +117,9 @@ bench-worker: release-build
 
 bench-streams: release-build
 	@$(RELEASE) python3 testing/bench/streams.py
+
+bench-console: release-build
+	@$(RELEASE) python3 testing/bench/console.py
 
 bench-oracle: release-build
 	@$(RELEASE) python3 testing/bench/oracle.py
