@@ -250,7 +250,7 @@ async fn summary(
         format!(" --url {}", shell_word(&api.url))
     };
     let release = if *is_mysql { "" } else { " --drop-slot" };
-    let facts = [
+    let mut facts = vec![
         ("WebSocket", format!("{}{}", api.url.replacen("http", "ws", 1), stream::path(name))),
         (
             "Kafka",
@@ -259,6 +259,9 @@ async fn summary(
         ("Status", format!("highwater connector show {name}{at}")),
         ("Remove", format!("highwater connector delete {name}{release}{at}")),
     ];
+    if api.get("/console/assets/icon.svg").await.is_ok() {
+        facts.push(("Console", format!("{}/console/connectors/{}", api.url, segment(name))));
+    }
     let ending = match is_foreground {
         true if *is_mysql => {
             "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the database purges its binary logs."
