@@ -4,6 +4,7 @@
 //! A restart must number each transaction's events as before. So whatever changes the state of the
 //! tables, and cannot be derived from the log again, is stored before any further record is written.
 
+mod backlog;
 mod changes;
 mod recovery;
 mod signals;
@@ -93,6 +94,7 @@ pub(crate) struct Engine {
 
     signals: Vec<(String, Signals)>,
     heartbeat: Option<status::Heartbeat>,
+    backlog: backlog::Backlog,
     next_tick: Instant,
     /// Whether a transaction was read since the status was last reported.
     is_busy: bool,

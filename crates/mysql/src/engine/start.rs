@@ -11,6 +11,7 @@ use highwater_connector::{
 };
 use tokio::time::Instant;
 
+use super::backlog::Backlog;
 use super::status::Heartbeat;
 use super::{Channels, Engine, Status};
 use crate::catalog::{self, Dump, Lookahead, Source, load_charsets, server_log};
@@ -69,6 +70,7 @@ impl Engine {
             skips_until: matches!(start, Start::After(_)).then(|| log.end()),
             seen: offset.gtids.clone().unwrap_or_default(),
             heartbeat: Heartbeat::start(settings),
+            backlog: Backlog::start(settings, log.files.clone()),
             source,
             store,
             channels,

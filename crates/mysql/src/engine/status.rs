@@ -57,6 +57,7 @@ impl Engine {
                 .filter(|it| !it.is_empty())
                 .map(|it| ("gtids", it.to_string())),
         );
+        facts.extend(self.backlog.bytes_after(&self.at).map(|it| ("behind_bytes", it.to_string())));
         if let Some(name) = self.state.waiting().next() {
             let (rows, left) =
                 (self.state.job(name).map_or(0, |job| job.rows), self.state.waiting().len() - 1);
