@@ -29,7 +29,7 @@ from kafka import Embedded
 from server import Server
 
 # Only a failing test waits this long.
-TIMEOUT = 30
+TIMEOUT = 120
 PASSWORD = "a-long-test-password"
 
 

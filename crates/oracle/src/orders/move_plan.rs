@@ -1,7 +1,8 @@
 //! Plans an operator's move of the offset, and says which delivered records it repeats.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use highwater_connector::{
     ConnectorError, DeliveredRecord, MovePlan, MoveTarget, OffsetChange, RecordCount, Redelivery,
@@ -85,7 +86,10 @@ pub(crate) fn plan(
     plan.effects.extend(scn.filter(|scn| first < *scn).map(|scn| {
         format!("Reading starts at SCN {first}, because redo before SCN {scn} may be undelivered.")
     }));
-    plan.again = Repeats::InLog(Box::new(move |record| redelivery(&to, record)));
+    let order = Mutex::new(RedoOrder::default());
+    plan.again = Repeats::InLog(Box::new(move |record| {
+        redelivery(&to, record, &mut order.lock().unwrap_or_else(PoisonError::into_inner))
+    }));
     "while the database has the redo logs from the previous position on".clone_into(&mut plan.undo);
     Ok(plan)
 }
@@ -137,7 +141,31 @@ fn restored(
     Ok((position.write(), wanted))
 }
 
-fn redelivery(to: &Position, record: DeliveredRecord<'_>) -> Redelivery {
+/// Notices a database that writes redo out of SCN order, as private strands do. Mining from an SCN then
+/// also reads some earlier changes, and only mining can tell which.
+#[derive(Default)]
+struct RedoOrder {
+    /// The address and SCN of the last change of each thread.
+    last: BTreeMap<u32, (String, Scn)>,
+    may_be_late: bool,
+}
+
+impl RedoOrder {
+    fn note(&mut self, thread: u32, scn: Scn, value: Option<&[u8]>) {
+        let Some(value) = value.filter(|_| !self.may_be_late) else { return };
+        let source = str::from_utf8(value).ok().and_then(|it| it.rsplit_once(r#""rs_id":""#));
+        let Some((address, _)) = source.and_then(|it| it.1.split_once('"')) else {
+            self.may_be_late = true;
+            return;
+        };
+        if let Some((earlier, its_scn)) = self.last.insert(thread, (address.to_owned(), scn)) {
+            let by_address = address.cmp(&earlier);
+            self.may_be_late = by_address.is_ne() && by_address == its_scn.cmp(&scn);
+        }
+    }
+}
+
+fn redelivery(to: &Position, record: DeliveredRecord<'_>, redo: &mut RedoOrder) -> Redelivery {
     let hw = record.hw;
     let thread = hw.position.split_once('/').and_then(|(thread, _)| thread.parse().ok());
     // Snapshot rows and gap records name no thread.
@@ -145,6 +173,7 @@ fn redelivery(to: &Position, record: DeliveredRecord<'_>) -> Redelivery {
     let (Some(lane), Some((scn, commit_scn))) = (lane_of(to, thread), scns(record)) else {
         return Redelivery::Unknown;
     };
+    redo.note(thread, scn, record.value);
     let is_covered = match lane.mark {
         Some(mark) => {
             let at = mark.commit.at;
@@ -160,6 +189,8 @@ fn redelivery(to: &Position, record: DeliveredRecord<'_>) -> Redelivery {
     let first = if lane.resume.address.is_some() { Scn(0) } else { lane.resume.scn };
     if is_covered || commit_scn < first {
         Redelivery::Before
+    } else if scn < first && redo.may_be_late {
+        Redelivery::Unknown
     } else if scn < first {
         Redelivery::Truncated
     } else {

@@ -212,7 +212,7 @@ async fn a_publication_that_is_made_again_is_not_tried_for_ever() {
             rig.fails().await
         };
         is(&error, code::PUBLICATION, Retry::Never);
-        for part in ["start over", "pg_drop_replication_slot"] {
+        for part in ["start over", "replaces slot", "--to snapshot --dry-run"] {
             assert!(error.remedy.contains(part), "{part} is missing in {error}");
         }
     }

@@ -105,7 +105,7 @@ async fn p28_a_slot_whose_log_was_removed_is_refused() {
     }
     let refusal = rig.refused().await;
     assert_eq!((refusal.code, refusal.retry), (code::SLOT_LOST, Retry::Never));
-    assert!(refusal.remedy.contains("pg_drop_replication_slot"), "{refusal}");
+    assert!(refusal.remedy.contains("replaces slot"), "{refusal}");
 }
 
 #[tokio::test]

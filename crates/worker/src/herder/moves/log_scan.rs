@@ -149,6 +149,8 @@ pub(super) struct Tally {
     /// The generation in which the new position was found.
     boundary: Option<Generation>,
     again: u64,
+    /// The records of which the source cannot say whether they are repeated.
+    undecided: u64,
     /// The records of transactions that are repeated without them.
     pub(super) truncated: u64,
 }
@@ -160,7 +162,6 @@ impl Tally {
 
     /// Takes the next older records, in log order. Returns the result once older ones cannot matter.
     fn add_window(&mut self, window: Vec<(Hw, Redelivery, i64)>) -> Option<RecordCount> {
-        let unknown = |why: &str| Some(RecordCount::Unknown(why.to_owned()));
         let counted = self.again;
         for (hw, fate, written_ms) in window.into_iter().rev() {
             if self.boundary.is_some_and(|generation| generation != hw.generation) {
@@ -172,28 +173,36 @@ impl Tally {
                 }
                 Redelivery::Again | Redelivery::Truncated => {
                     if !self.add(hw, fate) {
-                        return unknown("The log has too many restarts to count the repeats.");
+                        let why = format!("Counting stopped after {MAX_RUNS} restarts.");
+                        return Some(RecordCount::AtLeast(self.again, why));
                     }
                 }
-                Redelivery::Unknown if self.boundary.is_none() => {
-                    return unknown(
-                        "The log has records that cannot be compared with the position.",
-                    );
-                }
+                Redelivery::Unknown => self.undecided += 1,
                 _ => {}
             }
         }
         // Lanes interleave, so the scan ends only after a whole window without a repeat.
-        (self.boundary.is_some() && self.again == counted).then(|| self.result())
+        let may_end = self.boundary.is_some() || self.undecided > 0;
+        (may_end && self.again == counted).then(|| self.result())
     }
 
     fn result(&self) -> RecordCount {
-        if !self.is_uncertain {
-            return RecordCount::Exact(self.again);
+        let why = match (self.undecided, self.is_uncertain) {
+            (0, false) => return RecordCount::Exact(self.again),
+            (0, true) => {
+                format!("Earlier repeats are compared for at most {MAX_TRANSACTIONS} transactions.")
+            }
+            (records, _) => format!(
+                "For {records} more, the log does not show whether they follow the position."
+            ),
+        };
+        if self.again == 0 {
+            RecordCount::Unknown(
+                "The log does not show which records follow the position.".to_owned(),
+            )
+        } else {
+            RecordCount::AtLeast(self.again, why)
         }
-        let why =
-            format!("Earlier repeats are compared for at most {MAX_TRANSACTIONS} transactions.");
-        RecordCount::AtLeast(self.again, why)
     }
 
     /// Counts a record unless it is a repeat. Returns false at the limit of runs.

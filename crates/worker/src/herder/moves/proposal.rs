@@ -116,9 +116,12 @@ impl Proposal {
         if let Some(error) = refused {
             return format!("The move is refused: {}.", error.what);
         }
+        let headline = self.describer.headline(changes, self.direction);
+        if self.direction == Direction::Reset && exact(again).is_none() {
+            return headline + ".";
+        }
         format!(
-            "{}: {} delivered again, and {} skipped.",
-            self.describer.headline(changes, self.direction),
+            "{headline}: {} delivered again, and {} skipped.",
             amount(&total(again)),
             amount(&total(skipped))
         )
