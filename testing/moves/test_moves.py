@@ -292,8 +292,8 @@ class Moves(unittest.TestCase):
         scn = str((2 * first + database.last_commit()) // 3 | 1)
         plan = self.plan(scn)
         self.highwater(plan["command"])
-        shown = (plan["to"]["offset"]["resume_scn"], self.history()[0]["after"]["position"], self.offset()["resume_scn"])
-        self.assertEqual(shown, (scn, scn, int(scn)))
+        shown = (plan["to"]["offset"]["resume_scn"], self.history()[0]["after"]["position"])
+        self.assertEqual((*shown, self.offset()["resume_scn"]), (scn, scn, int(scn)))
         self.highwater(self.plan("previous")["command"])
         self.assertEqual(self.offset(), end)
 
