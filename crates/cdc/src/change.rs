@@ -31,7 +31,7 @@ pub struct Scratch {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ValueError {
     /// The column and the start of its value.
-    #[error("the value {1:?} of column {0:?} cannot be represented in the configured modes")]
+    #[error("the value {value} of column {0:?} cannot be represented in the configured modes", value = highwater_connector::text::row_data(format_args!("{:?}", .1)))]
     Unrepresentable(String, String),
     /// The field whose value does not fit its Connect schema, such as a NULL in a required field.
     #[error("the value of field {0:?} does not match its schema")]

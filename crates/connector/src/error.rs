@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::text::shell_word;
+
 /// Where the cause of an error lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
@@ -28,7 +30,8 @@ pub enum Retry {
     Never,
 }
 
-/// The placeholder for the connector's name in a remedy. The worker replaces it.
+/// The placeholder for the connector's name in a remedy. The worker replaces it with the name,
+/// quoted for the shell.
 pub const CONNECTOR_NAME: &str = "<connector>";
 
 /// The remedy of an error that is retried automatically.
@@ -43,7 +46,7 @@ pub struct ConnectorError {
     pub kind: ErrorKind,
     /// See [`Retry`].
     pub retry: Retry,
-    /// What happened, and to what.
+    /// What happened, and to what. Keys and values are marked with [`row_data`](crate::text::row_data).
     pub what: String,
     /// What is safe.
     pub kept: String,
@@ -88,7 +91,7 @@ impl ConnectorError {
     /// Replaces [`CONNECTOR_NAME`] in the remedy.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
-        self.remedy = self.remedy.replace(CONNECTOR_NAME, connector);
+        self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
         self
     }
 

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde::Serialize;
 
+use crate::text::shell_word;
 use crate::{CONNECTOR_NAME, ConnectorError};
 
 /// How bad a finding is.
@@ -76,7 +77,7 @@ impl Finding {
     /// Makes a connector the subject, and replaces [`CONNECTOR_NAME`] in the remedy.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
-        self.remedy = self.remedy.replace(CONNECTOR_NAME, connector);
+        self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
         self.about(format!("connector {connector}"))
     }
 }

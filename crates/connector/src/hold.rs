@@ -1,6 +1,7 @@
 //! Resources that a connector retains at its source or uses exclusively.
 
 use crate::CONNECTOR_NAME;
+use crate::text::shell_word;
 
 /// A named value in a status. The value is a string whatever its type (rule U1).
 pub type Fact = (&'static str, String);
@@ -25,7 +26,7 @@ impl Hold {
     /// Replaces [`CONNECTOR_NAME`] in the remedy.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
-        self.remedy = self.remedy.replace(CONNECTOR_NAME, connector);
+        self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
         self
     }
 }

@@ -1,5 +1,7 @@
 //! Values as text: Connect's form, in which the header converter writes, and Java's, in which the
-//! string converter does.
+//! string converter does. Also the quoting of row data and names in messages.
+
+mod message;
 
 use std::fmt::Write;
 use std::sync::LazyLock;
@@ -12,6 +14,10 @@ use crate::error::DataError;
 use crate::float_text;
 use crate::logical::DAY;
 use crate::value::Value;
+pub use message::{
+    ROW_DATA_HIDDEN, ROW_DATA_START, ends_in_row_data, hide_row_data, row_data, shell_word,
+    show_row_data,
+};
 
 /// The forms in which dates and times stand in texts.
 pub(crate) struct Forms {

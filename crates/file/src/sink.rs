@@ -141,7 +141,7 @@ fn append(lines: &mut Vec<u8>, record: &SinkRecord) -> Result<(), ConnectorError
     } else {
         let line = text::java(&record.value.value).map_err(|why| {
             let LogRecord { from, offset, .. } = &record.original;
-            error::not_a_line(&format!("{from}@{offset}"), &why.to_string())
+            error::not_a_line(&format!("{from}@{offset}"), &text::row_data(why))
         })?;
         lines.extend_from_slice(line.as_bytes());
     }

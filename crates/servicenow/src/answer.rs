@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use highwater_connector::text::row_data;
 use http::{HeaderMap, Response};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -87,7 +88,7 @@ pub(crate) struct Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "HTTP {}, {}", self.status, self.excerpt)
+        write!(f, "HTTP {}, {}", self.status, row_data(&self.excerpt))
     }
 }
 

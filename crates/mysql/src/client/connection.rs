@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use highwater_connector::text::row_data;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
@@ -89,6 +90,9 @@ impl From<Malformed> for ClientError {
     }
 }
 
+/// Errors whose message quotes a value, or a part of a snapshot query with its key.
+const QUOTES_VALUE: [u16; 8] = [1062, 1064, 1292, 1300, 1366, 1411, 1525, 3854];
+
 impl From<ClientError> for ConnectorError {
     fn from(error: ClientError) -> Self {
         let is_denied = error.is_denied();
@@ -96,6 +100,7 @@ impl From<ClientError> for ConnectorError {
             ClientError::Server(number, message) => (number, message),
             ClientError::Broken(error) => return error,
         };
+        let message = if QUOTES_VALUE.contains(&number) { row_data(message) } else { message };
         let what = format!("the server reported error {number}: {message}");
         let restart = format!("highwater connector restart {CONNECTOR_NAME}");
         let (code, remedy) = match is_denied {

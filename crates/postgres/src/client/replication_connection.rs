@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use highwater_connector::ConnectorError;
+use highwater_connector::text::row_data;
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -325,6 +326,8 @@ pub(crate) fn server_error(doing: &str, body: Bytes) -> ServerError {
             _ => {}
         }
     }
+    // Data exceptions quote the value.
+    let message = if sqlstate.starts_with("22") { row_data(message) } else { message };
     ServerError { doing: doing.to_owned(), sqlstate, message }
 }
 

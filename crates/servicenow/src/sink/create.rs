@@ -2,6 +2,8 @@
 
 use http::Method;
 
+use highwater_connector::text::row_data;
+
 use super::attempts::Sent;
 use super::import;
 use super::outcome::{Outcome, Rejection, Written};
@@ -127,7 +129,7 @@ impl Writer<'_> {
 fn bearing(answer: Answer, column: &str, value: &str) -> Result<Answer, Error> {
     let row = Row::parse(&answer.result);
     match row.text("sys_id").filter(|_| row.text(column) != Some(value)) {
-        Some(id) => Err(Error::IdentityIgnored { id: id.to_owned(), column: column.to_owned() }),
+        Some(id) => Err(Error::IdentityIgnored { id: row_data(id), column: column.to_owned() }),
         None => Ok(answer),
     }
 }

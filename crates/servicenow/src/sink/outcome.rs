@@ -1,5 +1,7 @@
 //! What becomes of a record.
 
+use highwater_connector::text::row_data;
+
 use crate::answer::{Answer, Refusal};
 use crate::error::Error;
 use crate::row::Row;
@@ -86,11 +88,11 @@ impl Rejection {
 
     pub(super) fn error(&self) -> Error {
         match self {
-            Self::Record(why) | Self::Unapplied(why) => Error::Rejected(why.clone()),
+            Self::Record(why) | Self::Unapplied(why) => Error::Rejected(row_data(why)),
             Self::Refused(refusal) => {
                 Error::Rejected(format!("the instance rejected the record: {refusal}"))
             }
-            Self::Ambiguous(why) => Error::Ambiguous(why.clone()),
+            Self::Ambiguous(why) => Error::Ambiguous(row_data(why)),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_connector::text::show_row_data;
 use highwater_connector::{Config, ErrorKind, LogRecord, Problem, Receipt};
 use serde_json::{Value, json};
 
@@ -70,7 +71,7 @@ impl Reporter {
         report["classification"] = rejection.classification().into();
         report["retries"] = retries.into();
         report["exception"] = rejection.error().about(ErrorKind::Sink, "").code.into();
-        report["message"] = rejection.error().to_string().into();
+        report["message"] = show_row_data(&rejection.error().to_string()).into();
         if let Rejection::Refused(refusal) = rejection {
             report["status"] = refusal.status.into();
             report["request_id"] = refusal.request_id.clone().into();

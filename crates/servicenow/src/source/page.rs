@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::text::row_data;
 use serde_json::value::RawValue;
 
 use super::dedup;
@@ -108,7 +109,8 @@ pub(super) async fn oversized(
     // The first row may be another one by now.
     let terms = format!("{}={}^{}={second}", table.id_column, escaped(&id), table.time_column);
     let is_culprit = matches!(client.ask(&table.list(&terms, 1)).await, Err(Fault::TooLarge));
-    let error = Error::BadRow(format!("row {id} exceeds snow.http.max.response.bytes"));
+    let error =
+        Error::BadRow(format!("row {} exceeds snow.http.max.response.bytes", row_data(&id)));
     match (is_culprit, table.skips_bad_rows && table.has_unique_ids()) {
         (false, _) => Err(Fault::TooLarge),
         (true, false) => Err(Fault::Fatal(error)),
@@ -140,7 +142,8 @@ async fn place(
         if from.precedes(&cursor) == Some(false) || window.to.precedes(&cursor) == Some(true) {
             let Cursor { second, id } = cursor;
             return Err(Error::QueryIgnored(format!(
-                "row {id} with timestamp {second} is out of range or out of order"
+                "row {} is out of range or out of order",
+                row_data(format_args!("{id} with timestamp {second}"))
             )));
         }
         for column in table.columns.iter().filter(|column| !row.0.contains_key(*column)) {
@@ -160,7 +163,9 @@ pub(super) fn cursor(row: &Row, table: &Table) -> Result<Cursor, Error> {
         |column: &String| row.text(column).ok_or_else(|| Error::ColumnHidden(column.clone()));
     let (time, id) = (text(&table.time_column)?, text(&table.id_column)?);
     let second = Second::parse(time).filter(|_| (1..=255).contains(&id.len()));
-    let bad =
-        || Error::BadRow(format!("the ID is \"{id:.40}\" and the timestamp is \"{time:.40}\""));
+    let bad = || {
+        let [id, time] = [id, time].map(|text| row_data(format_args!("\"{text:.40}\"")));
+        Error::BadRow(format!("the ID is {id} and the timestamp is {time}"))
+    };
     Ok(Cursor { second: second.ok_or_else(bad)?, id: id.to_owned() })
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_connector::text::row_data;
 use highwater_connector::{
     Generation, Header, Hw, Schema, SchemaAndValue, Type, Value, ValueRecord,
 };
@@ -90,7 +91,7 @@ impl Records {
             topic: Arc::clone(&self.table.topic),
             partition: None,
             key: self.text(&id),
-            value: value.map_err(|why| Error::Schema { id, why })?,
+            value: value.map_err(|why| Error::Schema { id: row_data(id), why: row_data(why) })?,
             headers: self.headers(is_delete, now),
             timestamp: Some(second.millis()),
             hw: Some(hw),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use base64::prelude::*;
+use highwater_connector::text::{row_data, show_row_data};
 use highwater_connector::{AllowedPaths, SourceConnector as _};
 use highwater_servicenow::Instances;
 use highwater_servicenow_sim::{Fault, converse, row, serve};
@@ -43,7 +44,7 @@ async fn secrets_that_come_back_in_an_answer_are_not_passed_on() {
     let world = World::meddled(1, Box::new(move |_, answer| *answer.body_mut() = echo.into()));
     let error =
         Source::run(&world, "snow.oauth.client.secret=client-sesame").await.error().unwrap();
-    assert!(error.what.ends_with("******** ******** ********"), "{error}");
+    assert!(show_row_data(&error.what).ends_with("******** ******** ********"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,6 +241,6 @@ async fn a_row_that_exceeds_the_response_limit_is_named_or_skipped() {
         }
         assert_eq!(source.error().is_some(), behavior == "fail");
         let message = source.error().map_or_else(|| source.warnings(), |error| error.what);
-        assert!(message.contains("row 0 exceeds"), "{message}");
+        assert!(message.contains(&format!("row {} exceeds", row_data(0))), "{message}");
     }
 }

@@ -1,5 +1,6 @@
 //! What a row looks like as a record.
 
+use highwater_connector::text::row_data;
 use highwater_connector::{Value, ValueRecord};
 use highwater_servicenow_sim::row;
 
@@ -84,7 +85,7 @@ async fn a_typed_row_fits_or_stops_the_source() {
         ("caller_id:int32; snow.source.schema.evolution=backward", "caller_id"),
     ] {
         let error = Source::run(&world(), &format!("{TYPED}={keys}")).await.error().unwrap();
-        assert!(error.what.contains("row i1") && error.what.contains(why), "{error}");
+        assert!(error.what.contains(&row_data("i1")) && error.what.contains(why), "{error}");
     }
 }
 

@@ -183,7 +183,7 @@ fn i18_reserved_columns_are_sent_only_when_allowed_and_nulls_as_configured() {
             if allowed.is_empty() { !name.starts_with('s') } else { allowed.contains(name) }
         });
         if nulls == "reject" && fields.values().any(Option::is_none) {
-            prop_assert!(request.ends_with("is null"), "{request}");
+            prop_assert!(request.contains(" is null"), "{request}");
             return Ok(());
         }
         fields.retain(|_, value| value.is_some() || nulls == "clear");

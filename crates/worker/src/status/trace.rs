@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use highwater_connector::text::ends_in_row_data;
 use serde_json::{Value, json};
 
 /// Characters of a text that is taken over from a trace, at most.
@@ -30,6 +31,10 @@ pub(crate) fn told(trace: &str) -> Option<Told> {
     let (code, rest) = trace.split_once(": ")?;
     let (rest, remedy) = rest.rsplit_once(". Do: ")?;
     let (what, kept) = rest.rsplit_once(". Kept: ")?;
+    // Row data can contain the separators. A part that began inside it would have no mark.
+    if ends_in_row_data(what) || ends_in_row_data(rest) {
+        return None;
+    }
     let remedy = remedy.strip_suffix('.').unwrap_or(remedy);
     let [what, kept, remedy] = [what, kept, remedy].map(bounded);
     is_code(code).then(|| Told { code: code.to_owned(), what, kept, remedy })
@@ -41,7 +46,8 @@ pub(crate) fn headline(trace: &str) -> String {
 }
 
 fn is_code(text: &str) -> bool {
-    let fits = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_';
+    let fits =
+        |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
     (1..=64).contains(&text.len()) && text.bytes().all(fits)
 }
 
@@ -72,6 +78,14 @@ mod tests {
             remedy: "mend it".to_owned(),
         };
         assert_eq!(told(&error.to_string()), Some(expected));
+    }
+
+    #[test]
+    fn a_truncated_trace_is_not_split_inside_row_data() {
+        let key = highwater_connector::text::row_data("a. Kept: private. Do: private");
+        let trace = ConnectorError::stop("CDC-3001", ErrorKind::Data, &key, "fix it").to_string();
+        assert_eq!(told(&trace).map(|told| told.what), Some(key));
+        assert_eq!(told(&trace[..trace.rfind("private").unwrap() + 7]), None);
     }
 
     #[test]

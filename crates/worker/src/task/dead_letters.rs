@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use highwater_connector::text::show_row_data;
 use highwater_connector::{ConnectorError, LogRecord, TopicPartition};
 use highwater_kafka::{NewTopic, OutgoingRecord, Writer};
 
@@ -129,8 +130,8 @@ fn context(
         ("stage", stage.name().to_owned()),
         ("class.name", (*class).to_owned()),
         ("exception.class.name", error.code.to_owned()),
-        ("exception.message", error.what.clone()),
-        ("exception.stacktrace", error.to_string()),
+        ("exception.message", show_row_data(&error.what)),
+        ("exception.stacktrace", show_row_data(&error.to_string())),
     ];
     origin
         .into_iter()
