@@ -77,7 +77,7 @@ pub struct Envelope<'a> {
     #[serde(borrow, default)]
     pub ddl: Option<&'a RawValue>,
     /// Whether the source derived the statement by comparing two table versions.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "false_if_null")]
     pub ddl_inferred: bool,
     /// The source position of a snapshot, on its begin and end marks.
     #[serde(borrow, default)]
@@ -314,4 +314,9 @@ fn operation(op: &str) -> Option<Operation> {
         "gap" => Operation::Gap,
         _ => return None,
     })
+}
+
+/// A converter writes every field of the envelope, with null for those that a row does not have.
+fn false_if_null<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or(false))
 }
