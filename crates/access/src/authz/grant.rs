@@ -93,9 +93,13 @@ impl FromStr for Grant {
         let kind = words.next().and_then(Kind::named).ok_or_else(|| {
             wrong("must name a topic, group, transactional-id, connector, stream, table, column, or the cluster")
         })?;
-        let name = words.next();
+        let mut name = words.next();
         if words.next().is_some() {
-            return Err(wrong("has extra words after the name"));
+            let quoted = text.trim_end().strip_suffix('"').and_then(|it| it.split_once('"'));
+            let quoted = quoted.filter(|_| name.is_some_and(|first| first.starts_with('"')));
+            name = Some(quoted.map(|(_, name)| name).ok_or_else(|| {
+                wrong("has extra words after the name; put a name with spaces in double quotes")
+            })?);
         }
         let pattern = match (kind, name) {
             (Kind::Cluster, None) => Pattern::Prefix(String::new()),
@@ -115,11 +119,13 @@ impl fmt::Display for Grant {
             Some(operation) => write!(f, "{operation} {}", self.kind.name())?,
             None => write!(f, "all {}", self.kind.name())?,
         }
-        match (&self.pattern, self.kind) {
-            (_, Kind::Cluster) => Ok(()),
-            (Pattern::Literal(name), _) => write!(f, " {name}"),
-            (Pattern::Prefix(prefix), _) => write!(f, " {prefix}*"),
-        }
+        let (name, star) = match (&self.pattern, self.kind) {
+            (_, Kind::Cluster) => return Ok(()),
+            (Pattern::Literal(name), _) => (name, ""),
+            (Pattern::Prefix(prefix), _) => (prefix, "*"),
+        };
+        let quote = if name.contains(char::is_whitespace) { "\"" } else { "" };
+        write!(f, " {quote}{name}{star}{quote}")
     }
 }
 
@@ -142,6 +148,8 @@ mod tests {
             "read group a",
             "write transactional-id app-*",
             "read column public.orders.price",
+            r#"alter connector "my  shop*""#,
+            r#"read table "public."order lines"""#,
         ] {
             assert_eq!(grant(text).to_string(), text);
         }

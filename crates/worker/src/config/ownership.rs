@@ -34,6 +34,13 @@ pub(crate) fn internal(topics: &Topics) -> Option<&str> {
     written(topics).find(|topic| topic.starts_with(RESERVED)).map(String::as_str)
 }
 
+/// Returns the problem of a topic name that the log or the command line cannot use.
+pub(crate) fn unusable(topics: &Topics) -> Option<Problem> {
+    let topic = written(topics).find(|topic| topic.starts_with('-') || is_internal(topic))?;
+    let rule = "a connector's topics must not begin with a hyphen or be internal";
+    Some(Problem::new(key(topics), format!("results in topic {topic}; {rule}")))
+}
+
 /// A topic of a connector that cannot be one, and why.
 pub(crate) fn impossible(topics: &Topics) -> Option<String> {
     // What does not fit of a table's name is replaced behind its prefix.

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::text::ROW_DATA_START;
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Problem, Retry};
 use highwater_kafka::OutgoingRecord;
 
 use super::Herder;
 use super::error::Refusal;
 use super::restore::wanted_tasks;
 use super::validation::Admitted;
-use crate::config::debezium;
+use crate::config::{debezium, keys, ownership};
 use crate::connectors_dir::Declaration;
 use crate::distributed::Work;
-use crate::plan::SourcePipeline;
+use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::{Properties, silent};
 use crate::status::{State, Status};
 use crate::storage::{Book, Mark, Restart, TargetState, config_records};
@@ -48,6 +49,7 @@ impl Herder {
         if self.configs().properties(name).is_some() {
             return Err(Refusal::Exists(format!("Connector {name} already exists")));
         }
+        check_new_names(&admitted.plan)?;
         self.put(name, target, admitted).await
     }
 
@@ -63,7 +65,7 @@ impl Herder {
         let admitted = self.admit(name, || Ok(properties.clone())).await?;
         let put = match self.configs().properties(name) {
             Some(_) => Put::Updated,
-            None => Put::Created,
+            None => check_new_names(&admitted.plan).map(|()| Put::Created)?,
         };
         let target = self.configs().target(name);
         self.put(name, target, admitted).await?;
@@ -310,6 +312,23 @@ impl Herder {
         let unknown = |_| Refusal::NotFound(format!("Unknown connector: {name}"));
         self.properties(name).map_err(unknown)
     }
+}
+
+/// Rejects names that other parts cannot address. Connectors that earlier releases stored keep them.
+fn check_new_names(Plan { name, topics, .. }: &Plan) -> Result<(), Refusal> {
+    if let Some(problem) = topics.as_ref().and_then(ownership::unusable) {
+        return Err(Refusal::Invalid(vec![problem]));
+    }
+    let rule = if name.starts_with('-') {
+        "must not begin with a hyphen, which commands read as an option"
+    } else if matches!(name.as_str(), "." | "..") {
+        "must not be . or .., which HTTP clients remove from a URL"
+    } else if name.contains(ROW_DATA_START) || name.contains(CONNECTOR_NAME) {
+        "must not contain ⟦⟦ or <connector>, which are placeholders in error messages"
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::Invalid(vec![Problem::new(keys::NAME, rule)]))
 }
 
 fn end_bound(drain: Duration) -> Duration {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use highwater_connector::text::shell_word;
 use highwater_connector::{ConnectorError, ErrorKind, Problem};
 
 use super::sink_pipeline::SinkPipeline;
@@ -142,7 +143,8 @@ fn moved(name: &str) -> ConnectorError {
         "a reference in the configuration now resolves to a different source, sink or topic than when the \
          configuration was submitted",
         format!(
-            "submit the same configuration again: highwater connector update {name} --file FILE"
+            "submit the same configuration again: highwater connector update {} --file FILE",
+            shell_word(name)
         ),
     )
 }

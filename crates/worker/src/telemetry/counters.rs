@@ -37,8 +37,13 @@ pub(crate) fn connector_gone(connector: &str) {
     wanted_gauge(connector).set(f64::NAN);
 }
 
+/// The exporter takes a backslash before a quote or another backslash for an escape, and drops it.
+fn label(connector: &str) -> String {
+    connector.replace('\\', r"\\")
+}
+
 fn wanted_gauge(connector: &str) -> metrics::Gauge {
-    metrics::gauge!(WANTED, "connector" => connector.to_owned())
+    metrics::gauge!(WANTED, "connector" => label(connector))
 }
 
 /// A task runs, or does not.
@@ -47,5 +52,5 @@ pub(crate) fn running(connector: &str, task: u32, running: bool) {
 }
 
 fn running_gauge(connector: &str, task: u32) -> metrics::Gauge {
-    metrics::gauge!(RUNNING, "connector" => connector.to_owned(), "task" => task.to_string())
+    metrics::gauge!(RUNNING, "connector" => label(connector), "task" => task.to_string())
 }
