@@ -44,6 +44,7 @@ pub mod filter;
 pub mod route;
 pub mod schema;
 pub mod settings;
+pub mod skip;
 pub mod snapshot;
 pub mod task;
 

@@ -1,14 +1,25 @@
 //! Settings of the sources that have Debezium's key names.
 
 use highwater_connector::{
-    Config, ConfigKey, Importance, Keeps, KeyType, Routing, SideTopic, Topics, Writers, keys,
-    schema_topic,
+    CONNECTOR_NAME, Config, ConfigKey, Importance, Keeps, KeyType, Routing, SideTopic, Topics,
+    Writers, keys, schema_topic,
 };
 
 use crate::debezium::Options;
 
 /// The worker's key for the largest record. Sources read it too, to name the row that is too large.
 pub const RECORD_LIMIT: &str = "producer.override.max.request.size";
+
+/// Returns the remedy that makes room for a row of `size` bytes.
+pub fn raise_record_limit(topic: &str, size: usize) -> String {
+    // The size excludes headers and the batch, and may have been measured before encoding.
+    let limit = size + size / 8 + 4_096;
+    format!(
+        "to deliver the row: highwater topic set {topic} max.message.bytes={}; highwater connector patch \
+         {CONNECTOR_NAME} {RECORD_LIMIT}={limit}",
+        limit + 1_024
+    )
+}
 
 /// The time for which a snapshot request waits for a stopped connector.
 const SIGNAL_RETENTION: std::time::Duration = std::time::Duration::from_secs(30 * 86_400);

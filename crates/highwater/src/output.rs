@@ -4,6 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
+pub(crate) use highwater_connector::text::shell_word;
 use serde_json::Value;
 
 /// How results are printed.
@@ -162,15 +163,6 @@ pub(crate) fn facts(facts: &[(impl AsRef<str>, String)]) -> String {
         .map(|(label, value)| format!("{:<width$}  {value}", label.as_ref()))
         .collect::<Vec<_>>()
         .join("\n")
-}
-
-/// Quotes text, if necessary, so that a shell reads it as one word.
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain = |char: char| char.is_alphanumeric() || "-_./:=@,+".contains(char);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Encodes a name as one segment of a URL's path.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use highwater_connector::{Config, DEBEZIUM_DEFAULTS, Problem, RecordPath};
 
 use crate::columns::ColumnRules;
+use crate::skip::{SKIP_ROWS, SkipList};
 pub use overrides::SnapshotFilter;
 pub use signal::{Action, Signal};
 
@@ -42,6 +43,8 @@ pub struct Options {
     pub signal_table: Option<String>,
     /// The topic whose records are signals, if their key is the topic prefix.
     pub signal_topic: Option<String>,
+    /// The rows that an operator has allowed the source to skip.
+    pub skips: SkipList,
 }
 
 impl Options {
@@ -96,6 +99,7 @@ impl Options {
                 .filter(|_| is_signalled("source"))
                 .map(|it| it.trim().to_owned()),
             signal_topic: is_signalled("kafka").then_some(signal_topic),
+            skips: SkipList::parse(config.text(SKIP_ROWS))?,
         };
         let of_tables = [
             ("message.key.columns", options.columns.has_keys()),

@@ -13,7 +13,7 @@ use super::api::{Api, segment};
 use super::args::SnapshotArguments;
 use super::offsets;
 use crate::error::{CliError, Exit, listed};
-use crate::output::{items, plain};
+use crate::output::{items, plain, shell_word};
 
 /// How long the connector's tasks may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -90,7 +90,7 @@ impl<'a> Source<'a> {
             self.api.call(Method::PUT, &self.path(action), None).await.map_err(|error| {
                 error
                     .kept("the stored offsets; the connector is stopped")
-                    .remedy(format!("highwater connector {action} {}", self.name))
+                    .remedy(format!("highwater connector {action} {}", shell_word(self.name)))
             })?;
             self.await_state(|status| status["connector"]["state"] != "STOPPED").await?;
         }

@@ -10,6 +10,7 @@
 
 mod apache;
 mod backup;
+mod bad_rows;
 mod capture;
 mod crash;
 mod debezium;
@@ -19,6 +20,7 @@ mod first_hour;
 mod forwarding;
 mod guarded;
 mod http_users;
+mod names;
 #[path = "../../../../testing/power-loss/power_loss.rs"]
 mod power_loss;
 mod process;

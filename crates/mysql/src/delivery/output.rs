@@ -9,9 +9,11 @@ use highwater_cdc::route::{
     RecordFactory, Route, TopicRegistry, TopicRule, description_record, plain_record,
 };
 use highwater_cdc::schema::{ColumnSchema, Key, ObservedColumns, SchemaHistory, TableSchema};
-use highwater_cdc::settings::{RECORD_LIMIT, state_topic};
+use highwater_cdc::settings::{RECORD_LIMIT, raise_record_limit, state_topic};
+use highwater_cdc::skip::RowId;
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Cell, Change, FieldWriter, Op, Origin, SourceFields};
+use highwater_connector::text::row_data;
 use highwater_connector::{
     Column, ConnectorError, ErrorKind, Generation, Position, SchemaAndValue, SkippedRow,
     SourceRecord, TableDescription, Type, schema_topic,
@@ -231,7 +233,7 @@ impl Output {
     }
 
     /// Appends the records of a change; see [`RecordFactory::records`]. A row that cannot be delivered
-    /// becomes a gap if errors are tolerated.
+    /// becomes a gap if errors are tolerated or the row is listed.
     #[inline]
     pub(crate) fn change(
         &mut self,
@@ -257,8 +259,11 @@ impl Output {
                     "its record has {size} bytes, and {RECORD_LIMIT} is {}",
                     self.settings.record_limit
                 ),
+                raise_record_limit(table.schema.topic(), size),
             ),
-            Err(RowError(why)) => (code::VALUE, why),
+            Err(RowError(why)) => {
+                (code::VALUE, why, "stop capturing the column or the table".to_owned())
+            }
         };
         self.records.truncate(from);
         self.pass_over(table, &change, failure, position)
@@ -269,28 +274,33 @@ impl Output {
         &mut self,
         table: &Table,
         change: &Change<'_, Image<'_>, SourceBlock<'_>>,
-        (code, why): (&'static str, String),
+        (code, why, fix): (&'static str, String, String),
         position: impl FnMut(bool) -> Arc<dyn Position>,
     ) -> Result<()> {
         let (name, SourceBlock { file, pos, .. }) = (&table.name, change.source);
-        let key = images(change.op).last().and_then(|row| self.key(table, row));
-        let shown = key.as_deref().map_or("unknown".into(), String::from_utf8_lossy);
-        let fix = match code {
-            code::TOO_LARGE => {
-                format!("raise the topic's max.message.bytes and the connector's {RECORD_LIMIT}")
-            }
-            _ => "stop capturing the column or the table".to_owned(),
-        };
-        let error = ConnectorError::stop(
+        let (row, origin) = (images(change.op).last(), change.origin);
+        let key = row.and_then(|row| self.key(table, row));
+        let shown =
+            key.as_deref().map_or("unknown".into(), |it| row_data(String::from_utf8_lossy(it)));
+        let place = origin.lane.map(|_| (origin.position, origin.index));
+        let values = || format!("{:?}", row.filter(|_| place.is_none()).map(|it| it.fields)).into();
+        let id = RowId::new(place, &name.to_string(), &key.clone().unwrap_or_else(values));
+        let mut error = ConnectorError::stop(
             code,
             ErrorKind::Data,
             format!("a row of {name} with key {shown} at {file}:{pos} cannot be delivered: {why}"),
-            format!("{fix}; or, to skip such rows: {}", patch("errors.tolerance=all")),
+            format!(
+                "{fix}; or, {}; or, to skip such rows: {}",
+                id.remedy(code),
+                patch("errors.tolerance=all")
+            ),
         );
-        if !self.is_tolerant {
-            return Err(error);
-        }
-        let what = format!("a row of {name} was skipped: {why}");
+        let note = match self.settings.options.skips.note(&id) {
+            None if !self.is_tolerant => return Err(error),
+            note => note.unwrap_or_default(),
+        };
+        error.what += &note;
+        let what = format!("a row of {name} was skipped: {why}{note}");
         let gap = Change { op: Op::Gap { code, what: &what }, ..*change };
         self.factory.records(&gap, position, &mut self.records).map_err(|_| error.clone())?;
         let hw = self.records.last_mut().and_then(|record| {

@@ -114,8 +114,9 @@ pub(super) fn restricted() -> Vec<Restricted> {
 pub(crate) fn definition() -> ConfigDef {
     let unimplemented = common::unimplemented(&restricted(), &[IGNORED, common::IGNORED].concat());
     let mut keys: Vec<ConfigKey> = Vec::new();
+    let skip = vec![highwater_cdc::skip::KEY];
     for key in
-        [login_keys(), capture_keys(), topic_keys(), common::common(), unimplemented].concat()
+        [login_keys(), capture_keys(), skip, topic_keys(), common::common(), unimplemented].concat()
     {
         if keys.iter().all(|known| known.name != key.name) {
             keys.push(key);

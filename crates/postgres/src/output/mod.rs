@@ -10,8 +10,11 @@ use bytes::Bytes;
 use highwater_cdc::encode::{Encoder as _, Format, ValueModes, json_type};
 use highwater_cdc::route::{RecordFactory, Route, TopicRegistry, TopicRule, description_record};
 use highwater_cdc::schema::{ObservedColumns, Resolved, SchemaHistory, TableSchema};
+use highwater_cdc::settings::raise_record_limit;
+use highwater_cdc::skip::RowId;
 pub(crate) use highwater_cdc::task::now_us;
 use highwater_cdc::{Change, FieldWriter, Op, Origin, SourceFields};
+use highwater_connector::text::row_data;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, Routing, SkippedRow,
     SourceRecord, TableDescription, Type, schema_topic,
@@ -123,6 +126,11 @@ impl Output {
         self.records.generation = generation;
     }
 
+    /// Returns true if a row can be passed over, by tolerance or by an operator's permission.
+    pub(crate) fn may_skip_rows(&self) -> bool {
+        self.is_tolerant || !self.settings.options.skips.is_empty()
+    }
+
     /// Returns true if each table has its own topic.
     pub(crate) const fn is_per_table(&self) -> bool {
         self.records.route.is_per_table()
@@ -191,7 +199,7 @@ impl Output {
     }
 
     /// Appends the records of a change at `lsn` to `out`; see [`RecordFactory::records`]. A row that
-    /// cannot be delivered becomes a gap record if errors are tolerated.
+    /// cannot be delivered becomes a gap record if errors are tolerated or the row is listed.
     ///
     /// # Errors
     /// When the row cannot be delivered, and that is not tolerated. Nothing is appended then.
@@ -234,11 +242,17 @@ impl Output {
             RowError::TooLarge(_, Some(key)) => self.key(table, Image::after(table, key).ok()),
             _ => self.key(table, row),
         };
-        let error = self.error(&table.name, lsn, key.as_deref(), &failure);
-        if !self.is_tolerant {
-            return Err(error);
-        }
-        let what = format!("a row of {} was skipped: {}", table.name, failure.without_values());
+        let values = || row.map_or_else(|| format!("{failure:?}").into(), |row| row.lossy());
+        let place = origin.lane.map(|_| (origin.position, origin.index));
+        let id = RowId::new(place, &table.name.to_string(), &key.clone().unwrap_or_else(values));
+        let mut error = self.error((table, &id), lsn, key.as_deref(), &failure);
+        let note = match self.settings.options.skips.note(&id) {
+            None if !self.is_tolerant => return Err(error),
+            note => note.unwrap_or_default(),
+        };
+        error.what += &note;
+        let what =
+            format!("a row of {} was skipped: {}{note}", table.name, failure.without_values());
         let gap = Change { op: Op::Gap { code: error.code, what: &what }, ..change };
         self.records.records(&gap, position, out).map_err(|_| error.clone())?;
         let hw = out.last_mut().and_then(|record| {
@@ -263,20 +277,26 @@ impl Output {
 
     fn error(
         &self,
-        table: &TableName,
+        (table, id): (&Table, &RowId),
         lsn: Lsn,
         key: Option<&[u8]>,
         failure: &RowError,
     ) -> ConnectorError {
-        let key = key.map_or_else(|| "unknown".into(), String::from_utf8_lossy);
-        let skip = format!(
-            "to skip such rows: highwater connector patch {CONNECTOR_NAME} errors.tolerance=all"
-        );
+        let key = key.map_or_else(|| "unknown".into(), |it| row_data(String::from_utf8_lossy(it)));
+        let (topic, table) = (table.schema.topic(), &table.name);
+        let skip = |code| {
+            format!(
+                "{}; or, to skip such rows: highwater connector patch {CONNECTOR_NAME} errors.tolerance=all",
+                id.remedy(code)
+            )
+        };
         let RowError::TooLarge(size, _) = failure else {
             let what =
                 format!("a row of {table} with key {key} at {lsn} cannot be delivered: {failure}");
-            let remedy =
-                format!("{skip}; then fix the row in the table. Or stop capturing the table");
+            let remedy = format!(
+                "{}; then fix the row in the table. Or stop capturing the table",
+                skip(code::VALUE)
+            );
             return ConnectorError::stop(code::VALUE, ErrorKind::Data, what, remedy);
         };
         let limit = self.record_limit;
@@ -285,13 +305,10 @@ impl Output {
             ErrorKind::Data,
             format!(
                 "a row of {table} with key {key} produces a record of {size} bytes; the connector's \
-                 {RECORD_LIMIT} is {limit}, and the topic's max.message.bytes is at least that if the worker \
+                 {RECORD_LIMIT} is {limit}, and max.message.bytes of topic {topic} is at least that if the worker \
                  created the topic"
             ),
-            format!(
-                "raise the topic's max.message.bytes above {size} if it is lower, then raise the connector's \
-                 {RECORD_LIMIT}; or, {skip}"
-            ),
+            format!("{}; or, {}", raise_record_limit(topic, *size), skip(code::TOO_LARGE)),
         )
     }
 }

@@ -337,9 +337,9 @@ impl EventBuilder {
         }
         let Delivery { at, tracker, output, .. } = &mut self.delivery;
         let stored = at.1.take_if(|partial| partial.commit_lsn == open.commit_lsn);
-        if let Some(partial) = stored
-            .filter(|_| open.index < open.skip || open.index == open.skip && !output.is_tolerant)
-        {
+        if let Some(partial) = stored.filter(|_| {
+            open.index < open.skip || open.index == open.skip && !output.may_skip_rows()
+        }) {
             return Err(changed(partial, open.index));
         }
         self.changes.note_commit(open.xid);

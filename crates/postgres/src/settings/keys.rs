@@ -12,6 +12,7 @@ pub(crate) fn definition() -> ConfigDef {
     keys.extend(capture_keys());
     keys.extend(snapshot_keys());
     keys.extend(running_keys());
+    keys.push(highwater_cdc::skip::KEY);
     keys.extend(highwater_cdc::settings::topic_keys());
     keys.extend(highwater_cdc::debezium::keys::common());
     keys.extend(debezium::implemented());

@@ -4,6 +4,8 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use highwater_cdc::skip::SkipList;
+use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, Header, LogRecord, Problem, SchemaAndValue};
 use highwater_data::{Converter, DataError, Role, unknown_options};
 use highwater_kafka::OutgoingRecord;
@@ -39,6 +41,8 @@ pub(crate) struct ConversionChain {
     chain: Chain,
     /// Takes what the configuration refers to out of what is said of a failure.
     redactor: Redactor,
+    /// On a trail, the rows that a gap record replaces if they fail here.
+    pub(crate) gaps: SkipList,
 }
 
 impl ConversionChain {
@@ -62,9 +66,14 @@ impl ConversionChain {
             Placed::new(Role::Header, properties, &defaults.header).map_err(&mut keep).ok();
         let chain = Chain::new(properties).map_err(&mut keep).ok();
         match (key, value, header, chain) {
-            (Some(key), Some(value), Some(header), Some(chain)) if !is_wrong => {
-                Ok(Self { key, value, header, chain, redactor: redactor.clone() })
-            }
+            (Some(key), Some(value), Some(header), Some(chain)) if !is_wrong => Ok(Self {
+                key,
+                value,
+                header,
+                chain,
+                redactor: redactor.clone(),
+                gaps: SkipList::default(),
+            }),
             _ => Err(problems),
         }
     }
@@ -191,7 +200,12 @@ impl Placed {
 
     fn failed(&self, what: String, error: &DataError) -> Box<Failure> {
         let key = converter_key(self.role);
-        let what = format!("{what}: {error}");
+        let what = match error {
+            DataError::RegistryUnreachable(_) | DataError::RegistryRefused(_) => {
+                format!("{what}: {error}")
+            }
+            DataError::Unfit(_) => format!("{what}: {}", row_data(error)),
+        };
         let error = if error.is_passing() {
             ConnectorError::again(error.code(), ErrorKind::Data, what)
         } else {
@@ -248,7 +262,8 @@ fn not_transformed(failed: TransformError) -> Box<Failure> {
         "change transforms.{} or add a predicate that excludes such records, then restart the connector",
         failed.transform
     );
-    let error = ConnectorError::stop(code, ErrorKind::Data, failed.to_string(), remedy);
+    let what = format!("transform {} failed: {}", failed.transform, row_data(&failed.error));
+    let error = ConnectorError::stop(code, ErrorKind::Data, what, remedy);
     let class = full_name("transformation", &failed.class);
     Box::new(Failure { stage: Stage::Transformation, class, error })
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::skip::{self, SKIP_ROWS, SkipList};
 use highwater_connector::{
     Config, ConfigKey, ConnectorError, Problem, RecordForm, RecordPath, Routing, SourceConnector,
     SourcePartition, Topics,
@@ -35,6 +36,8 @@ pub(crate) struct SourcePipeline {
     pub(crate) conversion: Option<Arc<ConversionChain>>,
     /// The topic for skipped rows.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
+    /// The rows that an operator has allowed it to skip.
+    pub(crate) skips: SkipList,
     /// One for each partition, where it has several: they run in its place.
     pub(crate) several: Vec<Arc<Self>>,
 }
@@ -51,7 +54,7 @@ impl SourcePipeline {
         properties: &Properties,
         worker: &WorkerConfig,
     ) -> Result<Self, Vec<Problem>> {
-        let Parsed { settings, config, conversion, dead_letters, redactor } =
+        let Parsed { settings, config, conversion, dead_letters, skips, redactor } =
             parse(connector.as_ref(), properties, worker)?;
         let problems = connector.problems(&config);
         if !problems.is_empty() {
@@ -79,6 +82,7 @@ impl SourcePipeline {
             given: properties.clone(),
             conversion,
             dead_letters,
+            skips,
             redactor,
             config,
             settings,
@@ -125,11 +129,11 @@ fn dead_letters(
 /// What lies between the source and the log.
 fn conversion(
     properties: &Properties,
-    topics: &Topics,
+    (topics, skips): (&Topics, &SkipList),
     worker: &WorkerConfig,
     redactor: &Redactor,
 ) -> Result<Arc<ConversionChain>, Vec<Problem>> {
-    let conversion = ConversionChain::new(properties, &worker.converters, redactor)?;
+    let mut conversion = ConversionChain::new(properties, &worker.converters, redactor)?;
     match (&topics.routing, conversion.rerouting()) {
         // Rule R2: a trail holds all that its source has committed.
         (Routing::Trail(trail), Some(transform)) => Err(vec![Problem::new(
@@ -139,6 +143,10 @@ fn conversion(
                  every record"
             ),
         )]),
+        (Routing::Trail(_), None) => {
+            conversion.gaps = skips.clone();
+            Ok(Arc::new(conversion))
+        }
         _ => Ok(Arc::new(conversion)),
     }
 }
@@ -149,6 +157,7 @@ fn own_config(
     properties: &Properties,
 ) -> Result<Config, Vec<Problem>> {
     let mut also = keys::worker_keys();
+    also.push(skip::KEY);
     if connector.form() == RecordForm::Values {
         also.extend(record_keys());
         return connector.config().parse(&without_parts(properties), &also);
@@ -186,6 +195,8 @@ pub(crate) struct Parsed {
     pub(crate) conversion: Option<Arc<ConversionChain>>,
     /// The topic for skipped rows.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
+    /// The rows that an operator has allowed it to skip.
+    pub(crate) skips: SkipList,
     /// Takes what the configuration refers to out of texts.
     pub(crate) redactor: Redactor,
 }
@@ -202,12 +213,14 @@ pub(crate) fn parse(
     let Resolved { properties, redactor } = worker.secrets.resolve(given)?;
     let properties = debezium::with_defaults(connector, &properties, &worker.converters);
     let parsed = parse_resolved(connector, &properties, worker).and_then(|(settings, config)| {
+        let skips = SkipList::parse(properties.get(SKIP_ROWS).map_or("", String::as_str))
+            .map_err(|problem| vec![problem])?;
         let conversion = match connector.form() {
             RecordForm::Encoded => None,
             RecordForm::Either => {
                 let (topics, all) =
                     (connector.topics(&config), debezium::of_conversion(&properties));
-                let conversion = conversion(&all, &topics, worker, &redactor)?;
+                let conversion = conversion(&all, (&topics, &skips), worker, &redactor)?;
                 let is_direct = RecordPath::of(&config) == RecordPath::Direct;
                 if !is_direct
                     && settings.tolerance.skips
@@ -219,15 +232,19 @@ pub(crate) fn parse(
                 }
                 (!is_direct).then_some(conversion)
             }
-            RecordForm::Values => {
-                Some(conversion(&properties, &connector.topics(&config), worker, &redactor)?)
-            }
+            RecordForm::Values => Some(conversion(
+                &properties,
+                (&connector.topics(&config), &skips),
+                worker,
+                &redactor,
+            )?),
         };
-        let dead_letters = match settings.tolerance.skips && can_skip_rows(connector) {
+        let may_skip = settings.tolerance.skips || !skips.is_empty();
+        let dead_letters = match may_skip && can_skip_rows(connector) {
             true => dead_letters(&properties, &connector.topics(&config))?,
             false => None,
         };
-        Ok(Parsed { settings, config, conversion, dead_letters, redactor: redactor.clone() })
+        Ok(Parsed { settings, config, conversion, dead_letters, skips, redactor: redactor.clone() })
     });
     parsed.map_err(|problems| redactor.problems(problems, given))
 }

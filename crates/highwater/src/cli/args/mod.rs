@@ -323,6 +323,22 @@ pub(crate) enum ConnectorCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Skip the one row that stopped a source task. The task's error prints this command.
+    ///
+    /// On a trail, a gap record with the reason replaces the row. The next bad row stops the task again.
+    /// Needs the admin role.
+    Skip {
+        /// The connector name.
+        name: String,
+        /// The row's ID, from the task's error.
+        #[arg(long, value_name = "ID")]
+        row: String,
+        /// The reason, which consumers receive in the gap record. One line of at most 200 bytes.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
 }
 
 /// The arguments of `highwater connector import`.

@@ -4,6 +4,7 @@ pub(crate) mod configs;
 mod import;
 mod import_oracle;
 pub(crate) mod outcome;
+mod skip;
 pub(crate) mod status;
 
 use std::time::{Duration, Instant};
@@ -29,6 +30,9 @@ pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report,
         }
         ConnectorCommand::Patch { name, keys, unset, wait } => {
             configs::patch(&api, name, keys, unset, *wait).await
+        }
+        ConnectorCommand::Skip { name, row, reason, wait } => {
+            skip::run(&api, name, (row, reason), *wait).await
         }
         ConnectorCommand::Validate { file, connect } => {
             configs::validate(&api, file, *connect).await
@@ -115,8 +119,9 @@ fn stopped(name: &str, status: &Value) -> String {
     match status["connector"]["state"].as_str() {
         Some("STOPPED") => "stopped".to_owned(),
         _ => format!(
-            "stopping, but still {}; highwater connector show {name} shows when it has stopped",
-            output::plain(&status["connector"]["state"])
+            "stopping, but still {}; highwater connector show {} shows when it has stopped",
+            output::plain(&status["connector"]["state"]),
+            shell_word(name)
         ),
     }
 }

@@ -82,8 +82,10 @@ fn standing(status: &Value) -> Vec<Fact> {
     let skipped =
         all.iter().filter_map(|task| task_fact(task, "skipped_rows")?.parse::<u64>().ok());
     let skipped = skipped.reduce(u64::saturating_add);
-    facts
-        .extend(skipped.map(|rows| fact("skipped", format!("{rows} rows since the task started"))));
+    facts.extend(skipped.map(|rows| {
+        let noun = if rows == 1 { "row" } else { "rows" };
+        fact("skipped", format!("{rows} {noun} since the task started"))
+    }));
     facts.extend(warnings(status).into_iter().map(|line| fact("warning", line.to_owned())));
     facts
 }
@@ -124,7 +126,8 @@ fn positions(name: &str, offsets: &Value) -> Vec<Fact> {
         fact("offset", if all.len() == 1 { offset } else { whole })
     };
     let more = all.len().saturating_sub(OFFSETS);
-    let more = (more > 0).then(|| format!("{more} more: highwater offsets show {name}"));
+    let more = (more > 0)
+        .then(|| format!("{more} more: highwater offsets show {}", output::shell_word(name)));
     all.iter().take(OFFSETS).map(position).chain(more.map(|more| fact("offset", more))).collect()
 }
 

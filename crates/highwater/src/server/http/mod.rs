@@ -4,6 +4,7 @@
 mod body;
 mod browsers;
 pub(crate) mod listener;
+pub(crate) mod row_data;
 mod stall;
 
 use std::convert::Infallible;
@@ -194,7 +195,9 @@ impl Guard {
         }
         // Its part of the memory is held until the answer is there.
         let Gathered { bytes, share: _share } = self.bodies.gather(body).await.map_err(refused)?;
-        Ok(next.run(Request::from_parts(head, bytes.into())).await)
+        let pass = head.extensions.get::<highwater_access::Pass>().cloned();
+        let response = next.run(Request::from_parts(head, bytes.into())).await;
+        Ok(row_data::filter_response(response, pass.as_ref()).await)
     }
 }
 

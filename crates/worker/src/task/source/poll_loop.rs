@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use highwater_connector::text::shell_word;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, HW_HEADER, Hw, Position, RecordValues, Retry,
     SourceItem, SourceRecord, SourceTask, ValueRecord,
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 use super::convert::{Attempts, Outcome, SourceConverter};
 use super::outgoing::outgoing;
 use super::record_writer::RecordWriter;
-use super::row_skipper::{SKIPPED_ROWS, unconverted};
+use super::row_skipper::{SKIPPED_ROWS, unconverted, unconverted_gap};
 use crate::status::{Held, Status};
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
@@ -72,7 +73,8 @@ impl Running {
     /// Returns the source's facts, and the number of skipped rows if there are any.
     pub(crate) fn facts(&self) -> Vec<Fact> {
         let (mut facts, skipped) = (self.task.facts(), self.meter.skipped.get());
-        facts.iter_mut().for_each(|(_, text)| *text = text.replace(CONNECTOR_NAME, &self.name));
+        let name = shell_word(&self.name);
+        facts.iter_mut().for_each(|(_, text)| *text = text.replace(CONNECTOR_NAME, &name));
         facts.extend((skipped > 0).then(|| (SKIPPED_ROWS, skipped.to_string())));
         facts
     }
@@ -172,7 +174,9 @@ impl Running {
         writer: LockedWriter,
     ) -> Result<Option<LockedWriter>, ConnectorError> {
         let (record, hw, position, boundary) = divided(record);
-        let Some((outgoing, mut writer)) = self.converted(record, writer).await? else {
+        let Some((outgoing, mut writer)) =
+            self.converted_row(record, hw.as_ref(), &position, writer).await?
+        else {
             return Ok(None);
         };
         match outgoing {
@@ -180,7 +184,7 @@ impl Running {
                 outgoing
                     .headers
                     .extend(hw.as_ref().map(|hw| (HW_HEADER.into(), hw.encode().into())));
-                writer.send(outgoing, hw, position).await?;
+                writer.send_row(outgoing, hw, position).await?;
             }
             None => writer.leave_out(position),
         }
@@ -199,16 +203,8 @@ impl Running {
         let (own, hw, position) = outgoing(record);
         let timestamp = hw.as_ref().and_then(|hw| hw.commit_time_us).map(|it| it.div_euclid(1_000));
         let (topic, partition) = (own.topic, own.partition);
-        let original = (Arc::clone(&topic), [key.clone(), value.clone()]);
         let record = Record { topic, partition, key, value, timestamp, headers, offset: None };
-        let converted = match self.converted(record, writer).await {
-            Err(error) if error.kind == ErrorKind::Data && error.retry == Retry::Never => {
-                let writer = Arc::clone(&self.writer).lock_owned().await;
-                Box::pin(writer.skip(unconverted(original, hw.clone(), error))).await?;
-                Some((None, writer))
-            }
-            converted => converted?,
-        };
+        let converted = self.converted_row(record, hw.as_ref(), &position, writer).await?;
         let Some((outgoing, mut writer)) = converted else { return Ok(None) };
         match outgoing {
             Some(mut outgoing) => {
@@ -221,6 +217,31 @@ impl Running {
         }
         self.in_transaction = !boundary;
         Ok(Some(writer))
+    }
+
+    /// As [`Self::converted`], but a row that fails is skipped if that is allowed.
+    async fn converted_row(
+        &mut self,
+        record: Record,
+        hw: Option<&Hw>,
+        position: &Arc<dyn Position>,
+        writer: LockedWriter,
+    ) -> Result<Option<(Option<OutgoingRecord>, LockedWriter)>, ConnectorError> {
+        let Some(hw) = hw else { return self.converted(record, writer).await };
+        let original = (Arc::clone(&record.topic), [record.key.clone(), record.value.clone()]);
+        match self.converted(record, writer).await {
+            Err(error) if error.kind == ErrorKind::Data && error.retry == Retry::Never => {
+                let mut writer = Arc::clone(&self.writer).lock_owned().await;
+                let row = unconverted(original, Some(hw.clone()), error);
+                let gap = unconverted_gap(&row, &self.values()?.conversion.gaps);
+                Box::pin(writer.skip(row)).await?;
+                if let Some(gap) = gap {
+                    Box::pin(writer.send(gap, Some(hw.clone()), Arc::clone(position))).await?;
+                }
+                Ok(Some((None, writer)))
+            }
+            converted => converted,
+        }
     }
 
     /// The bytes of a record, none where it is left out, and the record writer; while it has to be tried

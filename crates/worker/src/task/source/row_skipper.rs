@@ -1,10 +1,12 @@
-//! Passes over rows that cannot be delivered, under `errors.tolerance=all` (rule R5).
+//! Passes over rows that cannot be delivered, under `errors.tolerance=all` or because an operator
+//! has listed them (rule R5).
 
 use std::sync::Arc;
 
 use highwater_cdc::encode::EncodedChange;
+use highwater_cdc::skip::{RowId, SkipList};
 use highwater_connector::{
-    ConnectorError, HW_HEADER, Hw, Routing, SchemaAndValue, SkippedRow, Topics,
+    CONNECTOR_NAME, ConnectorError, HW_HEADER, Hw, Routing, SchemaAndValue, SkippedRow, Topics,
 };
 use highwater_data::{JsonConverter, JsonOptions};
 use highwater_kafka::OutgoingRecord;
@@ -37,6 +39,7 @@ pub(crate) struct RowSkipper {
     can_skip: bool,
     is_tolerant: bool,
     skips_unconverted: bool,
+    skips: SkipList,
     has_skipped_operations: bool,
     /// Whether rows may have another format than the JSON envelope.
     has_converters: bool,
@@ -76,6 +79,7 @@ impl RowSkipper {
             can_skip,
             is_tolerant: can_skip && settings.tolerance.skips,
             skips_unconverted: settings.tolerance.skips,
+            skips: pipeline.skips.clone(),
             has_skipped_operations: keys.iter().any(|key| key.name == SKIPPED_OPERATIONS),
             has_converters: pipeline.conversion.is_some(),
             redactor: pipeline.redactor.clone(),
@@ -88,12 +92,13 @@ impl RowSkipper {
         self.is_tolerant
     }
 
-    /// Skips a row that the source cannot deliver. The source writes the gap record.
+    /// Skips a row that the source cannot deliver. The source checks the row against the operator's list,
+    /// and writes the gap record.
     ///
     /// # Errors
     /// The row's error if errors are not tolerated, or the log's.
     pub(crate) async fn skip(&self, row: SkippedRow) -> Result<(), ConnectorError> {
-        if !self.is_tolerant {
+        if !self.is_tolerant && self.skips.is_empty() {
             self.meter.record_failures.one();
             return Err(row.error);
         }
@@ -105,12 +110,31 @@ impl RowSkipper {
     ///
     /// # Errors
     /// As [`Self::skip`].
-    pub(crate) async fn skip_unconverted(&self, row: SkippedRow) -> Result<(), ConnectorError> {
-        if self.skips_unconverted {
-            self.report_row(row, Stage::Transformation).await
-        } else {
-            Err(row.error)
+    pub(crate) async fn skip_unconverted(&self, mut row: SkippedRow) -> Result<(), ConnectorError> {
+        if !self.skips_unconverted {
+            let is_trail = matches!(self.topics.routing, Routing::Trail(_));
+            let has_gap = row.value.as_deref().and_then(EncodedChange::parse).is_some();
+            let Some(id) = id_of(&row).filter(|_| has_gap || !is_trail) else {
+                return Err(row.error);
+            };
+            let note = self.permission(&id, &row.error)?;
+            row.error.what += &note;
         }
+        self.report_row(row, Stage::Transformation).await
+    }
+
+    /// Returns the operator's note on a listed row, or else `error` with the command that lists it.
+    fn permission(&self, id: &RowId, error: &ConnectorError) -> Result<String, ConnectorError> {
+        self.skips.note(id).ok_or_else(|| {
+            let (first, last) = error.remedy.split_at(
+                error.remedy.find("; or set errors.tolerance").unwrap_or(error.remedy.len()),
+            );
+            // A trail with transforms does not accept the tolerance.
+            let is_trail = matches!(self.topics.routing, Routing::Trail(_));
+            let last = if is_trail && self.has_converters { "" } else { last };
+            let remedy = format!("{first}; or, {}{last}", id.remedy(error.code));
+            ConnectorError { remedy, ..error.clone() }
+        })
     }
 
     async fn report_row(&self, row: SkippedRow, stage: Stage) -> Result<(), ConnectorError> {
@@ -139,17 +163,26 @@ impl RowSkipper {
         let is_truncate = change.as_ref().is_some_and(EncodedChange::is_truncate);
         if error.code == WITHOUT_KEY && is_truncate && self.has_skipped_operations {
             error.remedy = format!(
-                "skip TRUNCATE with highwater connector patch {} {SKIPPED_OPERATIONS}=t; or {}",
-                self.connector, error.remedy
+                "skip TRUNCATE with highwater connector patch {CONNECTOR_NAME} {SKIPPED_OPERATIONS}=t; or {}",
+                error.remedy
             );
         }
+        let mut note = String::new();
         if !self.is_tolerant {
-            self.meter.record_failures.one();
-            return Err(if self.can_skip { or_tolerated(error) } else { error });
+            let id =
+                RowId::of_record(hw, &record.topic, record.key.as_deref(), record.value.as_deref());
+            let stop = if self.can_skip { or_tolerated(error.clone()) } else { error.clone() };
+            // A trail must show every skipped row, and only an envelope can become a gap record.
+            let lacks_gap = change.is_none() && matches!(self.topics.routing, Routing::Trail(_));
+            let permission =
+                if lacks_gap { Err(error.clone()) } else { self.permission(&id, &stop) };
+            note = permission.inspect_err(|_| self.meter.record_failures.one())?;
+            error.what += &note;
         }
         let gap = match self.topics.routing {
             Routing::Trail(_) => {
-                let gap = change.and_then(|change| gap(&record, &change, hw, error.code, limit));
+                let cause = (error.code, note.as_str());
+                let gap = change.and_then(|change| gap(&record, &change, hw, cause, limit));
                 Some(gap.ok_or_else(|| error.clone())?)
             }
             Routing::Tables(_) | Routing::Shared(_) => None,
@@ -180,7 +213,7 @@ impl RowSkipper {
             cause = error.what,
             %topic,
             record_id = hw.map(Hw::record_id_text),
-            "a row was skipped because errors.tolerance is all"
+            "a row was skipped"
         );
         Ok(())
     }
@@ -203,18 +236,37 @@ pub(super) fn unconverted(
     SkippedRow { error, topic, key, value, hw }
 }
 
+fn id_of(row: &SkippedRow) -> Option<RowId> {
+    Some(RowId::of_record(row.hw.as_ref()?, &row.topic, row.key.as_deref(), row.value.as_deref()))
+}
+
+/// Builds the gap record for an [`unconverted`] row, if `gaps` lists the row.
+pub(super) fn unconverted_gap(row: &SkippedRow, gaps: &SkipList) -> Option<OutgoingRecord> {
+    let note = gaps.note(&id_of(row)?)?;
+    let what = format!("a row was skipped because a transform or converter rejected it{note}");
+    Some(OutgoingRecord {
+        topic: Arc::clone(&row.topic),
+        partition: Some(0),
+        // The row's key is not in the form that the transforms, which may mask it, would give it.
+        key: None,
+        value: Some(EncodedChange::parse(row.value.as_deref()?)?.gap(row.error.code, &what)),
+        headers: vec![(HW_HEADER.into(), row.hw.as_ref()?.encode().into())],
+    })
+}
+
 /// Builds the gap record for an oversized row, without the key if that is too large as well.
 fn gap(
     record: &OutgoingRecord,
     change: &EncodedChange<'_>,
     hw: &Hw,
-    code: &str,
+    (code, note): (&str, &str),
     limit: RecordLimit,
 ) -> Option<OutgoingRecord> {
     // The error's own text quotes the key, which a stream may have to hide.
     let table = table_of(record).map(|table| format!(" of table {table}")).unwrap_or_default();
     let size = size_of(record);
-    let what = format!("a row{table} was skipped because its record of {size} bytes is too large");
+    let what =
+        format!("a row{table} was skipped because its record of {size} bytes is too large{note}");
     let gap = |key| OutgoingRecord {
         topic: Arc::clone(&record.topic),
         partition: record.partition,

@@ -1,0 +1,201 @@
+//! The rows that an operator has allowed a source to skip (rule R5), and the IDs that name them.
+//!
+//! The list is part of the connector's configuration. It is therefore durable, reaches every server,
+//! and restarts the task when it changes.
+
+use highwater_connector::text::{row_data, shell_word};
+use highwater_connector::{CONNECTOR_NAME, ConfigKey, Hw, Importance, KeyType, Problem};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+/// The configuration key of the list.
+pub const SKIP_ROWS: &str = "errors.skip.rows";
+
+/// The definition of [`SKIP_ROWS`].
+pub const KEY: ConfigKey = ConfigKey::new(
+    SKIP_ROWS,
+    KeyType::String,
+    Some(""),
+    Importance::Low,
+    "Rows that are skipped if they cannot be delivered, as a JSON array of at most 1000 objects with `row` \
+     and `reason`. `highwater connector skip` maintains it.",
+);
+
+const MAX_ROWS: usize = 1_000;
+
+/// Keeps a gap record below the smallest record limit.
+const MAX_REASON_BYTES: usize = 200;
+
+const ID_BYTES: usize = 8;
+
+/// The identity of an undeliverable row. It is the same after every restart.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct RowId(String);
+
+impl RowId {
+    /// Identifies a row by its table, its key (or its values if it has no key), and for a change its
+    /// position and event index. Snapshot rows have no `place`: they get a new position at each attempt.
+    pub fn new(place: Option<(&str, u64)>, table: &str, key: &[u8]) -> Self {
+        let (position, index) = place.unwrap_or_default();
+        let mut digest = Sha256::new();
+        for part in [position.as_bytes(), &index.to_be_bytes(), table.as_bytes(), key] {
+            digest.update((part.len() as u64).to_be_bytes());
+            digest.update(part);
+        }
+        Self(base16ct::lower::encode_string(&digest.finalize()[..ID_BYTES]))
+    }
+
+    /// Identifies a row that is already encoded for `topic`.
+    pub fn of_record(hw: &Hw, topic: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
+        let is_change = hw.lane.is_some() || hw.repeats_from_us.is_some();
+        let value = value.unwrap_or_default();
+        let json: Value = serde_json::from_slice(value).unwrap_or_default();
+        let envelope =
+            json.get("payload").filter(|_| json.get("schema").is_some()).unwrap_or(&json);
+        let [database, schema, table] = ["db", "schema", "table"].map(|it| &envelope["source"][it]);
+        // The rest of an envelope has the time of the attempt.
+        let after = envelope.get("after").filter(|_| key.is_none()).map(Value::to_string);
+        let values = if is_change { &[] } else { after.as_ref().map_or(value, String::as_bytes) };
+        let place = is_change.then_some((hw.position.as_str(), hw.index));
+        Self::new(place, &format!("{topic} {database} {schema} {table}"), key.unwrap_or(values))
+    }
+
+    /// Returns the remedy that skips this row. The ID counts as row data, because it lets a reader
+    /// confirm a guess of the key.
+    pub fn remedy(&self, code: &str) -> String {
+        format!(
+            "to skip only this row: highwater connector skip {CONNECTOR_NAME} --row {} --reason {}",
+            row_data(&self.0),
+            shell_word(&format!("stopped the task with {code}"))
+        )
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    row: RowId,
+    reason: String,
+}
+
+impl Entry {
+    fn check(&self) -> Result<(), String> {
+        let Self { row: RowId(id), reason } = self;
+        if id.len() != 2 * ID_BYTES || !id.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+        {
+            return Err(
+                "a row ID must be the 16 hexadecimal digits from the task's error".to_owned()
+            );
+        }
+        let is_line = !reason.trim().is_empty() && !reason.chars().any(char::is_control);
+        if !is_line || reason.len() > MAX_REASON_BYTES {
+            return Err(format!("a reason must be one line of 1 to {MAX_REASON_BYTES} bytes"));
+        }
+        Ok(())
+    }
+}
+
+/// The value of [`SKIP_ROWS`], oldest entry first.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SkipList(Vec<Entry>);
+
+impl SkipList {
+    /// Parses the value of [`SKIP_ROWS`].
+    ///
+    /// # Errors
+    /// The rule that the value breaks.
+    pub fn parse(text: &str) -> Result<Self, Problem> {
+        if text.trim().is_empty() {
+            return Ok(Self::default());
+        }
+        let entries = serde_json::from_str::<Vec<Entry>>(text).ok();
+        let entries = entries.filter(|it| it.len() <= MAX_ROWS).ok_or_else(|| {
+            let form = r#"{"row": ID, "reason": TEXT}"#;
+            Problem::new(SKIP_ROWS, format!("must be a JSON array of at most {MAX_ROWS} {form}"))
+        })?;
+        let checked = entries.iter().try_for_each(Entry::check);
+        checked.map_err(|rule| Problem::new(SKIP_ROWS, format!("is invalid: {rule}")))?;
+        Ok(Self(entries))
+    }
+
+    /// Returns true if no row may be skipped.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the text that a listed row's gap record and dead letter add to the cause.
+    pub fn note(&self, row: &RowId) -> Option<String> {
+        let entry = self.0.iter().find(|entry| entry.row == *row)?;
+        Some(format!("; the operator's reason: {}", entry.reason))
+    }
+
+    /// Adds a row, and drops the oldest one if the list is full. Returns false if it was listed.
+    ///
+    /// # Errors
+    /// The rule that the ID or the reason breaks.
+    pub fn add(&mut self, row: &str, reason: &str) -> Result<bool, String> {
+        let entry = Entry { row: RowId(row.to_owned()), reason: reason.to_owned() };
+        entry.check()?;
+        if self.note(&entry.row).is_some() {
+            return Ok(false);
+        }
+        self.0.push(entry);
+        self.0.drain(..self.0.len().saturating_sub(MAX_ROWS));
+        Ok(true)
+    }
+
+    /// Returns the value of [`SKIP_ROWS`].
+    pub fn text(&self) -> String {
+        // Strings always serialise. The escape keeps a reason from being read as a `${…}` reference.
+        serde_json::to_string(&self.0).unwrap_or_default().replace('$', r"\u0024")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(header: &str, key: Option<&str>, value: &str) -> RowId {
+        let hw = Hw::decode(format!(r#"{{"v":1,"g":"0",{header}}}"#).as_bytes()).unwrap();
+        RowId::of_record(&hw, "shop", key.map(str::as_bytes), Some(value.as_bytes()))
+    }
+
+    #[test]
+    fn an_id_survives_a_restart_and_names_one_row() {
+        let row = |table: &str, after: u8, time: u8| {
+            format!(r#"{{"after":{after},"source":{{"table":"{table}"}},"ts_ms":{time}}}"#)
+        };
+        let (first, again) = (r#""pos":"a","i":0"#, r#""pos":"b","i":5"#);
+        for key in [Some("7"), None] {
+            assert_eq!(id(first, key, &row("t", 1, 1)), id(again, key, &row("t", 1, 2)));
+            assert_ne!(id(first, key, &row("t", 1, 1)), id(first, key, &row("u", 1, 1)));
+        }
+        assert_ne!(id(first, None, &row("t", 1, 1)), id(first, None, &row("t", 2, 1)));
+        let change = |place| id(&format!(r#""lane":"0",{place}"#), Some("7"), "");
+        assert_ne!(change(first), change(again));
+    }
+
+    #[test]
+    fn a_full_list_drops_its_oldest_row() {
+        let mut list = SkipList::default();
+        for number in 0..=MAX_ROWS {
+            assert_eq!(list.add(&format!("{number:016x}"), "${env:HOME}"), Ok(true));
+        }
+        assert_eq!(list.add("0000000000000001", "again"), Ok(false));
+        assert_eq!(list.note(&RowId("0".repeat(16))), None);
+        assert!(!list.text().contains("${"));
+        assert_eq!(SkipList::parse(&list.text()).unwrap(), list);
+    }
+
+    #[test]
+    fn malformed_entries_are_rejected() {
+        let id = "0123456789abcdef";
+        for (row, reason) in [("7", "why"), (id, " "), (id, "a\nb"), (id, &"x".repeat(201))] {
+            let text = serde_json::json!([{ "row": row, "reason": reason }]).to_string();
+            assert!(SkipList::parse(&text).is_err(), "{text}");
+        }
+        assert!(SkipList::parse(id).is_err());
+    }
+}

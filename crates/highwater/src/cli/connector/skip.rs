@@ -1,0 +1,60 @@
+//! `highwater connector skip`: lists the row that stopped a task in `errors.skip.rows`.
+
+use axum::http::Method;
+use highwater_cdc::skip::{SKIP_ROWS, SkipList};
+use highwater_connector::text::{ROW_DATA_HIDDEN, show_row_data};
+use serde_json::json;
+
+use super::configs::reconfigure;
+use crate::cli::api::{Api, segment};
+use crate::cli::args::Wait;
+use crate::error::{CliError, Exit};
+use crate::output::{self, Report, shell_word};
+
+pub(super) async fn run(
+    api: &Api,
+    name: &str,
+    (row, reason): (&str, &str),
+    wait: Wait,
+) -> Result<Report, CliError> {
+    // An ID that was copied from the server's log still has its marks.
+    let row = show_row_data(row);
+    let path = format!("/connectors/{}", segment(name));
+    let status = api.get(&format!("{path}/status")).await?;
+    let config = api.get(&format!("{path}/config")).await?;
+    let stored = config[SKIP_ROWS].as_str().unwrap_or_default();
+    let is_stopped_at = |row: &str| {
+        let mut errors =
+            output::items(&status["tasks"]).iter().filter_map(|it| it["trace"].as_str());
+        errors.any(|error| error.contains(&format!(" --row {row} ")))
+    };
+    if stored == ROW_DATA_HIDDEN || is_stopped_at(ROW_DATA_HIDDEN) {
+        let what = "permission denied: skipping a row needs the admin role";
+        return Err(CliError::unchanged(Exit::Denied, "HTTP_NOT_ALLOWED", what)
+            .remedy("ask an administrator to run the command in the task's error"));
+    }
+    let mut list = SkipList::parse(stored)
+        .map_err(|it| CliError::usage(format!("{} {}", it.key, it.message)))?;
+    let show = format!("highwater connector show {}", shell_word(name));
+    let usage = |rule| CliError::usage(rule).remedy(format!("copy the command from {show}"));
+    if !list.add(&row, reason).map_err(usage)? {
+        let document = json!({ "connector": name, "row": row, "done": "already listed" });
+        return Ok(Report::new(document, format!("connector {name}: row {row} is already listed")));
+    }
+    if !is_stopped_at(&row) {
+        let what = format!("no task of connector {name} is stopped at row {row}");
+        return Err(CliError::unchanged(Exit::Refused, "ROW_NOT_BLOCKING", what).remedy(show));
+    }
+    let patch = json!({ SKIP_ROWS: list.text() });
+    let changed = reconfigure(api, Method::PATCH, name, &patch, wait).await;
+    let (_, watch) = changed.map_err(|error| match &*error.code {
+        "CONNECTOR_DECLARED" => {
+            error.remedy(format!("in that file, set {SKIP_ROWS} to the string {}", list.text()))
+        }
+        _ => error,
+    })?;
+    let document = json!({ "connector": name, "row": row, "done": "skipping" });
+    watch
+        .report((document, &format!("skipping row {row}")), wait, &super::retry_commands(name))
+        .await
+}
