@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use crate::{files, mask_url_passwords, nearest};
 
+/// The number of unknown keys for which a suggestion is computed.
+const MAX_SUGGESTIONS: usize = 100;
+
 /// How much a key matters to a newcomer; Kafka Connect's three grades.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Importance {
@@ -145,7 +148,8 @@ impl ConfigDef {
         let mut problems: Vec<Problem> = values
             .keys()
             .filter(|name| !self.keys.iter().chain(also).any(|key| key.covers(name)))
-            .map(|name| self.unknown(name, also))
+            .enumerate()
+            .map(|(index, name)| self.unknown(name, also, index < MAX_SUGGESTIONS))
             .collect();
         let mut config = BTreeMap::new();
         for key in &self.keys {
@@ -184,8 +188,9 @@ impl ConfigDef {
         self.parse(&known, &[])
     }
 
-    fn unknown(&self, name: &str, also: &[ConfigKey]) -> Problem {
-        match nearest(name, self.keys.iter().chain(also).map(|key| key.name)) {
+    fn unknown(&self, name: &str, also: &[ConfigKey], suggests: bool) -> Problem {
+        let known = self.keys.iter().chain(also).map(|key| key.name);
+        match suggests.then(|| nearest(name, known)).flatten() {
             Some(right) => Problem::new(name, format!("is not known; did you mean {right}?")),
             None => Problem::new(name, "is not known"),
         }
@@ -410,6 +415,14 @@ mod tests {
     fn an_unknown_key_is_refused_with_the_nearest_right_one() {
         let problems = parse(&[("topic.prefix", "a"), ("topic.prefx", "b")]).unwrap_err();
         assert_eq!(problems[0].message, "is not known; did you mean topic.prefix?");
+    }
+
+    #[test]
+    fn only_the_first_unknown_keys_get_a_suggestion() {
+        let keys: Vec<_> = (0..MAX_SUGGESTIONS).map(|index| format!("a{index}")).collect();
+        let mut pairs: Vec<_> = keys.iter().map(|key| (key.as_str(), "")).collect();
+        pairs.extend([("topic.prefix", "a"), ("topic.prefx", "b")]);
+        assert_eq!(parse(&pairs).unwrap_err().pop().unwrap().message, "is not known");
     }
 
     #[test]

@@ -26,10 +26,11 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     if name.len() > MAX_LENGTH {
         return None;
     }
-    let synonym = SYNONYMS.iter().find(|(other, _)| words(other) == words(name));
-    let typed = words(name);
+    let (typed, typed_letters) = (words(name), letters(name));
+    let synonym = SYNONYMS.iter().find(|(other, _)| words(other) == typed);
     let rank = |known: &'a str| match synonym {
         Some((_, same)) if *same == known => Some((0, known)),
+        _ if !may_be_near(&typed_letters, &letters(known)) => None,
         _ => Some((distance(&typed, &words(known))?, known)),
     };
     let mut candidates: Vec<_> = known.filter_map(rank).collect();
@@ -38,6 +39,29 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     match candidates.as_slice() {
         [(best, _), (second, _), ..] if best == second => None,
         candidates => candidates.first().map(|(_, known)| *known),
+    }
+}
+
+/// Counts a name's letters, ignoring case and separators. Some characters share a counter.
+fn letters(name: &str) -> [u8; 64] {
+    let mut counts = [0_u8; 64];
+    for letter in name.chars().filter(|it| !matches!(it, '.' | '_' | '-')) {
+        if let Some(count) = counts.get_mut(letter.to_ascii_lowercase() as usize % 64) {
+            *count = count.saturating_add(1);
+        }
+    }
+    counts
+}
+
+/// Rules out most names without allocating. [`distance`] allows two edits, or a missing word.
+fn may_be_near(typed: &[u8; 64], known: &[u8; 64]) -> bool {
+    let surplus = |one: &[u8; 64], other: &[u8; 64]| -> u32 {
+        one.iter().zip(other).map(|(one, other)| u32::from(one.saturating_sub(*other))).sum()
+    };
+    match surplus(typed, known) {
+        0 => true,
+        1 | 2 => surplus(known, typed) <= 2,
+        _ => false,
     }
 }
 
