@@ -22,7 +22,7 @@ pub enum LogError {
     },
     /// The disk is full. Nothing was written; the partition stays readable and takes records again
     /// once there is space.
-    #[error("no space left for {}; free disk space or lower retention, then retry", path.display())]
+    #[error("no space left for {}; free disk space, lower a topic's retention.ms or delete a topic, then retry", path.display())]
     NoSpace {
         /// The file that could not grow.
         path: PathBuf,
@@ -30,8 +30,8 @@ pub enum LogError {
     /// The log holds as much as it may. Nothing was written; the partition stays readable and takes
     /// records again once something went.
     #[error(
-        "the log contains {held} bytes and log.total_max_bytes is {most}; lower retention, delete a topic, or \
-         raise the limit"
+        "the log contains {held} bytes and log.total_max_bytes is {most}; lower a topic's retention.ms, delete \
+         a topic, or raise the limit"
     )]
     TotalLimit {
         /// Bytes held by all partitions.

@@ -72,8 +72,8 @@ fn point(input: &[u8]) {
 }
 
 fn topics(input: &[u8]) {
-    let Ok(topics) = catalog::parse(Path::new("topics.json"), input) else { return };
-    for (name, topic) in topics {
+    let Ok(content) = catalog::parse(Path::new("topics.json"), input) else { return };
+    for (name, topic) in content.topics {
         let _ = topic.info(&name);
     }
 }

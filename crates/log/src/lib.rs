@@ -68,6 +68,7 @@ pub use backup::restore::{Restored, restore};
 pub use counters::describe_metrics;
 pub use disk::data_dir::{Occupancy, look};
 pub use disk::fs::{Entry, File, FileSystem, Lock, OpenMode, RealFileSystem, Volume};
+pub use disk::space::{Full, Usage};
 pub use error::LogError;
 pub use log::cleaner::CompactionConfig;
 pub use log::{Log, LogConfig};

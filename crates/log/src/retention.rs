@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::disk::reserve::Purpose;
 use crate::partition::Partition;
 use crate::segment::Segment;
 use crate::wall_clock::now_ms;
@@ -127,7 +128,7 @@ impl Partition {
         }
         if offset > log_start {
             self.check_held(offset)?;
-            self.raise_log_start(offset)?;
+            self.spend(Purpose::Cleanup, || self.raise_log_start(offset))?;
         }
         Ok(offset.max(log_start))
     }
@@ -187,7 +188,9 @@ impl Partition {
 
 /// Runs retention over partitions; answers how many segments went.
 pub(crate) fn retained(partitions: &[Arc<Partition>], spare: Spare, now_ms: i64) -> usize {
-    let retain = |partition: &Arc<Partition>| match partition.retain(spare, now_ms) {
+    let retain = |partition: &Arc<Partition>| match partition
+        .spend(Purpose::Cleanup, || partition.retain(spare, now_ms))
+    {
         Ok(count) => count,
         Err(error) => {
             tracing::warn!(partition = partition.place.name(), %error, "retention failed");

@@ -24,6 +24,9 @@ use crate::settings::Settings;
 /// What the log has to close, where the other parts took all the time there was.
 const LOG_PATIENCE: Duration = Duration::from_secs(10);
 
+/// Bytes that are set aside for deleting topics and for retention on a full disk.
+const DISK_RESERVE: u64 = 8 << 20;
+
 /// Kafka connections take at most one half of the open files.
 const KAFKA_FILES: u64 = 2;
 
@@ -135,6 +138,7 @@ async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CliError> {
     let fs = Arc::new(RealFileSystem);
     let config = LogConfig {
         total_max_bytes,
+        reserve_bytes: DISK_RESERVE,
         archive,
         compaction,
         producer_id_expiration: settings.producer_id_expiration,

@@ -7,7 +7,57 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+
+use super::fs::Volume;
+use super::reserve::{Reserve, STEP};
 use crate::LogError;
+
+/// A rejected append counts as proof of a full log for this long, in milliseconds. Writers retry sooner.
+const RECENT_MS: i64 = 5000;
+
+/// After that time, this much room ends the condition even if the rejected append was larger.
+const ENOUGH_ROOM: u64 = 1 << 20;
+
+/// Control topics may exceed the limit by this many bytes.
+const CONTROL_HEADROOM: u64 = 16 << 20;
+
+/// The log's use of its disk.
+#[derive(Clone, Debug)]
+pub struct Usage {
+    /// Bytes of all partitions.
+    pub held_bytes: u64,
+    /// The limit on `held_bytes`, if there is one.
+    pub limit_bytes: Option<u64>,
+    /// The volume's size and free space, if the file system reports them.
+    pub volume: Option<Volume>,
+    /// Set while appends are rejected for lack of space.
+    pub full: Option<Full>,
+}
+
+/// The condition of a log that rejects appends for lack of space.
+#[derive(Clone, Debug)]
+pub struct Full {
+    /// The time at which it was first observed, in milliseconds since 1970.
+    pub since_ms: i64,
+    /// [`LogError::TotalLimit`] or [`LogError::NoSpace`].
+    pub cause: LogError,
+}
+
+/// The latest append that was rejected for lack of space.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rejection {
+    pub(crate) at_ms: i64,
+    pub(crate) bytes: u64,
+    /// True if the disk rejected it, and not the limit.
+    pub(crate) is_by_disk: bool,
+}
+
+#[derive(Debug, Default)]
+struct Fullness {
+    rejection: Option<Rejection>,
+    since_ms: Option<i64>,
+}
 
 /// The bytes of all segments, indexes not counted.
 #[derive(Debug)]
@@ -16,6 +66,8 @@ pub(crate) struct Space {
     most: AtomicU64,
     held: AtomicU64,
     refused: AtomicBool,
+    fullness: Mutex<Fullness>,
+    pub(crate) reserve: Reserve,
 }
 
 /// As much as fits.
@@ -24,14 +76,15 @@ const ALL: u64 = u64::MAX;
 /// What one partition holds of it.
 #[derive(Debug)]
 pub(crate) struct Share {
-    space: Arc<Space>,
+    pub(crate) space: Arc<Space>,
     held: AtomicU64,
 }
 
 impl Space {
-    pub(crate) fn new(most: Option<u64>) -> Self {
+    pub(crate) fn new(most: Option<u64>, reserve: Reserve) -> Self {
         let most = AtomicU64::new(most.unwrap_or(ALL));
-        Self { most, held: AtomicU64::new(0), refused: AtomicBool::new(false) }
+        let (held, refused, fullness) = Default::default();
+        Self { most, held, refused, fullness, reserve }
     }
 
     /// The limit, if there is one.
@@ -51,6 +104,56 @@ impl Space {
     pub(crate) fn take_refusal(&self) -> bool {
         self.refused.swap(false, Ordering::Relaxed)
     }
+
+    /// Records an append that was rejected for lack of space.
+    pub(crate) fn rejected(&self, rejection: Rejection) {
+        self.refused.store(true, Ordering::Relaxed);
+        self.fullness.lock().rejection = Some(rejection);
+    }
+
+    /// Records that a partition accepts appends again.
+    pub(crate) fn accepted(&self) {
+        self.fullness.lock().rejection = None;
+    }
+
+    /// Returns true if the log is full or close to it.
+    pub(crate) fn is_low(&self) -> bool {
+        self.most().is_some_and(|most| self.held() >= most / 10 * 9) || self.reserve.is_volume_low()
+    }
+
+    /// Returns the usage. The log stops being full when there is room, even if nobody appends.
+    pub(crate) fn usage(&self, volume: Option<Volume>, now_ms: i64) -> Usage {
+        let mut fullness = self.fullness.lock();
+        let recent = fullness.rejection.filter(|it| now_ms.saturating_sub(it.at_ms) < RECENT_MS);
+        let earlier = fullness.rejection.map_or(1, |it| it.bytes.min(ENOUGH_ROOM));
+        let needed = recent.map_or(earlier, |it| it.bytes);
+        let is_disk_full = self.reserve.is_short()
+            // A quota or a lack of inodes does not show in the free bytes.
+            || recent.is_some_and(|it| it.is_by_disk)
+            || volume.is_some_and(|it| it.total > 0 && it.free < needed.max(STEP));
+        let cause = self.check_limit(needed, 0).err().or(is_disk_full.then(|| self.no_space()));
+        let since_ms = fullness.since_ms.unwrap_or(now_ms);
+        match cause {
+            Some(_) => fullness.since_ms = Some(since_ms),
+            None => *fullness = Fullness::default(),
+        }
+        let full = cause.map(|cause| Full { since_ms, cause });
+        Usage { held_bytes: self.held(), limit_bytes: self.most(), volume, full }
+    }
+
+    fn check_limit(&self, bytes: u64, headroom: u64) -> Result<(), LogError> {
+        let held = self.held();
+        match self.most() {
+            Some(most) if held + bytes > most.saturating_add(headroom) => {
+                Err(LogError::TotalLimit { held, most })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn no_space(&self) -> LogError {
+        LogError::NoSpace { path: self.reserve.dir.clone() }
+    }
 }
 
 impl Share {
@@ -61,20 +164,12 @@ impl Share {
 
     /// Refuses bytes for which there is no room. Partitions that ask at the same time may pass the limit
     /// by one append each.
-    pub(crate) fn check(&self, bytes: u64) -> Result<(), LogError> {
-        let held = self.space.held();
-        match self.space.most() {
-            Some(most) if held + bytes > most => {
-                self.tell_refusal();
-                Err(LogError::TotalLimit { held, most })
-            }
-            _ => Ok(()),
+    pub(crate) fn check(&self, bytes: u64, is_control: bool) -> Result<(), LogError> {
+        if is_control {
+            return self.space.check_limit(bytes, CONTROL_HEADROOM);
         }
-    }
-
-    /// An append was refused for want of space.
-    pub(crate) fn tell_refusal(&self) {
-        self.space.refused.store(true, Ordering::Relaxed);
+        self.space.check_limit(bytes, 0)?;
+        if self.space.reserve.is_short() { Err(self.space.no_space()) } else { Ok(()) }
     }
 
     pub(crate) fn grow(&self, bytes: u64) {
@@ -100,21 +195,43 @@ impl Drop for Share {
 mod tests {
     use super::*;
 
+    fn limited(most: u64) -> Arc<Space> {
+        let reserve = Reserve::new(Arc::new(crate::RealFileSystem), "unused".as_ref(), 0);
+        Arc::new(Space::new(Some(most), reserve))
+    }
+
+    #[test]
+    fn the_log_is_full_from_a_rejection_until_there_is_room() {
+        let space = limited(100);
+        let share = Share::new(Arc::clone(&space));
+        let since = |now_ms| space.usage(None, now_ms).full.map(|full| full.since_ms);
+        share.set(90);
+        assert_eq!(since(1), None);
+        space.rejected(Rejection { at_ms: 2, bytes: 20, is_by_disk: false });
+        assert!(space.take_refusal() && !space.take_refusal());
+        assert_eq!([since(3), since(60_000)], [Some(3); 2]);
+        share.set(80);
+        assert_eq!(since(60_001), None);
+        space.rejected(Rejection { at_ms: 70_000, bytes: 20, is_by_disk: true });
+        assert_eq!([since(70_001), since(70_000 + RECENT_MS)], [Some(70_001), None]);
+        assert!(space.usage(Some(Volume { total: 1 << 30, free: 0 }), 80_000).full.is_some());
+    }
+
     #[test]
     fn shares_add_up_and_are_given_back() {
-        let space = Arc::new(Space::new(Some(100)));
+        let space = limited(100);
         let (one, other) = (Share::new(Arc::clone(&space)), Share::new(Arc::clone(&space)));
         one.grow(60);
         other.set(40);
-        assert!(one.check(0).is_ok());
-        assert!(matches!(one.check(1), Err(LogError::TotalLimit { held: 100, most: 100 })));
-        assert!(space.take_refusal() && !space.take_refusal());
+        assert!(one.check(0, false).is_ok());
+        assert!(matches!(one.check(1, false), Err(LogError::TotalLimit { held: 100, most: 100 })));
+        assert!(one.check(1, true).is_ok() && one.check(CONTROL_HEADROOM + 1, true).is_err());
         one.set(10);
         assert_eq!(space.held(), 50);
         drop(other);
         assert_eq!(space.held(), 10);
-        assert!(one.check(91).is_err());
+        assert!(one.check(91, false).is_err());
         space.set_most(Some(200));
-        assert!(one.check(91).is_ok(), "the volume has grown");
+        assert!(one.check(91, false).is_ok(), "the volume has grown");
     }
 }

@@ -17,7 +17,8 @@ use uuid::Uuid;
 
 use crate::background::{Background, Stop};
 use crate::disk::data_dir::DataDir;
-use crate::disk::space::Space;
+use crate::disk::reserve::{Purpose, Reserve};
+use crate::disk::space::{Space, Usage};
 use crate::partition::Partition;
 use crate::partition::archive::{Archive, ArchiveConfig};
 use crate::partition::checkpoint::Place;
@@ -54,6 +55,9 @@ pub struct LogConfig {
     /// The most bytes that all partitions may hold together; an append above it is refused until
     /// something goes. None: as many as the disk takes.
     pub total_max_bytes: Option<u64>,
+    /// Bytes that are set aside so that topics can be deleted and retention can run on a full disk.
+    /// At most 1/32 of the volume is taken. With 0 there is no reserve.
+    pub reserve_bytes: u64,
     /// Where closed segments are kept before retention removes them. None: nowhere.
     pub archive: Option<ArchiveConfig>,
     /// How compacted topics are compacted.
@@ -71,6 +75,7 @@ impl Default for LogConfig {
             flush_interval: Duration::from_secs(1),
             retention_interval: Duration::from_secs(300),
             total_max_bytes: None,
+            reserve_bytes: 0,
             archive: None,
             compaction: CompactionConfig::default(),
             producer_id_expiration: Duration::from_secs(24 * 60 * 60),
@@ -141,7 +146,8 @@ impl Log {
         let catalog = Catalog::open(Arc::clone(&directory.fs), dir)?;
         let unused = directory.read_producer_ids()?;
         let log_ends = directory.take_clean_mark()?;
-        let space = Arc::new(Space::new(config.total_max_bytes));
+        let reserve = Reserve::new(Arc::clone(&directory.fs), dir, config.reserve_bytes);
+        let space = Arc::new(Space::new(config.total_max_bytes, reserve));
         let archive = config.archive.clone().map(|archive| {
             let (fs, cluster_id) = (Arc::clone(&directory.fs), directory.cluster_id.clone());
             Arc::new(Archive::new(fs, archive, cluster_id, dir.to_owned()))
@@ -162,7 +168,12 @@ impl Log {
         };
         let log = Self { inner: Arc::new(inner) };
         log.inner.queue.start(&log.inner.background, log.inner.config.flush_threads)?;
+        let reserve = &log.inner.space.reserve;
+        // Recovery rewrites indexes and snapshots, and retention skips a partition that is offline.
+        let loan = reserve.is_volume_low().then(|| reserve.lend(Purpose::Cleanup));
         log.open_topics(&log_ends)?;
+        drop(loan);
+        reserve.refill();
         log.inner.pass_known_producers();
         log.inner.expire_producers(now_ms());
         log.inner.start_threads()?;
@@ -223,6 +234,12 @@ impl Log {
         self.inner.directory.fs.volume(self.dir())
     }
 
+    /// Returns the bytes held, the limit, the volume's space, and whether the log is full. It costs one
+    /// `statvfs` call.
+    pub fn usage(&self) -> Usage {
+        self.inner.space.usage(self.volume(), now_ms())
+    }
+
     /// Makes a topic; safe on disk when this returns.
     ///
     /// # Errors
@@ -238,6 +255,7 @@ impl Log {
         let starts = vec![0; usize::try_from(partitions.clamp(0, MAX_PARTITIONS)).unwrap_or(0)];
         hold::check_new(&config, &TopicConfig::default(), &starts)?;
         self.inner.check_archive(&config)?;
+        config.check_new(&TopicConfig::default())?;
         if !(1..=MAX_PARTITIONS).contains(&partitions) {
             return Err(LogError::InvalidPartitions { asked: partitions, most: MAX_PARTITIONS });
         }
@@ -277,12 +295,13 @@ impl Log {
         let mut stored = self.inner.stored(&catalog, name)?;
         self.inner.check_not_held(name)?;
         stored.stage = Stage::Unfinished;
-        let noted = catalog.put(name, stored.clone());
+        let noted = self.inner.cleanup(|| catalog.put(name, stored.clone()));
         if self.inner.stored(&catalog, name).is_ok() {
             return noted;
         }
         let removed = self.inner.topics.write().remove(name);
-        for partition in removed.iter().flat_map(|topic| &topic.partitions) {
+        // The partitions are dropped here, because an open file keeps its blocks.
+        for partition in removed.into_iter().flat_map(|topic| topic.partitions) {
             partition.stop(PartitionState::Gone, unknown(&partition.place.name()));
             // Whoever is about to write a file into its folder has done so.
             drop(partition.writer.lock());
@@ -365,7 +384,8 @@ impl Log {
         self.inner.check_open()?;
         if ids.next == ids.end {
             let end = ids.end + PRODUCER_ID_BLOCK;
-            self.inner.directory.write_producer_ids(end)?;
+            let Inner { space, directory, .. } = &*self.inner;
+            space.reserve.spend(Purpose::Control, || directory.write_producer_ids(end))?;
             ids.end = end;
         }
         ids.next += 1;
@@ -429,7 +449,7 @@ impl Log {
     /// # Errors
     /// Of the disk; the next start then recovers as after a kill.
     pub fn close(&self) -> Result<(), LogError> {
-        let _catalog = self.inner.catalog.lock();
+        let mut catalog = self.inner.catalog.lock();
         let mut closed = self.inner.closed.lock();
         if *closed {
             return Ok(());
@@ -444,13 +464,22 @@ impl Log {
                 log_ends.insert(partition.place.name(), log_end);
             }
         }
-        self.inner.directory.mark_clean(&log_ends)
+        let reserve = &self.inner.space.reserve;
+        if let Err(error) = reserve.spend(Purpose::Control, || catalog.merge()) {
+            tracing::warn!(%error, "the topic catalog keeps its change files");
+        }
+        reserve.spend(Purpose::Control, || self.inner.directory.mark_clean(&log_ends))
     }
 }
 
 impl Inner {
     pub(crate) fn check_open(&self) -> Result<(), LogError> {
         if *self.closed.lock() { Err(LogError::Closed) } else { Ok(()) }
+    }
+
+    /// Runs a step towards freeing space, with the disk reserve if the disk is full.
+    fn cleanup(&self, step: impl FnMut() -> Result<(), LogError>) -> Result<(), LogError> {
+        self.space.reserve.spend(Purpose::Cleanup, step)
     }
 
     pub(crate) fn partitions(&self) -> Vec<Arc<Partition>> {
@@ -475,6 +504,7 @@ impl Inner {
         self.check_archive(config)?;
         let topics = self.topics.read();
         let topic = topics.get(name).ok_or_else(|| unknown(name))?;
+        config.check_new(&topic.info.config)?;
         let start = |partition: &Arc<Partition>| partition.watermarks_now().log_start;
         let log_starts: Vec<i64> = topic.partitions.iter().map(start).collect();
         hold::check_new(config, &topic.info.config, &log_starts)
@@ -496,7 +526,7 @@ impl Inner {
     ) -> Result<TopicInfo, LogError> {
         let mut stored = self.stored(catalog, name)?;
         stored.config = config.overrides().clone();
-        catalog.put(name, stored)?;
+        self.cleanup(|| catalog.put(name, stored.clone()))?;
         let mut topics = self.topics.write();
         let topic = topics.get_mut(name).ok_or_else(|| unknown(name))?;
         topic.info.config = Arc::clone(config);
@@ -547,8 +577,8 @@ impl Inner {
         });
         if let Err(error) = made {
             // What cannot be cleared away now is cleared away at the next attempt or start.
-            let _ = catalog
-                .abandon(&topic.info.name)
+            let _ = self
+                .cleanup(|| catalog.abandon(&topic.info.name))
                 .and_then(|()| self.discard(catalog, &topic.info.name, &stored));
             return Err(error);
         }
@@ -592,7 +622,7 @@ impl Inner {
             remove_folder(self.directory.fs.as_ref(), &self.place(name, stored.id, index).dir)?;
         }
         site!("topic_removed.folder", self.sync_dir())?;
-        catalog.remove(name)
+        self.cleanup(|| catalog.remove(name))
     }
 
     pub(crate) fn sync_dir(&self) -> Result<(), LogError> {

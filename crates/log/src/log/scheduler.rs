@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::background::Stop;
+use crate::disk::reserve::Purpose;
 use crate::log::Inner;
 use crate::partition::Partition;
 use crate::retention::{Spare, retained};
 use crate::wall_clock::now_ms;
 use crate::{Flush, LogError, PartitionState};
 
-/// How often retention runs while appends are refused.
+/// How often retention runs while the log is full or close to it.
 const AT_LIMIT: Duration = Duration::from_secs(1);
 
 /// Looks after the partitions until it is stopped.
@@ -27,7 +28,8 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, every: Duration) {
         let since = retained.elapsed();
         if since >= AT_LIMIT && log.space.take_refusal() {
             log.make_room(now_ms());
-        } else if since >= log.config.retention_interval {
+        } else if since >= log.config.retention_interval || since >= AT_LIMIT && log.space.is_low()
+        {
             log.run_retention(now_ms());
         } else {
             continue;
@@ -38,6 +40,7 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, every: Duration) {
 
 impl Inner {
     pub(super) fn housekeep(&self, now_ms: i64) {
+        self.space.reserve.refill();
         for partition in self.partitions() {
             partition.revive(now_ms);
             partition.roll_if_old(now_ms);
@@ -110,7 +113,7 @@ impl Partition {
             active.finish(self.place.fs.as_ref()).map_err(|error| self.poison(&error))?;
             self.change(|positions| positions.synced = positions.log_end);
             self.write_recovery_point(&mut writer, now_ms());
-            self.write_snapshot(&writer.producers)
+            self.spend(Purpose::Control, || self.write_snapshot(&writer.producers))
         });
         drop(sync);
         self.stop(PartitionState::Gone, LogError::Closed);

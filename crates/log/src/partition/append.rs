@@ -8,6 +8,8 @@ use highwater_protocol::records::{
 };
 
 use super::record_check::check_records;
+use crate::disk::reserve::Purpose;
+use crate::disk::space::Rejection;
 use crate::partition::{Partition, Writer};
 use crate::producer::end_marker::{EndMarker, MarkerKind};
 use crate::producer::state::Origin;
@@ -17,6 +19,11 @@ use crate::segment::transaction_index::Entry;
 use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Flush, StoredAs, TopicConfig};
 use crate::{LogError, OpenTransaction};
+
+/// Topics that accept writes when the log is full, so that an operator can still pause, change and
+/// delete connectors and streams, and so that open transactions, which hold retention back, can end.
+const CONTROL_TOPICS: [&str; 4] =
+    ["highwater.configs", "highwater.status", "highwater.streams", "__transaction_state"];
 
 /// How an append is to be taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,9 +65,27 @@ impl Partition {
     /// # Errors
     /// Nothing is written then; see [`LogError`] for the kinds.
     pub fn append(&self, batches: Bytes, options: AppendOptions) -> Result<Appended, LogError> {
-        let appended = self.check_and_write(batches, options);
-        self.tell_space(&appended);
+        let bytes = batches.len() as u64;
+        let appended = if self.is_control() {
+            self.spend(Purpose::Control, || self.check_and_write(batches.clone(), options))
+        } else {
+            self.check_and_write(batches, options)
+        };
+        self.tell_space(&appended, bytes);
         appended
+    }
+
+    fn is_control(&self) -> bool {
+        CONTROL_TOPICS.contains(&self.place.topic.as_str())
+    }
+
+    /// Runs `operation` with the disk reserve if the disk is full.
+    pub(crate) fn spend<T>(
+        &self,
+        purpose: Purpose,
+        operation: impl FnMut() -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        self.share.space.reserve.spend(purpose, operation)
     }
 
     fn check_and_write(
@@ -76,7 +101,7 @@ impl Partition {
             return Ok(answer);
         }
         let bytes = checked.iter().map(|batch| batch.bytes.len() as u64).sum();
-        self.share.check(bytes)?;
+        self.share.check(bytes, self.is_control())?;
         self.roll_if_due(&mut writer, bytes, &config, options.now_ms)?;
         let appended = self.write(&mut writer, checked, None, &config, options.now_ms)?;
         drop(writer);
@@ -92,8 +117,8 @@ impl Partition {
     /// [`LogError::InvalidProducerEpoch`] or [`LogError::CoordinatorFenced`], or of the disk; nothing is
     /// written then.
     pub fn append_marker(&self, marker: EndMarker, now_ms: i64) -> Result<Appended, LogError> {
-        let appended = self.check_and_write_marker(marker, now_ms);
-        self.tell_space(&appended);
+        let appended = self.spend(Purpose::Control, || self.check_and_write_marker(marker, now_ms));
+        self.tell_space(&appended, 1);
         appended
     }
 
@@ -122,11 +147,12 @@ impl Partition {
     }
 
     /// Says once that the partition cannot grow, and once that it grows again.
-    fn tell_space(&self, appended: &Result<Appended, LogError>) {
+    fn tell_space(&self, appended: &Result<Appended, LogError>, bytes: u64) {
         let full = match appended {
             Ok(_) => false,
-            Err(LogError::NoSpace { .. } | LogError::TotalLimit { .. }) => {
-                self.share.tell_refusal();
+            Err(error @ (LogError::NoSpace { .. } | LogError::TotalLimit { .. })) => {
+                let is_by_disk = matches!(error, LogError::NoSpace { .. });
+                self.share.space.rejected(Rejection { at_ms: crate::now_ms(), bytes, is_by_disk });
                 true
             }
             Err(_) => return,
@@ -139,7 +165,10 @@ impl Partition {
             Err(error) => {
                 tracing::error!(partition, code = error.code(), %error, "cannot append to a partition; writes are rejected and reads continue");
             }
-            Ok(_) => tracing::info!(partition, "a partition accepts writes again"),
+            Ok(_) => {
+                self.share.space.accepted();
+                tracing::info!(partition, "a partition accepts writes again");
+            }
         }
     }
 

@@ -162,8 +162,16 @@ impl Segment {
         if size + bytes <= allocated {
             return Ok(());
         }
-        let more = (size + bytes - allocated).max(size.clamp(LEAST_AHEAD, MOST_AHEAD));
-        self.log.allocate(allocated, more).map_err(LogError::io("extend", &self.path))?;
+        let extend = |more| {
+            let extended = self.log.allocate(allocated, more);
+            extended.map(|()| more).map_err(LogError::io("extend", &self.path))
+        };
+        let needed = size + bytes - allocated;
+        let more = match extend(needed.max(size.clamp(LEAST_AHEAD, MOST_AHEAD))) {
+            // The append may fit although the space ahead of it does not.
+            Err(LogError::NoSpace { .. }) => extend(needed.max(LEAST_AHEAD)),
+            extended => extended,
+        }?;
         self.allocated.store(allocated + more, Ordering::Relaxed);
         Ok(())
     }

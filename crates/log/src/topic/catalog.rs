@@ -1,12 +1,18 @@
-//! The list of topics with their settings: one file of ours in the data directory, replaced as a whole.
+//! The list of topics with their settings: `topics.json` in the data directory, and its change files.
+//!
+//! A small list is replaced as a whole (format 1). That would make creating many topics quadratic, so a
+//! change to a large list is written to a file of its own, `topics.N.json`. The list then has format 2
+//! and names the first N that applies; a release that does not know change files rejects it. The changes
+//! are merged when there are as many as topics, and at a clean shutdown, which restores format 1.
 //!
 //! A topic stands in it as unfinished while its folders are being made or removed, so that a start after
 //! a crash knows what to clear away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -15,7 +21,14 @@ use crate::disk::data_dir::CATALOG;
 use crate::disk::fs::FileSystem;
 use crate::{LogError, Overrides, TopicConfig, TopicInfo};
 
-const FORMAT: u32 = 1;
+/// The format of a list that is complete.
+const COMPLETE: u32 = 1;
+
+/// The format of a list that change files may follow.
+const WITH_CHANGES: u32 = 2;
+
+/// A list of at most this many topics is replaced as a whole.
+const SMALL: usize = 32;
 
 /// Whether a topic is whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -49,52 +62,89 @@ impl Stored {
     }
 }
 
+type Topics = BTreeMap<String, Stored>;
+
 #[derive(Debug, Serialize, Deserialize)]
-struct Content {
+pub(crate) struct Content {
     format: u32,
-    topics: BTreeMap<String, Stored>,
+    /// The number of the first change file that applies. Only in format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_change: Option<u64>,
+    pub(crate) topics: Topics,
 }
 
-/// The catalog. A change that fails before the file is replaced was not made; one that fails after it
+/// The content of a change file: the new state of one topic, or none if it was removed.
+#[derive(Debug, Serialize, Deserialize)]
+struct Change {
+    name: String,
+    topic: Option<Stored>,
+}
+
+impl Change {
+    fn apply(self, topics: &mut Topics) {
+        match self.topic {
+            Some(topic) => topics.insert(self.name, topic),
+            None => topics.remove(&self.name),
+        };
+    }
+}
+
+/// The catalog. A change that fails before its file is in place was not made; one that fails after it
 /// was made, but a power loss may take it back.
 #[derive(Debug)]
 pub(crate) struct Catalog {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    topics: BTreeMap<String, Stored>,
+    topics: Topics,
+    /// The numbers of the change files that exist, including obsolete ones.
+    files: BTreeSet<u64>,
+    /// The number of the next change file.
+    next: u64,
+    /// The list's `first_change`.
+    first_change: Option<u64>,
+    /// True if the disk may differ from `topics`, so that no change file may build on it.
+    is_unsure: bool,
 }
 
 impl Catalog {
-    /// Reads the list.
+    /// Reads the list and its changes.
     ///
     /// # Errors
     /// [`LogError::Damaged`] also when the list is missing where partitions stand: they would be taken for
     /// leftovers. Or of the disk.
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
         let path = dir.join(CATALOG);
-        let topics = match atomic_file::read(fs.as_ref(), &path)? {
-            None => none_of(fs.as_ref(), dir, &path)?,
-            Some(bytes) => parse(&path, &bytes)?,
+        let (mut topics, first_change) = match atomic_file::read(fs.as_ref(), &path)? {
+            None => (none_of(fs.as_ref(), dir, &path)?, None),
+            Some(bytes) => parse(&path, &bytes).map(|it| (it.topics, it.first_change))?,
         };
-        Ok(Self { fs, path, topics })
+        let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
+        let files: BTreeSet<_> = entries.iter().filter_map(|it| change_number(&it.name)).collect();
+        let next = files.last().map(|last| last.saturating_add(1)).max(first_change).unwrap_or(0);
+        for number in first_change.unwrap_or(next)..next {
+            let path = change_path(&path, number);
+            let bytes = atomic_file::read(fs.as_ref(), &path)?;
+            let missing =
+                || LogError::damaged(&path, "the file is missing, but later changes exist");
+            decode::<Change>(&path, &bytes.ok_or_else(missing)?)?.apply(&mut topics);
+        }
+        Ok(Self { fs, path, topics, files, next, first_change, is_unsure: false })
     }
 
-    pub(crate) fn topics(&self) -> &BTreeMap<String, Stored> {
+    pub(crate) fn topics(&self) -> &Topics {
         &self.topics
     }
 
     /// Puts a topic in, or in place of the one of that name.
     pub(crate) fn put(&mut self, name: &str, topic: Stored) -> Result<(), LogError> {
-        let mut topics = self.topics.clone();
-        topics.insert(name.to_owned(), topic);
-        self.store(topics)
+        self.store(Change { name: name.to_owned(), topic: Some(topic) })
     }
 
     /// Puts topics in, all or none.
     pub(crate) fn put_all(&mut self, added: Vec<(String, Stored)>) -> Result<(), LogError> {
         let mut topics = self.topics.clone();
         topics.extend(added);
-        self.store(topics)
+        self.replace(topics, None)
     }
 
     /// Takes a topic for unfinished from here on, also if that cannot be stored now.
@@ -102,24 +152,73 @@ impl Catalog {
         if let Some(topic) = self.topics.get_mut(name) {
             topic.stage = Stage::Unfinished;
         }
-        self.store(self.topics.clone())
+        let topic = self.topics.get(name).cloned();
+        let stored = self.store(Change { name: name.to_owned(), topic });
+        self.is_unsure |= stored.is_err();
+        stored
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Result<(), LogError> {
-        let mut topics = self.topics.clone();
-        topics.remove(name);
-        self.store(topics)
+        self.store(Change { name: name.to_owned(), topic: None })
     }
 
-    fn store(&mut self, topics: BTreeMap<String, Stored>) -> Result<(), LogError> {
-        let content = Content { format: FORMAT, topics };
-        let bytes = serde_json::to_vec_pretty(&content)
-            .map_err(|error| LogError::damaged(&self.path, error.to_string()))?;
-        atomic_file::put(self.fs.as_ref(), &self.path, &bytes)?;
-        // A start after a kill finds this, also if the folder cannot be synced now.
-        self.topics = content.topics;
-        site!("catalog.folder", atomic_file::sync_parent(self.fs.as_ref(), &self.path))
+    /// Merges the change files into a list that every release reads.
+    pub(crate) fn merge(&mut self) -> Result<(), LogError> {
+        match self.first_change {
+            Some(_) => self.replace(self.topics.clone(), None),
+            None => Ok(()),
+        }
     }
+
+    fn store(&mut self, change: Change) -> Result<(), LogError> {
+        let count = self.topics.len();
+        let pending = self.first_change.map(|first| self.next - first);
+        if count <= SMALL || self.is_unsure || pending.is_none_or(|it| it >= count as u64) {
+            let mut topics = self.topics.clone();
+            change.apply(&mut topics);
+            return self.replace(topics, (count > SMALL).then_some(self.next));
+        }
+        self.write(&change_path(&self.path, self.next), &change)?;
+        self.files.insert(self.next);
+        self.next += 1;
+        change.apply(&mut self.topics);
+        self.sync_folder()
+    }
+
+    fn replace(&mut self, topics: Topics, first_change: Option<u64>) -> Result<(), LogError> {
+        let format = if first_change.is_some() { WITH_CHANGES } else { COMPLETE };
+        let content = Content { format, first_change, topics };
+        self.write(&self.path, &content)?;
+        // A start after a kill finds this, also if the folder cannot be synced now.
+        (self.topics, self.first_change) = (content.topics, first_change);
+        self.sync_folder()?;
+        for number in std::mem::take(&mut self.files) {
+            // A file that stays is ignored, because its number is never used again.
+            let _ = self.fs.remove(&change_path(&self.path, number));
+        }
+        Ok(())
+    }
+
+    fn write(&self, path: &Path, content: &impl Serialize) -> Result<(), LogError> {
+        let bytes = serde_json::to_vec_pretty(content)
+            .map_err(|error| LogError::damaged(path, error.to_string()))?;
+        atomic_file::put(self.fs.as_ref(), path, &bytes)
+    }
+
+    fn sync_folder(&mut self) -> Result<(), LogError> {
+        let synced =
+            site!("catalog.folder", atomic_file::sync_parent(self.fs.as_ref(), &self.path));
+        self.is_unsure = synced.is_err();
+        synced
+    }
+}
+
+fn change_path(list: &Path, number: u64) -> PathBuf {
+    list.with_file_name(format!("topics.{number}.json"))
+}
+
+fn change_number(name: &str) -> Option<u64> {
+    name.strip_prefix("topics.")?.strip_suffix(".json")?.parse().ok()
 }
 
 /// No topics, in a data directory that holds no partition either.
@@ -142,15 +241,21 @@ fn is_partition(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }
 
-pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<BTreeMap<String, Stored>, LogError> {
-    let content: Content = serde_json::from_slice(bytes)
-        .map_err(|error| LogError::damaged(path, error.to_string()))?;
-    if content.format != FORMAT {
-        return Err(LogError::OtherVersion {
+fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T, LogError> {
+    serde_json::from_slice(bytes).map_err(|error| LogError::damaged(path, error.to_string()))
+}
+
+pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<Content, LogError> {
+    let content: Content = decode(path, bytes)?;
+    match (content.format, content.first_change) {
+        (COMPLETE, None) | (WITH_CHANGES, Some(_)) => Ok(content),
+        (COMPLETE | WITH_CHANGES, _) => {
+            Err(LogError::damaged(path, "first_change does not fit the format"))
+        }
+        (found, _) => Err(LogError::OtherVersion {
             path: path.to_owned(),
-            found: content.format.to_string(),
-            known: FORMAT,
-        });
+            found: found.to_string(),
+            known: WITH_CHANGES,
+        }),
     }
-    Ok(content.topics)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_protocol::records::{Compression, TimestampType};
+use highwater_protocol::records::{Compression, DECOMPRESSED_MAX, TimestampType};
 
 use super::hold::{FORM, HOLD_PREFIX, Hold, MAX_HOLDS};
 use super::setting::{self, ConfigKind, TOPIC_SETTINGS};
@@ -170,6 +170,21 @@ impl TopicConfig {
             holds,
             overrides,
         })
+    }
+
+    /// Rejects a newly set size limit that the log cannot honour. [`Self::parse`] accepts it, so that a
+    /// topic that was stored with it still opens.
+    ///
+    /// # Errors
+    /// [`LogError::InvalidConfig`].
+    pub fn check_new(&self, before: &Self) -> Result<(), LogError> {
+        let bytes = self.max_message_bytes;
+        if bytes <= DECOMPRESSED_MAX || bytes == before.max_message_bytes {
+            return Ok(());
+        }
+        let reason =
+            format!("must be at most {DECOMPRESSED_MAX}, the largest request that the log accepts");
+        Err(refuse("max.message.bytes", &bytes.to_string(), &reason))
     }
 
     /// What is set for this topic.
@@ -361,11 +376,11 @@ fn size(number: i64) -> usize {
 }
 
 fn refuse(name: &str, value: &str, reason: &str) -> LogError {
-    LogError::InvalidConfig {
-        name: name.to_owned(),
-        value: value.to_owned(),
-        reason: reason.to_owned(),
-    }
+    let shown = |text: &str| match text.char_indices().nth(200) {
+        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
+        None => text.to_owned(),
+    };
+    LogError::InvalidConfig { name: shown(name), value: shown(value), reason: reason.to_owned() }
 }
 
 fn parse_cleanup(text: &str) -> Option<Cleanup> {

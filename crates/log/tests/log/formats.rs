@@ -18,6 +18,10 @@ const FORMAT_1: &str = include_str!("formats/1.txt");
 /// With transactions: their index, and what snapshots say of them.
 const FORMAT_2: &str = include_str!("formats/2.txt");
 
+/// Replaces the catalog of [`FORMAT_2`]: a list without topic `x`, an obsolete change, and changes that
+/// add `x`, and add and remove another topic.
+const CATALOG_2: &str = include_str!("formats/catalog-2.txt");
+
 /// What every fixture holds: a topic with a log start, a closed and an active segment, a producer. Since
 /// format 2 there is another topic, with an aborted and an open transaction.
 fn fill(bench: &Bench) {
@@ -121,6 +125,12 @@ fn format_1_opens() {
 fn format_2_opens() {
     let dir = tempfile::tempdir().unwrap();
     check_transactions(&check(&dir, FORMAT_2));
+}
+
+#[test]
+fn a_catalog_with_change_files_opens() {
+    let dir = tempfile::tempdir().unwrap();
+    check_transactions(&check(&dir, &format!("{FORMAT_2}{CATALOG_2}")));
 }
 
 #[test]

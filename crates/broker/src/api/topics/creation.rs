@@ -129,5 +129,7 @@ fn config(node: &Node, asked: &CreatableTopic) -> Result<TopicConfig, ApiError> 
         })?;
         overrides.insert(entry.name.clone(), value);
     }
-    Ok(TopicConfig::parse(overrides)?)
+    let config = TopicConfig::parse(overrides)?;
+    config.check_new(&TopicConfig::default())?;
+    Ok(config)
 }

@@ -3,6 +3,7 @@
 //!
 //! `HW_CASES` is the number of histories, `HW_SEED` draws others, and `HW_HISTORY` runs a single one.
 
+mod catalog;
 mod client;
 mod compacted;
 mod copies;
@@ -15,6 +16,7 @@ mod life;
 mod naive;
 mod node;
 mod partition;
+mod reserve;
 mod swaps;
 mod syncs;
 mod transactions;

@@ -1,0 +1,151 @@
+//! Disk space that is set aside so that the remedies for a full disk work on a full disk.
+//!
+//! Deleting a topic and lowering its retention both write before they free anything. The reserve is
+//! two empty files with allocated blocks. An operation that finds the disk full removes one or both,
+//! runs again, and allocates them again. Ordinary appends are rejected until the reserve is whole,
+//! because they would take the released space first.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use super::atomic_file;
+use super::fs::{FileSystem, OpenMode};
+use crate::LogError;
+
+const FILES: [&str; 2] = ["disk-reserve.1", "disk-reserve.2"];
+
+/// The reserve grows in steps of this many bytes, so that it keeps what it can get.
+pub(crate) const STEP: u64 = 64 << 10;
+
+/// The reserve takes at most this fraction of its volume.
+const VOLUME_DIVISOR: u64 = 32;
+
+/// The reason for using the reserve, which decides how much of it is available.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Purpose {
+    /// Keeps the server manageable, but frees nothing. May use half.
+    Control,
+    /// Frees space. May use everything.
+    Cleanup,
+}
+
+/// The reserve of one data directory.
+#[derive(Debug)]
+pub(crate) struct Reserve {
+    fs: Arc<dyn FileSystem>,
+    pub(crate) dir: PathBuf,
+    /// The size of each file; 0 if there is no reserve.
+    file_bytes: u64,
+    state: Mutex<State>,
+    is_short: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    allocated: [u64; 2],
+    loans: usize,
+}
+
+/// Released space. The reserve is refilled when the last loan is dropped.
+pub(crate) struct Loan<'a>(&'a Reserve);
+
+impl Reserve {
+    /// Describes a reserve of at most `bytes`. [`Self::refill`] allocates it.
+    pub(crate) fn new(fs: Arc<dyn FileSystem>, dir: &Path, bytes: u64) -> Self {
+        let volume = fs.volume(dir).filter(|volume| volume.total > 0);
+        let bytes = volume.map_or(bytes, |volume| bytes.min(volume.total / VOLUME_DIVISOR));
+        let file_bytes = (bytes / 2).next_multiple_of(STEP);
+        let (state, is_short) = Default::default();
+        Self { fs, dir: dir.to_owned(), file_bytes, state, is_short }
+    }
+
+    /// Returns true while some of the reserve is lent or could not be allocated.
+    pub(crate) fn is_short(&self) -> bool {
+        self.is_short.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if the volume has less free space than the reserve holds.
+    pub(crate) fn is_volume_low(&self) -> bool {
+        let volume = self.fs.volume(&self.dir).filter(|volume| volume.total > 0);
+        volume.is_some_and(|volume| volume.free < 2 * self.file_bytes)
+    }
+
+    /// Runs `operation`, and runs it again with released space if the disk is full.
+    pub(crate) fn spend<T>(
+        &self,
+        purpose: Purpose,
+        mut operation: impl FnMut() -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        match operation() {
+            Err(LogError::NoSpace { .. }) if self.file_bytes > 0 => {
+                let _loan = self.lend(purpose);
+                operation()
+            }
+            result => result,
+        }
+    }
+
+    /// Releases space to the file system.
+    pub(crate) fn lend(&self, purpose: Purpose) -> Loan<'_> {
+        let files = match purpose {
+            Purpose::Control => 1,
+            Purpose::Cleanup => 2,
+        };
+        let mut state = self.state.lock();
+        state.loans += 1;
+        self.is_short.store(true, Ordering::Relaxed);
+        for (name, allocated) in FILES.iter().zip(&mut state.allocated).take(files) {
+            // If the file stays, the operation reports the full disk.
+            let _ = atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(name));
+            *allocated = 0;
+        }
+        Loan(self)
+    }
+
+    /// Allocates as much of the missing space as the disk has, unless it is lent.
+    pub(crate) fn refill(&self) {
+        let mut state = self.state.lock();
+        if state.loans > 0 {
+            return;
+        }
+        // The half that only cleanup may use is filled first.
+        for (name, allocated) in FILES.iter().zip(&mut state.allocated).rev() {
+            let path = self.dir.join(name);
+            match self.grow(&path, allocated).map_err(LogError::io("allocate", &path)) {
+                Ok(()) | Err(LogError::NoSpace { .. }) => {}
+                // Only a lack of space is a reason to reject appends.
+                Err(error) => {
+                    tracing::warn!(%error, "the disk reserve is not available");
+                    *allocated = self.file_bytes;
+                }
+            }
+        }
+        let is_short = state.allocated.iter().any(|allocated| *allocated < self.file_bytes);
+        self.is_short.store(is_short, Ordering::Relaxed);
+    }
+
+    fn grow(&self, path: &Path, allocated: &mut u64) -> io::Result<()> {
+        if *allocated >= self.file_bytes {
+            return Ok(());
+        }
+        // `Create` would give up the blocks of an existing file.
+        let mode = if self.fs.exists(path)? { OpenMode::Write } else { OpenMode::Create };
+        let file = self.fs.open(path, mode)?;
+        while *allocated < self.file_bytes {
+            file.allocate(*allocated, STEP)?;
+            *allocated += STEP;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().loans -= 1;
+        self.0.refill();
+    }
+}
