@@ -113,7 +113,12 @@ impl From<std::io::Error> for CliError {
 
 /// Formats a configuration's problems as one line.
 pub(crate) fn listed(problems: &[Problem]) -> String {
-    problems.iter().map(|it| format!("{} {}", it.key, it.message)).collect::<Vec<_>>().join("; ")
+    const MAX_LISTED: usize = 100;
+    let shown =
+        problems.iter().take(MAX_LISTED).map(|it| format!("{:.300} {}", it.key, it.message));
+    let omitted = problems.len().saturating_sub(MAX_LISTED);
+    let more = (omitted > 0).then(|| format!("and {omitted} more"));
+    shown.chain(more).collect::<Vec<_>>().join("; ")
 }
 
 /// Builds the response to a rejected HTTP request: Kafka Connect's two fields and those of rule U3.

@@ -193,7 +193,8 @@ const SENDING_KEYS: &[ConfigKey] = &[
         number(1024, 1 << 30),
         Some("10485760"),
         Importance::Medium,
-        "Maximum record size in bytes, including key and headers. A larger record stops the task.",
+        "Maximum record size in bytes, including key and headers. A larger record stops the task. A new \
+         value cannot exceed 104857600, and no record can exceed 104726528 bytes.",
     ),
     ConfigKey::new(
         BUFFER_MEMORY,

@@ -13,6 +13,7 @@ pub(crate) mod ownership;
 pub(crate) mod plugin_versions;
 pub(crate) mod retry_policy;
 pub(crate) mod sink_keys;
+pub(crate) mod size_limits;
 mod task_settings;
 pub(crate) mod topic_creation;
 mod topic_options;

@@ -12,6 +12,7 @@ use super::keys::{
     MAX_RECORD, OFFSETS_TOPIC, RETENTION_BYTES, RETENTION_MS, TASKS_MAX, TASKS_MAX_ENFORCE,
     TRANSACTION_BOUNDARY, TRANSACTION_INTERVAL, TRANSACTION_TIMEOUT, parse_only, worker_keys,
 };
+use super::size_limits::MAX_RECORD_BYTES;
 use super::topic_creation::TopicCreation;
 use super::worker_config::{Sending, WorkerConfig};
 
@@ -105,7 +106,7 @@ fn delivery(config: &Config, worker: &WorkerConfig) -> Delivery {
 }
 
 fn max_record_bytes(config: &Config) -> usize {
-    usize::try_from(config.int(MAX_RECORD)).unwrap_or(usize::MAX)
+    usize::try_from(config.int(MAX_RECORD)).unwrap_or(usize::MAX).min(MAX_RECORD_BYTES)
 }
 
 fn defaults(

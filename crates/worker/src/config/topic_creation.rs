@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_connector::{Config, KeyType, Problem};
 use regex::{RegexSet, RegexSetBuilder};
 
+use super::size_limits::{MAX_REQUEST_BYTES, exceeds_request};
 use super::topic_options;
 use super::worker_config::REQUEST_OVERHEAD;
 use crate::plugins::Properties;
@@ -211,6 +212,10 @@ impl Reader<'_> {
                 "message.timestamp.type" if *value != "LogAppendTime" => {
                     let why = "must be LogAppendTime: otherwise retention would delete old rows immediately";
                     self.refuse(name, option, why.to_owned());
+                }
+                // Only a stored configuration can have such a value, and the log would reject it.
+                "max.message.bytes" if exceeds_request(value) => {
+                    settings.configs.insert((*option).to_owned(), MAX_REQUEST_BYTES.to_string());
                 }
                 option => match topic_options::misspelt(option, &OWN) {
                     Some(why) => self.refuse(name, option, why),

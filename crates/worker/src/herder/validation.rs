@@ -7,7 +7,7 @@ use tokio::sync::MutexGuard;
 
 use super::Herder;
 use super::error::Refusal;
-use crate::config::{debezium, keys, masking, ownership};
+use crate::config::{debezium, keys, masking, ownership, size_limits};
 use crate::plan::{Plan, Planned};
 use crate::plugins::Properties;
 use crate::storage::StoredOffset;
@@ -62,10 +62,19 @@ impl Herder {
 
     /// The same, whatever other connectors have.
     async fn fitting(&self, name: &str, properties: &mut Properties) -> Planned {
+        self.checked(name, properties).await.map_err(size_limits::abridged)
+    }
+
+    async fn checked(&self, name: &str, properties: &mut Properties) -> Planned {
+        size_limits::check_key_count(properties)?;
+        let given = properties.clone();
+        let lists = tokio::task::spawn_blocking(move || size_limits::check_long_lists(&given));
+        lists.await.unwrap_or(Ok(()))?;
         let stored = self.configs().properties(name).cloned();
         masking::unmask(self.plugin(&properties.clone()), properties, stored.as_ref())?;
         debezium::choose(properties, stored.as_ref(), self.config.debezium_defaults);
         let plan = self.planned(name, properties, &[]).await?;
+        size_limits::check_record_limits(properties, stored.as_ref())?;
         let (was_chosen, is_chosen) =
             (stored.as_ref().map(debezium::is_chosen), debezium::is_chosen(properties));
         if was_chosen != Some(is_chosen) {

@@ -52,6 +52,7 @@ pub(crate) fn of_config(
     let mut all = of_plugin(plugin);
     let known = |key: &str| all.iter().any(|known| known.name == key);
     let overrides = given.keys().filter(|key| client_overrides::is_override(key) && !known(key));
+    let overrides = overrides.filter(|key| key.len() <= MAX_NAME_BYTES).take(MAX_DESCRIBED);
     let overrides: Vec<_> = overrides.map(|key| Described::of_override(key)).collect();
     all.extend(overrides);
     if !plugin.has_values() {
@@ -71,6 +72,11 @@ pub(crate) fn of_config(
     all.extend(predicates.keys(given));
     all
 }
+
+/// The number of client overrides, of transforms and of predicates that are described, and the longest
+/// name. Each adds about 1 kB to the response, whatever its size in the request.
+const MAX_DESCRIBED: usize = 100;
+const MAX_NAME_BYTES: usize = 255;
 
 /// A key that names a converter.
 struct ConverterPlace {
@@ -132,7 +138,8 @@ impl Links {
         let listed = given.get(self.list).map(String::as_str).unwrap_or_default();
         let mut names: Vec<&str> = Vec::new();
         for name in listed.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            if !names.contains(&name) {
+            if names.len() < MAX_DESCRIBED && name.len() <= MAX_NAME_BYTES && !names.contains(&name)
+            {
                 names.push(name);
             }
         }

@@ -75,6 +75,9 @@ fn described(connector: Option<&Plugin>, class: &str) -> Option<(Vec<Described>,
     Some((keys, VERSION))
 }
 
+/// The longest value that the validation of an invalid configuration repeats.
+const MAX_ECHOED_BYTES: usize = 64 << 10;
+
 /// Query of a validation. Kafka Connect has none.
 #[derive(Deserialize)]
 pub(crate) struct Validation {
@@ -90,19 +93,19 @@ pub(crate) async fn validate(
     Body(Configuration(given)): Body<Configuration>,
 ) -> Answer {
     // A null says that the key is not given.
-    let given: Properties =
+    let mut given: Properties =
         given.into_iter().filter_map(|(key, text)| Some((key, text.0?))).collect();
     let Some(class) = given.get(keys::CLASS).cloned() else {
         return Err(Refusal::BadRequest("Connector config contains no connector type".to_owned()));
     };
     if !stem(&class).ends_with(stem(&name)) {
         return Err(Refusal::BadRequest(format!(
-            "Included connector type {class} does not match request type {name}"
+            "Included connector type {class:.300} does not match request type {name}"
         )));
     }
     let unknown = || {
         Refusal::BadRequest(format!(
-            "Failed to find any class that implements Connector and which name matches {class}, \
+            "Failed to find any class that implements Connector and which name matches {class:.300}, \
              available connectors are: {}",
             herder.plugins.class_names()
         ))
@@ -111,6 +114,11 @@ pub(crate) async fn validate(
     let mut unmasked = given.clone();
     let planned = herder.judged(name_of(&given), &mut unmasked).await;
     let problems = planned.as_ref().err().cloned().unwrap_or_default();
+    if !problems.is_empty() {
+        // Replaced whole, because a shortened value could hide a password from the masking.
+        let long = given.values_mut().filter(|value| value.len() > MAX_ECHOED_BYTES);
+        long.for_each(|value| *value = format!("({} bytes)", value.len()));
+    }
     let keys = config_keys::of_config(plugin, &given, &herder.config.converters);
     let mut verdict = verdict(&class, &keys, &given, problems);
     if let Some(warnings) =

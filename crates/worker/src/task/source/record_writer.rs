@@ -16,6 +16,7 @@ use super::outgoing::{RecordLimit, outgoing, size_of, too_large, without_key};
 use super::row_skipper::RowSkipper;
 use super::transaction_boundary::Boundaries;
 use crate::config::Sending;
+use crate::config::size_limits::MAX_RECORD_BYTES;
 use crate::status::StallDetector;
 use crate::storage::{log_error, offset_store};
 use crate::task::topics::TaskTopics;
@@ -177,7 +178,15 @@ impl RecordWriter {
         if facts.compacted && outgoing.key.is_none() {
             return Ok((limit, Some(without_key(outgoing, position))));
         }
-        Ok((limit, (!limit.admits(size)).then(|| too_large(outgoing, size, &limit, position))))
+        let mut rejection =
+            (!limit.admits(size)).then(|| too_large(outgoing, size, &limit, position));
+        if let Some(error) = rejection.as_mut().filter(|_| size > MAX_RECORD_BYTES) {
+            error.remedy = format!(
+                "no setting admits a record above {MAX_RECORD_BYTES} bytes; exclude the large column or \
+                 field, or set errors.tolerance=all to skip the row, then restart the connector"
+            );
+        }
+        Ok((limit, rejection))
     }
 
     async fn enqueue(
