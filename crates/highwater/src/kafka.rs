@@ -30,6 +30,14 @@ impl Cluster {
         Self { admin: Admin::new(reader.clone()), reader }
     }
 
+    /// Contacts the cluster before a change, while a failure still means that nothing was sent.
+    pub(crate) async fn reach(&self) -> Result<(), CliError> {
+        match self.admin.cluster_id().await {
+            Ok(_) | Err(KafkaError::Unsupported { .. }) => Ok(()),
+            Err(error) => Err(failure(&error)),
+        }
+    }
+
     /// The partitions of a topic.
     ///
     /// # Errors
@@ -53,6 +61,25 @@ pub(crate) fn topic_missing(topic: &str, bootstrap: &Bootstrap) -> CliError {
 pub(crate) fn failure(error: &KafkaError) -> CliError {
     let (exit, code, remedy) = meaning(error);
     CliError::unchanged(exit, code, error.to_string()).remedy(remedy)
+}
+
+/// Converts the error of a change that may have been sent. Unless the cluster rejected the change, its
+/// outcome is unknown, and `check` is the command that shows it.
+pub(crate) fn change_failure(error: &KafkaError, check: &str) -> CliError {
+    let is_rejected = match error {
+        KafkaError::Refused { code, .. } => {
+            let code = ErrorCode(*code);
+            !code.is_retriable() && code != ErrorCode::UNKNOWN_SERVER_ERROR
+        }
+        KafkaError::Unsupported { .. } | KafkaError::UnknownPartition { .. } => true,
+        _ => false,
+    };
+    if is_rejected {
+        return failure(error);
+    }
+    failure(error)
+        .kept("the change may or may not have been made; the cluster may still be making it")
+        .remedy(format!("run `{check}` to see the current state, then retry if necessary"))
 }
 
 impl From<KafkaError> for CliError {

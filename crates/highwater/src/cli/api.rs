@@ -26,6 +26,11 @@ pub(crate) const UNREACHABLE: &str = "UNREACHABLE";
 /// Code of a server that was connected to and gave no answer.
 const SERVER_SILENT: &str = "SERVER_SILENT";
 
+const UNKNOWN_OUTCOME: &str =
+    "the request may or may not have completed; the server continues to process it";
+const EARLIER_CHANGES: &str =
+    "the changes that this command had already made; its remaining steps were not run";
+
 /// How long a command waits for a server that was just launched to open its port.
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a command waits for a server that reports that it is starting.
@@ -50,6 +55,8 @@ pub(crate) struct Api {
     tls: Option<ClientTls>,
     /// Set after the first request. Only that one waits for the server to start.
     is_used: AtomicBool,
+    /// Set once the server has accepted a change from this command.
+    has_changed: AtomicBool,
 }
 
 impl Api {
@@ -73,6 +80,7 @@ impl Api {
             authority,
             tls: secure.then_some(tls),
             is_used: AtomicBool::new(false),
+            has_changed: AtomicBool::new(false),
         })
     }
 
@@ -89,7 +97,14 @@ impl Api {
         });
         let headers = basic.map(|it| (header::AUTHORIZATION, it)).into_iter().collect();
         let tls = secure.then(ClientTls::default);
-        Ok(Self { url, headers, authority, tls, is_used: AtomicBool::new(true) })
+        Ok(Self {
+            url,
+            headers,
+            authority,
+            tls,
+            is_used: AtomicBool::new(true),
+            has_changed: AtomicBool::new(false),
+        })
     }
 
     /// Repeats a command's first request while the server is starting. The server has not acted on
@@ -136,6 +151,7 @@ impl Api {
         if path.split(['/', '?']).any(|segment| matches!(segment, "." | "..")) {
             return Err(CliError::usage("the names . and .. cannot be used in a URL"));
         }
+        let is_change = !method.is_safe() && !path.contains("/config/validate");
         let mut request = Request::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
         let uri = format!("{}{path}", self.url).parse();
         *request.uri_mut() =
@@ -154,7 +170,21 @@ impl Api {
         let response = client.send(request).await.map_err(|error| self.unanswered(error))?;
         let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
         let body = serde_json::from_str(&text).unwrap_or(Value::Null);
-        if status.is_success() { Ok(body) } else { Err(refusal(status, &body, &text)) }
+        if status.is_success() {
+            self.has_changed.fetch_or(is_change, Ordering::Relaxed);
+            return Ok(body);
+        }
+        let error = refusal(status, &body, &text);
+        Err(match status.is_server_error() {
+            // A proxy's timeout says nothing about the server after it.
+            true if is_change && error.kept.is_empty() => error.kept(UNKNOWN_OUTCOME),
+            true if self.has_changed.load(Ordering::Relaxed)
+                && error.kept.contains("nothing was") =>
+            {
+                error.kept(EARLIER_CHANGES)
+            }
+            _ => error,
+        })
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Value, CliError> {
@@ -199,24 +229,32 @@ impl Api {
             }
         };
         let what = format!("connected to {}, but received no response: {cause}", self.url);
-        CliError::new(Exit::Unreachable, SERVER_SILENT, what)
-            .kept("the request may or may not have completed; the server continues to process it")
-            .remedy("check that --url is a Highwater server (https if it uses TLS), read the server's log, \
-                 check the current state with a show or list command, then retry")
+        CliError::new(Exit::Unreachable, SERVER_SILENT, what).kept(UNKNOWN_OUTCOME).remedy(
+            "check that --url is a Highwater server (https if it uses TLS), read the server's log, \
+                 check the current state with a show or list command, then retry",
+        )
+    }
+
+    /// Returns what is kept when a request could not be sent.
+    fn unsent(&self) -> &'static str {
+        match self.has_changed.load(Ordering::Relaxed) {
+            true => EARLIER_CHANGES,
+            false => "nothing was changed: no request was sent",
+        }
     }
 
     fn unreachable(&self, cause: String) -> CliError {
         let what = format!("cannot reach a Highwater server at {}: {cause}", self.url);
-        CliError::new(Exit::Unreachable, UNREACHABLE, what)
-            .kept("nothing was changed: no request was sent")
-            .remedy("start a server with `highwater server`, or pass its address with --url; run highwater \
-                 doctor to find the cause")
+        CliError::new(Exit::Unreachable, UNREACHABLE, what).kept(self.unsent()).remedy(
+            "start a server with `highwater server`, or pass its address with --url; run highwater \
+                 doctor to find the cause",
+        )
     }
 
     fn untrusted(&self, cause: String) -> CliError {
         let what = format!("{} cannot be trusted: {cause}", self.url);
         CliError::new(Exit::Unreachable, UNREACHABLE, what)
-            .kept("nothing was changed: no request was sent")
+            .kept(self.unsent())
             .remedy("pass the CA certificate that signed the server's certificate with --ca-file, and use a \
                  host name from the server's certificate in --url; use http if the server has no TLS")
     }
@@ -342,6 +380,27 @@ mod tests {
         assert_eq!(asked.unwrap_err().code, SERVER_SILENT);
         drop(listener);
         assert_eq!(api.get("/").await.unwrap_err().code, UNREACHABLE);
+    }
+
+    #[tokio::test]
+    async fn a_server_that_disappears_after_a_change_is_not_reported_as_unchanged() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let api = Api::of(&Cli::parse_from(["highwater", "--url", &url, "doctor"])).unwrap();
+        let put = async |status: &str| {
+            let answers = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                let head = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
+                stream.write_all(head.as_bytes()).await.unwrap();
+            };
+            tokio::join!(api.call(Method::PUT, "/connectors/a/stop", None), answers).0
+        };
+        assert_eq!(put("504 Gateway Timeout").await.unwrap_err().kept, UNKNOWN_OUTCOME);
+        put("200 OK").await.unwrap();
+        drop(listener);
+        assert_eq!(api.get("/").await.unwrap_err().kept, EARLIER_CHANGES);
     }
 
     #[test]

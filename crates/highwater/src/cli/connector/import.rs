@@ -211,5 +211,6 @@ async fn stop(connect: &Api, path: &str) -> Result<(), CliError> {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let what = format!("the connector did not stop within {} s", STOP_TIMEOUT.as_secs());
-    Err(CliError::unchanged(Exit::Failed, "SERVER_SILENT", what))
+    Err(CliError::new(Exit::Failed, "SERVER_SILENT", what)
+        .kept("the connector's offset; Kafka Connect accepted the request and may still stop the connector"))
 }

@@ -7,8 +7,8 @@ use serde_json::json;
 use super::{is_internal, owner};
 use crate::cli::args::{TopicCreate, TopicDelete, TopicHold};
 use crate::error::{CliError, Exit};
-use crate::kafka::{Cluster, failure, topic_missing};
-use crate::output::Report;
+use crate::kafka::{Cluster, change_failure, failure, topic_missing};
+use crate::output::{Report, shell_word};
 
 /// A setting that the embedded log alone has.
 const OF_THE_EMBEDDED_LOG: &str = "highwater.flush";
@@ -18,13 +18,24 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
     let TopicCreate { topic: name, partitions, settings } = asked;
     let configs = settings.iter().map(|setting| pair(setting)).collect::<Result<_, _>>()?;
     let new = NewTopic { partitions: *partitions, configs, ..NewTopic::of_one(name) };
-    let made = cluster.admin.create_topic(&new).await.map_err(|error| not_made(&error))?;
+    cluster.reach().await?;
+    // A user may be allowed to create a topic and not to describe it.
+    let was_missing = matches!(cluster.admin.describe_topic(name).await, Ok(None));
+    let made = cluster.admin.create_topic(&new).await.map_err(|error| not_made(name, &error))?;
     if !made {
         let what = format!("topic {name} already exists");
-        return Err(CliError::unchanged(Exit::Refused, "LOG_TOPIC_EXISTS", what)
-            .remedy(format!("highwater topic show {name}")));
+        let error = CliError::unchanged(Exit::Refused, "LOG_TOPIC_EXISTS", what).remedy(show(name));
+        // The client repeats a request whose response was lost.
+        let unknown =
+            "the topic did not exist when this command began, so this command may have created it";
+        return Err(if was_missing {
+            CliError { exit: Exit::Failed, ..error.kept(unknown) }
+        } else {
+            error
+        });
     }
-    let described = cluster.admin.describe_topic(name).await?;
+    // The topic exists, even if its ID cannot be read now.
+    let described = cluster.admin.describe_topic(name).await.ok().flatten();
     let id = described.map(|described| described.id.to_string());
     let document = json!({ "topic": name, "id": id, "partitions": partitions });
     let text = format!("topic {name}: created, partitions: {partitions}");
@@ -32,7 +43,7 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
 }
 
 /// What the cluster says of a topic that it does not make, under the code that it has there.
-fn not_made(error: &KafkaError) -> CliError {
+fn not_made(topic: &str, error: &KafkaError) -> CliError {
     let (code, remedy) = match error {
         error if error.is(ErrorCode::INVALID_CONFIG) => (
             "TOPIC_SETTING_REFUSED",
@@ -44,7 +55,7 @@ fn not_made(error: &KafkaError) -> CliError {
         error if error.is(ErrorCode::INVALID_PARTITIONS) => {
             ("LOG_INVALID_PARTITIONS", "choose another value for --partitions")
         }
-        error => return failure(error),
+        error => return change_failure(error, &show(topic)),
     };
     let what = match error {
         KafkaError::Refused { detail, .. } => detail.trim_start_matches(": "),
@@ -52,6 +63,10 @@ fn not_made(error: &KafkaError) -> CliError {
     };
     let what = what.strip_prefix(code).map_or(what, |what| what.trim_start_matches(": "));
     CliError::unchanged(Exit::Refused, code, what).remedy(remedy)
+}
+
+fn show(topic: &str) -> String {
+    format!("highwater topic show {}", shell_word(topic))
 }
 
 fn pair(setting: &str) -> Result<(String, String), CliError> {
@@ -150,10 +165,9 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
         return Err(refused("TOPIC_DELETE_UNCONFIRMED", what)
             .remedy(format!("highwater topic delete {topic} --yes")));
     }
-    let deleted = cluster.admin.delete_topic(topic).await?;
-    if !deleted {
-        return Err(topic_missing(topic, cluster.reader.bootstrap()));
-    }
+    // The topic existed. If it is reported missing, the response to an earlier attempt was lost.
+    let deleted = cluster.admin.delete_topic(topic).await;
+    deleted.map_err(|error| change_failure(&error, "highwater topic list"))?;
     let document = json!({ "topic": topic, "id": described.id.to_string(), "deleted": true });
     Ok(Report::new(document, format!("topic {topic}: deleted")))
 }
@@ -167,13 +181,17 @@ fn done(topic: &str, changes: &[SettingChange], text: &str) -> Result<Report, Cl
 }
 
 async fn alter(cluster: &Cluster, topic: &str, changes: &[SettingChange]) -> Result<(), CliError> {
+    cluster.reach().await?;
     cluster.admin.alter_topic(topic, changes).await.map_err(|error| match &error {
         KafkaError::Refused { detail, .. } if error.is(ErrorCode::INVALID_CONFIG) => {
             let what = detail.trim_start_matches(": ").to_owned();
             CliError::unchanged(Exit::Refused, "TOPIC_SETTING_REFUSED", what)
                 .remedy(format!("highwater topic show {topic} --output json lists every setting"))
         }
-        error => topic_failure(cluster, topic, error),
+        error if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+            topic_missing(topic, cluster.reader.bootstrap())
+        }
+        error => change_failure(error, &show(topic)),
     })
 }
 
