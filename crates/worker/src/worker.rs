@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use axum::Router;
-use highwater_connector::Finding;
+use highwater_connector::{ConnectorError, Finding};
 use highwater_kafka::{ErrorCode, KafkaError};
+use jiff::Timestamp;
 use tokio::sync::Mutex;
 
 use crate::config::{WorkerConfig, ownership};
@@ -12,6 +13,7 @@ use crate::doctor::{connectors, kafka};
 use crate::herder::{Herder, Reconciler};
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
+use crate::status::Blocked;
 use crate::summary::{self, ConnectorSummary};
 
 /// Why a worker could not start.
@@ -99,6 +101,12 @@ impl Worker {
     /// Returns the topic with the connectors' configurations, which contain passwords.
     pub fn configs_topic(&self) -> &str {
         &self.herder.config.configs_topic
+    }
+
+    /// Reports why and since when the log is full, or `None` if it is not. Kafka's protocol has only a
+    /// general storage error, so tasks cannot find this out themselves.
+    pub fn set_log_full(&self, full: Option<(ConnectorError, Timestamp)>) {
+        *self.herder.runners.log_full.lock() = full.map(|(cause, since)| Blocked { cause, since });
     }
 
     /// The numbers of all tasks, in Prometheus' text format.

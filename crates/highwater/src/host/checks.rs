@@ -54,6 +54,10 @@ pub(crate) fn of_folder(dir: &Path) -> Vec<Finding> {
         )
     };
     let findings = match (space(dir), sync_time(dir)) {
+        // Permissions are not the problem of a full volume.
+        (Ok(space), Err(error)) if error.kind() == io::ErrorKind::StorageFull => {
+            vec![of_space(dir, space).unwrap_or_else(|| unusable(error))]
+        }
         (Err(error), _) | (_, Err(error)) => vec![unusable(error)],
         (Ok(space), Ok(time)) => of_space(dir, space).into_iter().chain(of_sync(time)).collect(),
     };

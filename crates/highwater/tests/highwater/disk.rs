@@ -3,6 +3,8 @@
 //!
 //! `HW_CASES` is the number of power losses, at most 500.
 
+mod limits;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_connector::{Finding, Severity, TopicPartition};
-use jiff::Timestamp;
 use tokio::task::JoinSet;
 
 use crate::config::{WithoutEffect, client_overrides, masking};
-use crate::herder::{Herder, Refusal, health};
+use crate::herder::{Herder, Refusal};
 use crate::rest::forward;
 use crate::secrets::Redactor;
-use crate::status::{ConnectorStatus, Impact, NOT_RUNNING, RemoteStatus, Seen, State, Status};
+use crate::status::{
+    ConnectorStatus, Impact, NOT_RUNNING, RemoteStatus, STANDS_STILL, Seen, State, Status,
+};
 use crate::telemetry::Move;
 
 /// How many connectors are looked at together, so that several silent sources are one wait.
@@ -210,10 +211,10 @@ fn of_part(status: &Status, impact: Impact) -> Option<Finding> {
 fn of_still(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
     let Some((_, tasks)) = herder.runners.statuses(name).0 else { return Vec::new() };
     let still = tasks.iter().filter_map(|(id, task)| {
-        let what = health::stands(task, &*herder.shared.meters.of(name, *id)?, Timestamp::now())?;
-        let remedy = format!("highwater connector restart {}", highwater_connector::CONNECTOR_NAME);
-        let what = format!("task {id}: {what}");
-        Some(Finding::new(Severity::Warning, "TASK_STANDS_STILL", what, impact.still, remedy))
+        // The log's own check reports a full log.
+        let cause = &task.blocked.as_ref().filter(|it| it.cause.code == STANDS_STILL)?.cause;
+        let what = format!("task {id}: {}: {}", cause.what, task.activity);
+        Some(Finding::new(Severity::Warning, STANDS_STILL, what, impact.still, &cause.remedy))
     });
     still.collect()
 }

@@ -4,22 +4,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::Herder;
 use crate::distributed::{LocalAssignment, Work};
-use crate::status::{RemoteStatus, State, Status, Whereabouts};
-use crate::telemetry::TaskMetrics;
+use crate::status::{RemoteStatus, State, Whereabouts};
 
 /// How long an answer of the log counts: whoever asks more often costs it nothing.
 const FRESH: Duration = Duration::from_secs(1);
-
-/// A task whose loop came round no more for so long stands still. What it waits for in a poll takes
-/// 200 ms, and a sync of a busy disk seconds.
-const STILL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Tasks that are named, at most.
 const NAMED: usize = 100;
@@ -84,6 +78,10 @@ pub(crate) async fn look(herder: &Herder) -> Health {
 pub(crate) fn tasks(herder: &Herder) -> Value {
     let mut tasks = own_tasks(herder);
     tasks["worker_id"] = json!(herder.config.worker_id);
+    // A full log leaves the worker healthy: a probe that restarted it would free no space.
+    if let Some(full) = &*herder.runners.log_full.lock() {
+        tasks["blocked"] = full.json();
+    }
     if !matches!(*herder.assignment(), LocalAssignment::Alone) {
         tasks["others"] = others(&remote(herder));
     }
@@ -92,7 +90,6 @@ pub(crate) fn tasks(herder: &Herder) -> Value {
 
 /// The worker's tasks: how many in each state, which have failed, and which do not move.
 fn own_tasks(herder: &Herder) -> Value {
-    let now = Timestamp::now();
     let statuses = herder.runners.tasks();
     let tasks = statuses.iter().flat_map(|(name, tasks)| {
         tasks.iter().map(move |(id, status)| (name.as_str(), *id, status))
@@ -105,9 +102,10 @@ fn own_tasks(herder: &Herder) -> Value {
         if status.state == State::Failed {
             failed.push(task(status.activity.clone()));
         }
-        let meter = herder.shared.meters.of(name, id);
-        if let Some(what) = meter.and_then(|meter| stands(status, &meter, now)) {
-            still.push(task(what));
+        if let Some(blocked) = &status.blocked {
+            let mut task = task(format!("{}: {}", blocked.cause.what, status.activity));
+            task["code"] = json!(blocked.cause.code);
+            still.push(task);
         }
     }
     failed.truncate(NAMED);
@@ -150,29 +148,6 @@ fn others(tasks: &[(String, u32, RemoteStatus)]) -> Value {
     json!({ "tasks": counts, "failed": failed, "gone": gone })
 }
 
-/// Why a task that is said to run does not move.
-pub(crate) fn stands(status: &Status, meter: &TaskMetrics, now: Timestamp) -> Option<String> {
-    if status.state != State::Running {
-        return None;
-    }
-    let since = |level: Option<i64>| {
-        let since = Timestamp::from_millisecond(level?).ok()?;
-        (now.duration_since(since) >= STILL).then_some(since)
-    };
-    let refused = || {
-        let since = since(meter.refused_since.get())?;
-        Some(format!("the sink has accepted no records since {since:.0}: {}", status.activity))
-    };
-    let turned = || {
-        let since = since(meter.turned.get())?;
-        Some(format!(
-            "the task has been blocked in one operation since {since:.0}: {}",
-            status.activity
-        ))
-    };
-    status.stall.silence(now).or_else(refused).or_else(turned)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,23 +176,5 @@ mod tests {
         let (failed, gone) = (&others["failed"][0], &others["gone"][0]);
         assert_eq!((&failed["task"], &failed["worker_id"]), (&json!(1), &json!("b:1")));
         assert_eq!((&gone["connector"], &gone["worker_id"]), (&json!("b"), &json!("b:1")));
-    }
-
-    #[test]
-    fn a_task_stands_still_once_its_loop_or_its_sink_does_for_long() {
-        let mut status = Status::unassigned();
-        status.enter(State::Running, None, "Reads");
-        let (meter, now) = (TaskMetrics::default(), Timestamp::now());
-        let ago = |seconds: i64| Some(now.as_millisecond() - seconds * 1_000);
-        assert_eq!(stands(&status, &meter, now), None, "it has not turned yet");
-        meter.turned.set(ago(29));
-        assert_eq!(stands(&status, &meter, now), None);
-        meter.turned.set(ago(31));
-        assert!(stands(&status, &meter, now).unwrap().contains("blocked in one operation"));
-        meter.turned.set(ago(0));
-        meter.refused_since.set(ago(31));
-        assert!(stands(&status, &meter, now).unwrap().contains("the sink has accepted no records"));
-        status.enter(State::Paused, None, "Paused");
-        assert_eq!(stands(&status, &meter, now), None, "it shall not move");
     }
 }

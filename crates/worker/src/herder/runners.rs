@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::connector_runner::{ConnectorWish, Handle, Here};
 use crate::distributed::{LocalAssignment, Portion};
-use crate::status::Status;
+use crate::status::{Blocked, Status};
 use crate::task::Shared;
 
 /// How tasks stand, by their ids.
@@ -20,6 +21,8 @@ pub(crate) type TaskStatuses = BTreeMap<u32, Status>;
 pub(crate) struct Runners {
     shared: Arc<Shared>,
     kept: Mutex<Kept>,
+    /// Set while the embedded log is full.
+    pub(crate) log_full: Mutex<Option<Blocked>>,
 }
 
 #[derive(Default)]
@@ -32,7 +35,7 @@ struct Kept {
 
 impl Runners {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
-        Self { shared: Arc::clone(shared), kept: Mutex::default() }
+        Self { shared: Arc::clone(shared), kept: Mutex::default(), log_full: Mutex::default() }
     }
 
     /// Says which part of the work is this worker's from now on.
@@ -103,14 +106,29 @@ impl Runners {
     /// How a connector itself and its tasks stand that are here, and what this worker has of the work.
     pub(crate) fn statuses(&self, name: &str) -> (Option<(Status, TaskStatuses)>, LocalAssignment) {
         let kept = self.kept.lock();
-        let here = kept.running.get(name).map(|handle| (handle.status(), handle.tasks()));
+        let here =
+            kept.running.get(name).map(|handle| (handle.status(), self.tasks_of(name, handle)));
         (here, self.shared.assignment.borrow().clone())
     }
 
     /// How the tasks of all connectors stand that are here.
     pub(crate) fn tasks(&self) -> BTreeMap<String, TaskStatuses> {
         let kept = self.kept.lock();
-        kept.running.iter().map(|(name, handle)| (name.clone(), handle.tasks())).collect()
+        kept.running
+            .iter()
+            .map(|(name, handle)| (name.clone(), self.tasks_of(name, handle)))
+            .collect()
+    }
+
+    /// Returns the statuses of a connector's tasks, each with the condition that blocks it.
+    fn tasks_of(&self, name: &str, handle: &Handle) -> TaskStatuses {
+        let (mut tasks, log_full) = (handle.tasks(), self.log_full.lock().clone());
+        for (id, status) in &mut tasks {
+            let Some(meter) = self.shared.meters.of(name, *id) else { continue };
+            let blocked = Blocked::of(status, &meter, log_full.as_ref(), Timestamp::now());
+            status.blocked = blocked.map(|it| Blocked { cause: it.cause.of(name), ..it });
+        }
+        tasks
     }
 
     /// Whether any task of a connector is here.

@@ -7,6 +7,7 @@ use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
+use super::blocked::Blocked;
 use super::remote::RemoteStatus;
 use super::stall::StallDetector;
 use super::state::{State, status_json};
@@ -170,6 +171,9 @@ pub(crate) struct Status {
     pub(crate) activity: String,
     /// Whether the log takes what its task sends.
     pub(crate) stall: StallDetector,
+    /// The reason why the task does not move. It is set when the status is read, because a blocked task
+    /// cannot report anything.
+    pub(crate) blocked: Option<Blocked>,
     /// The numbers of that sentence.
     pub(crate) facts: Vec<Fact>,
     /// What the source keeps for it; `None` before it was asked.
@@ -200,6 +204,7 @@ impl Status {
             restarts: None,
             activity: "Not started yet".to_owned(),
             stall: StallDetector::default(),
+            blocked: None,
             facts: Vec::new(),
             held: None,
             since: Timestamp::now(),
@@ -250,7 +255,8 @@ impl Status {
         let restarts = restarts.map(|Restarts { count, error }| {
             format!("restarted {count} times in a row, last after {}: {}", error.code, error.what)
         });
-        let parts = [Some(self.activity.clone()), self.stall.silence(Timestamp::now()), restarts];
+        let parts =
+            [Some(self.activity.clone()), self.blocked.as_ref().map(Blocked::sentence), restarts];
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
@@ -262,6 +268,7 @@ impl Status {
             ("position", self.position.as_ref().map(|position| json!(position.to_string()))),
             ("generation", self.generation.map(|generation| json!(generation.to_string()))),
             ("error", self.error.as_ref().map(error_json)),
+            ("blocked", self.blocked.as_ref().map(Blocked::json)),
             ("restarts", self.restarts.as_ref().map(|it| json!(it.count))),
             ("facts", (!self.facts.is_empty()).then(|| facts_json(&self.facts))),
             ("hold", self.held.as_ref().map(Held::json)),

@@ -1,5 +1,7 @@
-//! The status of connectors and tasks, on this worker and on others. Uses `plugins` and `secrets`.
+//! The status of connectors and tasks, on this worker and on others. Uses `plugins`, `secrets` and
+//! `telemetry`.
 
+mod blocked;
 mod impact;
 mod local;
 mod remote;
@@ -7,6 +9,7 @@ mod stall;
 mod state;
 mod trace;
 
+pub(crate) use blocked::{Blocked, STANDS_STILL};
 pub(crate) use impact::Impact;
 pub(crate) use local::{ConnectorStatus, Held, Restarts, Seen, Status, error_json};
 pub(crate) use remote::{NOT_RUNNING, RemoteStatus, StoredStatus, Whereabouts};

@@ -35,9 +35,14 @@ impl StallDetector {
         self.0.store(since, Ordering::Relaxed);
     }
 
+    /// Returns the time since which records have been waiting.
+    pub(crate) fn since(&self) -> Option<Timestamp> {
+        Timestamp::from_millisecond(self.0.load(Ordering::Relaxed)).ok()
+    }
+
     /// In words, once it lasts.
     pub(crate) fn silence(&self, now: Timestamp) -> Option<String> {
-        let since = Timestamp::from_millisecond(self.0.load(Ordering::Relaxed)).ok()?;
+        let since = self.since()?;
         (now.duration_since(since) >= SHORT).then(|| {
             format!("the log has accepted no records since {since:.0}: records already read are waiting, and \
                  the source is blocked")

@@ -1,6 +1,7 @@
 //! `GET /highwater/v1/doctor` and `server --check`: findings about the server and what it runs on.
 
 pub(crate) mod folders;
+mod space;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -41,8 +42,11 @@ pub(crate) enum Checked {
 }
 
 impl Doctor {
-    /// The route.
+    /// Returns the route, and starts watching the embedded log's space.
     pub(crate) fn router(self) -> Router {
+        if let Checked::Embedded { log, .. } = &self.log {
+            tokio::spawn(space::follow(log.clone(), self.worker.clone()));
+        }
         let doctor = Arc::new(self);
         let answer = async move || Json(report(doctor.findings().await));
         Router::new().route("/highwater/v1/doctor", get(answer))
@@ -95,7 +99,8 @@ async fn of_log(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Finding> {
     // A share of a volume that also holds other files is the default, and matters once the log is large.
     let is_small = matches!(quota, DiskQuota::Percent(_)) && log.held_bytes() < free;
     let free = if is_small { u64::MAX } else { free };
-    findings.extend(of_limit(log.held_bytes(), log.limit_bytes(), free));
+    let full = space::finding(&log.usage());
+    findings.extend(full.or_else(|| of_limit(log.held_bytes(), log.limit_bytes(), free)));
     findings.extend(of_partitions(log));
     findings.extend(log.topics().iter().flat_map(of_holds));
     findings.extend(of_archive(log));
@@ -186,7 +191,7 @@ fn of_limit(held: u64, limit: Option<u64>, free: u64) -> Option<Finding> {
             what,
             "at the limit, retention runs early and holds are broken; when nothing more can be deleted, \
              writes are rejected",
-            "lower a topic's retention.ms or retention.bytes, delete a topic, or raise log.total_max_bytes",
+            "lower a topic's retention.ms, delete a topic, or raise log.total_max_bytes",
         )
     } else if limit.saturating_sub(held) > free {
         let free_mib = free / MIB;

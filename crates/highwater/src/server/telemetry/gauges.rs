@@ -60,6 +60,10 @@ pub(crate) fn describe() {
         bytes,
         "Limit on the total size of all topics in bytes; 0 if there is no limit"
     );
+    describe_gauge!(
+        "highwater_log_full",
+        "1 while the log rejects writes with LOG_NO_SPACE, otherwise 0"
+    );
     describe_gauge!("highwater_log_start_offset", "First retained offset, by topic and partition");
     describe_gauge!(
         "highwater_log_end_offset",
@@ -159,6 +163,7 @@ impl LogGauges {
         }
         gauge!("highwater_log_held_bytes").set(self.log.held_bytes() as f64);
         gauge!("highwater_log_limit_bytes").set(self.log.limit_bytes().unwrap_or(0) as f64);
+        gauge!("highwater_log_full").set(u8::from(self.log.usage().full.is_some()));
         if let Ok(space) = checks::space(&self.data_dir) {
             gauge!("highwater_log_volume_free_bytes").set(space.free as f64);
             gauge!("highwater_log_volume_size_bytes").set(space.total as f64);

@@ -1,0 +1,52 @@
+//! Reports a full log to the doctor and to the worker, in the same words.
+
+use std::time::Duration;
+
+use highwater_connector::{ConnectorError, ErrorKind, Finding};
+use highwater_log::{Log, LogError, Usage};
+use highwater_worker::Worker;
+use jiff::Timestamp;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+
+const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS`, delete \
+     a topic with `highwater topic delete TOPIC --yes`";
+
+/// Keeps the worker informed of whether the log is full, for as long as it is polled.
+pub(super) async fn follow(log: Log, worker: Worker) {
+    loop {
+        let log = log.clone();
+        // A volume that hangs must not block the runtime.
+        let Ok(usage) = tokio::task::spawn_blocking(move || log.usage()).await else { return };
+        worker.set_log_full(condition(&usage));
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Returns the error finding of a full log.
+pub(super) fn finding(usage: &Usage) -> Option<Finding> {
+    let (error, since) = condition(usage)?;
+    let reason = format!("writes have been rejected since {since:.0}; kept: {}", error.kept);
+    Some(Finding { reason, ..Finding::from_error(&error) }.about("log"))
+}
+
+fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
+    let full = usage.full.as_ref()?;
+    let (what, remedy) = match full.cause {
+        LogError::TotalLimit { held, most } => (
+            format!("the log is full: it holds {held} bytes, and log.total_max_bytes is {most}"),
+            format!("{FREE_TOPIC}, or raise log.total_max_bytes and restart the server"),
+        ),
+        _ => (
+            format!(
+                "the log is full: its volume has no space left, and the log holds {} bytes",
+                usage.held_bytes
+            ),
+            format!("{FREE_TOPIC}, or free other space on the volume"),
+        ),
+    };
+    let error = ConnectorError::stop(full.cause.code(), ErrorKind::Log, what, remedy).keeping(
+        "all acknowledged records; sources keep their positions and resume when there is space",
+    );
+    Some((error, Timestamp::from_millisecond(full.since_ms).unwrap_or_default()))
+}
