@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
+use highwater_connector::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind};
 use thiserror::Error;
 
 /// The code of a gap that an operator's forward move left.
@@ -155,4 +155,13 @@ impl From<OracleError> for ConnectorError {
         }
         Self::stop(code.text(), code.kind(), what, remedy)
     }
+}
+
+/// Returns the remedy that gives up the stored position.
+pub(crate) fn start_over() -> String {
+    format!(
+        "start over, with a new snapshot if cdc.snapshot.mode takes one: highwater connector stop \
+         {CONNECTOR_NAME}; highwater offsets delete {CONNECTOR_NAME}; highwater connector resume \
+         {CONNECTOR_NAME}"
+    )
 }

@@ -1,6 +1,6 @@
 //! What stops a task, for a while or until a person has acted.
 
-use highwater_connector::{ConnectorError, ErrorKind, Problem, Retry};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Problem, Retry};
 
 use crate::answer::Refusal;
 use crate::clock::Second;
@@ -105,10 +105,10 @@ impl Error {
                 "set sys.id.field to a column that fewer rows share, or narrow the query"
             }
             Self::Offset(_) => {
-                "stop the connector and set a valid position with highwater offsets set"
+                "correct the offset with highwater offsets set; or read all tables again"
             }
             Self::ClockBehind { .. } => {
-                "stop the connector and move the position back with highwater offsets set"
+                "move the position to before the time that the clock was set back to; for one day ago"
             }
             Self::Schema { .. } => {
                 "change snow.source.typed.fields or snow.source.schema.evolution"
@@ -122,11 +122,12 @@ impl Error {
                  this record counts as written"
             }
             Self::Rejected(_) => {
-                "fix the cause, or set behavior.on.api.errors=log and reporter.error.topic"
+                "fix the cause and restart the connector, or set behavior.on.api.errors=log and \
+                 reporter.error.topic"
             }
             Self::Ambiguous(_) => {
-                "check whether the row exists; if it does, stop the connector and skip the record with \
-                 highwater offsets set"
+                "check whether the row exists. If it does not, restart the connector, which sends the \
+                 record again"
             }
             Self::Deletes(cause) => cause.remedy(),
             Self::Panicked => "report this as a bug",
@@ -148,6 +149,15 @@ impl Error {
             _ => error,
         }
     }
+}
+
+/// Returns the commands that run `highwater offsets VERB` with these arguments on the stopped connector.
+pub(crate) fn change_offsets(verb: &str, arguments: &str) -> String {
+    let change = format!("highwater offsets {verb} {CONNECTOR_NAME} {arguments}");
+    format!(
+        "highwater connector stop {CONNECTOR_NAME}; {}; highwater connector resume {CONNECTOR_NAME}",
+        change.trim_end()
+    )
 }
 
 /// The error of a configuration that does not hold together.

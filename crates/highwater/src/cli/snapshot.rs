@@ -25,7 +25,10 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliE
             Some(source) => source.cancel().await?,
             None => api.call(Method::DELETE, &path(name), None).await?,
         };
-        let text = format!("connector {name}: cancellation requested; {see}");
+        let text = format!(
+            "connector {name}: cancellation requested; {see}\n\
+             The first snapshot of a PostgreSQL or MySQL connector cannot be cancelled, and continues."
+        );
         return Ok(output::result(cli.output, &answer, &text)?);
     }
     if asked.status || asked.tables.is_empty() {

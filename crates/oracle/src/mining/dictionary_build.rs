@@ -1,5 +1,7 @@
 //! Which dictionary in the redo decodes a step that the present one does not.
 
+use highwater_connector::CONNECTOR_NAME;
+
 use crate::model::row::RedoRow;
 use crate::session::{LogPlace, RedoLog, ThreadState};
 use crate::{Code, Cursor, Marks, OracleError, Scn};
@@ -59,8 +61,12 @@ fn unavailable(what: &str) -> OracleError {
     OracleError::new(
         Code::DictionaryUnavailable,
         format!("rows written before a DDL statement cannot be decoded: {what}"),
-        "keep the archived logs since the last dictionary build, and enable dictionary builds \
-         (DBMS_LOGMNR_D); to continue now, move the position past the DDL and reload the table",
+        format!(
+            "keep the archived logs since the last dictionary build, and enable dictionary builds \
+             (DBMS_LOGMNR_D); to continue now, move to an SCN after the DDL, and then request a snapshot \
+             of the captured tables: highwater offsets set {CONNECTOR_NAME} --scn SCN --allow-skip \
+             --reason 'no dictionary' --resume"
+        ),
     )
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::error::start_over;
 use crate::session::{ErrorClass, SessionError};
 use crate::{Code, OracleError};
 
@@ -110,7 +111,7 @@ pub fn stop(error: &SessionError) -> OracleError {
         ErrorClass::LogPurged => OracleError::new(
             Code::LogPurged,
             format!("cannot read a redo log that is listed in the catalog: {said}"),
-            "restore the log, or reload the tables with a new snapshot",
+            format!("restore the log and restart the connector; or {}", start_over()),
         ),
         ErrorClass::Privilege => OracleError::new(
             Code::Privilege,

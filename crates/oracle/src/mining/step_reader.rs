@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use highwater_connector::CONNECTOR_NAME;
+
 use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::session::{Dictionary, OpenTransaction, RedoLog};
 use crate::{Code, OracleError, RedoPoint, RedoThread, Scn, TableName, TransactionKey};
@@ -311,7 +313,12 @@ pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<()
         let info = row.info.as_deref().unwrap_or("no reason given");
         return Err(damaged(
             format!("redo of thread {} is missing at SCN {}: {info}", at.thread, at.scn),
-            "restore the logs around that SCN, or move the position past it and reload the tables",
+            &format!(
+                "restore the logs around that SCN and restart the connector; or skip the missing redo, and \
+                 then request a snapshot of all tables: highwater offsets set {CONNECTOR_NAME} --scn {} \
+                 --allow-skip --reason 'missing redo' --resume",
+                at.scn.next()
+            ),
         ));
     }
     if rule!("zero_address.data", at.address.is_none() && row.operation.is_content() => false) {

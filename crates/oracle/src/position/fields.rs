@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value};
 
+use crate::error::start_over;
 use crate::{Code, OracleError, RedoAddress, RedoThread, Scn, TransactionKey};
 
 /// Fields under their names; a field that is null is not there.
@@ -110,7 +111,9 @@ pub(super) fn damaged(what: String) -> OracleError {
     OracleError::new(
         Code::Corruption,
         what,
-        "correct the offset with highwater offsets set, run the release that wrote it, or delete it and start \
-         over with a snapshot",
+        format!(
+            "correct the offset with highwater offsets set, or run the release that wrote it; or {}",
+            start_over()
+        ),
     )
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::ResumePoint;
+use crate::error::start_over;
 use crate::{Code, OracleError, RedoPoint, RedoThread, TransactionKey};
 
 /// A COMMIT row.
@@ -211,6 +212,9 @@ fn other_threads(stored: RedoThread, threads: &BTreeSet<RedoThread>) -> OracleEr
             "the stored position covers {of}, but redo threads {} are enabled",
             captured.join(", ")
         ),
-        "delete the offset and start over with a snapshot, or disable the redo threads that are not in use",
+        format!(
+            "disable the redo threads that are not in use, and restart the connector; or {}",
+            start_over()
+        ),
     )
 }

@@ -30,6 +30,7 @@ mod replay_tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::error::start_over;
 use crate::mining::StartFloor;
 use crate::{Code, Cursor, Identity, Marks, OracleError, RedoThread};
 
@@ -115,7 +116,7 @@ impl Position {
                  {} with RESETLOGS_CHANGE# {}",
                 stored.dbid, stored.resetlogs, database.dbid, database.resetlogs
             ),
-            "point the connector at the original database, or delete the offset and start over with a snapshot",
+            format!("connect to the original database; or {}", start_over()),
         ))
     }
 }

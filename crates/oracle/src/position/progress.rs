@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_connector::CONNECTOR_NAME;
+
 use super::resume::{read_to, resume};
 use super::transaction_positions::Emitted;
 use super::{
@@ -82,8 +84,11 @@ impl Progress {
                 "transaction {key} committed after it was discarded as orphaned or too old, so its earlier \
                  changes are missing"
             ),
-            "use highwater offsets set --allow-skip to move resume_scn before the transaction's first change \
-             and remove the transaction from released_xids, or reload its tables with a snapshot",
+            format!(
+                "read the transaction again, with SCN set to first_scn of the event that reported its \
+                 release: highwater offsets set {CONNECTOR_NAME} --scn SCN --forget-released {key} --reason \
+                 'read {key} again' --resume"
+            ),
         ))
     }
 

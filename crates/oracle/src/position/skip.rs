@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use highwater_connector::CONNECTOR_NAME;
+
 use super::{CommitPoint, Lane, ResumePoint};
 use crate::{Code, OracleError, Scn};
 
@@ -115,8 +117,9 @@ fn check_floor(commit: &CommitPoint, resumed: ResumePoint) -> Result<(), OracleE
             at.scn, at.thread, resumed.scn
         ),
         format!(
-            "stop the connector, move resume_scn to the transaction's first change (at or before SCN {}), and \
-             resume the connector; acknowledged changes are not delivered again",
+            "move the position to the transaction's first change or earlier, with SCN at most {}: highwater \
+             offsets set {CONNECTOR_NAME} --scn SCN --reason 'read {key} again' --resume; acknowledged \
+             changes are not delivered again",
             at.scn
         ),
     ))

@@ -157,8 +157,8 @@ fn unavailable(login: &Login) -> ConnectorError {
             "server {}:{} does not support TLS, but database.sslmode requires it",
             login.host, login.port
         ),
-        "ALTER SYSTEM SET ssl = on with ssl_cert_file and ssl_key_file, then SELECT pg_reload_conf(); or set \
-         database.sslmode=prefer, which may send all data unencrypted",
+        "give PostgreSQL a certificate and its key (ssl_cert_file, ssl_key_file), then ALTER SYSTEM SET ssl = \
+         on; SELECT pg_reload_conf(); or set database.sslmode=prefer, which may send all data unencrypted",
     )
     .keeping("the stored position and everything already in the log; no password was sent")
 }

@@ -27,7 +27,13 @@ pub(crate) async fn publish(
         let doing = format!("changing publication {}", settings.publication);
         catalog.statement(&doing, &statement).await.map_err(|mut error| {
             if error.code == code::PRIVILEGE {
-                error.remedy = format!("as the owner of the publication and its tables: {statement}; then highwater connector restart {CONNECTOR_NAME}");
+                let role = match plan {
+                    Plan::CreateForAll => "a superuser",
+                    _ => "the owner of the publication and its tables",
+                };
+                error.remedy = format!(
+                    "as {role}: {statement}; then highwater connector restart {CONNECTOR_NAME}"
+                );
             }
             error
         })?;

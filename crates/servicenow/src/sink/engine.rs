@@ -188,7 +188,10 @@ impl Engine {
             self.context.report(&job.record, error.clone()).await?;
         }
         match self.settings.on_errors {
-            OnErrors::Fail => return Err(error),
+            OnErrors::Fail => {
+                let remedy = format!("{}; or {}", error.remedy, job.skip());
+                return Err(ConnectorError { remedy, ..error });
+            }
             OnErrors::Log => tracing::warn!(code = error.code, "{}", error.what),
             OnErrors::Ignore => {}
         }

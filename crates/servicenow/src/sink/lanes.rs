@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::settings::Settings;
 use super::write::{Operation, Write};
+use crate::error::change_offsets;
 
 /// What may wait. It is much, since records come partition by partition and lanes work side by side.
 pub(super) const MOST_RECORDS: usize = 10_000;
@@ -48,6 +49,20 @@ impl Job {
 
     pub(super) fn subject(&self) -> String {
         format!("record {} of {}", self.record.original.offset, self.lane.0)
+    }
+
+    /// Returns the remedy that moves the partition's offset past this record.
+    pub(super) fn skip(&self) -> String {
+        let TopicPartition { topic, partition } = &self.lane.0;
+        let arguments = format!(
+            "--partition kafka_topic={topic} --partition kafka_partition={partition} kafka_offset={} \
+             --allow-skip",
+            self.record.original.offset + 1
+        );
+        format!(
+            "skip the record, and any earlier record of its partition that was not written: {}",
+            change_offsets("set", &arguments)
+        )
     }
 
     fn bytes(&self) -> usize {

@@ -11,7 +11,7 @@ use super::schema::Mode;
 use crate::call::Call;
 use crate::clock::Second;
 use crate::connection::{instance_name, instance_url};
-use crate::error::Error;
+use crate::error::{Error, change_offsets};
 use crate::keys::{count, ensure, name};
 use crate::query::{BaseQuery, is_name};
 
@@ -253,8 +253,22 @@ impl Table {
     }
 
     pub(crate) fn failure(&self, error: &Error) -> ConnectorError {
-        let Self { name, alias, instance, .. } = self;
-        error.about(ErrorKind::Source, &format!("table {name} (alias {alias}) of {instance}"))
+        const DAY: i64 = 86_400;
+        let Self { name, alias, instance, fingerprint, .. } = self;
+        let failure =
+            error.about(ErrorKind::Source, &format!("table {name} (alias {alias}) of {instance}"));
+        let commands = match error {
+            Error::Offset(_) => change_offsets("delete", ""),
+            Error::ClockBehind { now, .. } => change_offsets(
+                "set",
+                &format!(
+                    "--partition table={name} --partition query_fingerprint={fingerprint} 'timestamp={}'",
+                    now.minus(DAY)
+                ),
+            ),
+            _ => return failure,
+        };
+        ConnectorError { remedy: format!("{}: {commands}", failure.remedy), ..failure }
     }
 }
 

@@ -4,6 +4,7 @@
 mod dead_letters;
 mod fencing;
 mod overlong;
+mod remedy;
 mod retention_probe;
 pub(crate) mod runner;
 mod shared;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::error::start_over;
 use crate::session::{LogPlace, RedoLog, SessionError, ThreadState};
 use crate::{Code, Cursor, Marks, OracleError, RedoThread, Scn};
 
@@ -180,8 +181,10 @@ fn purged_error(log: &RedoLog) -> OracleError {
             log.name
         ),
         format!(
-            "RMAN> RESTORE ARCHIVELOG SEQUENCE {} THREAD {}; or reload the tables with a new snapshot",
-            log.sequence, log.thread
+            "RMAN> RESTORE ARCHIVELOG SEQUENCE {} THREAD {}; then restart the connector; or {}",
+            log.sequence,
+            log.thread,
+            start_over()
         ),
     )
 }
@@ -237,8 +240,11 @@ fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError 
             "logs of thread {thread} are missing: {missing}, with SCNs {from} to {}",
             until.previous()
         ),
-        "set cdc.archive.destination to a destination that has the logs, or restore them with RMAN; \
-         otherwise, reload the tables with a new snapshot",
+        format!(
+            "set cdc.archive.destination to a destination that has the logs, or restore them with RMAN \
+             and restart the connector; or {}",
+            start_over()
+        ),
     )
 }
 

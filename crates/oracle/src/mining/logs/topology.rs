@@ -1,5 +1,6 @@
 //! Whether a database is the one that a position belongs to, and of a shape that is captured.
 
+use crate::error::start_over;
 use crate::session::{
     ArchiveDestination, Database, Identity, OpenMode, Role, Session, ThreadState,
 };
@@ -62,8 +63,11 @@ impl Topology {
                      threads",
                     self.enabled.len()
                 ),
-                "start over with a new snapshot, or disable all threads except the one that the position \
-                 belongs to",
+                format!(
+                    "disable all threads except the one that the position belongs to, and restart the \
+                     connector; or {}",
+                    start_over()
+                ),
             )),
             _ => Ok(()),
         }
@@ -93,7 +97,7 @@ pub fn check_identity(database: &Database, stored: Option<Identity>) -> Result<(
             stored.dbid, database.name, found.dbid
         )
     };
-    Err(refuse(what, "connect to the original database, or start over with a new snapshot"))
+    Err(refuse(what, format!("connect to the original database; or {}", start_over())))
 }
 
 fn check_shape(database: &Database, settings: &MiningSettings) -> Result<(), OracleError> {

@@ -59,14 +59,16 @@ pub(crate) fn plan(
         }
         (_, Some(_)) => Ok(Plan::Keep),
         (_, None) if !is_first => Err(publication_gone(settings, "dropped")),
-        (Autocreate::Disabled, None) => Err(refusal(
-            code::PUBLICATION,
-            format!(
+        (Autocreate::Disabled, None) => {
+            let what = format!(
                 "publication {} does not exist and publication.autocreate.mode is disabled",
                 settings.publication
-            ),
-            format!("CREATE PUBLICATION {} FOR TABLE ...", quoted(&settings.publication)),
-        )),
+            );
+            // Publishing a table without a replica identity would make its UPDATE and DELETE fail.
+            let tables = missing.filter(is_safe).map(|it| it.oid).collect();
+            let sql = Plan::Create(tables).statements(settings, inventory);
+            Err(refusal(code::PUBLICATION, what, sql.join("; ")).fixed_by(sql))
+        }
         (Autocreate::AllTables, None) => Ok(Plan::CreateForAll),
         (Autocreate::AllIfSafe, None)
             if Plan::CreateForAll.added(inventory).iter().all(is_safe) =>

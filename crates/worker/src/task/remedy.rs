@@ -1,0 +1,68 @@
+//! Completes the remedy of an error that leaves a task FAILED.
+
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
+
+/// A remedy with one of these has a command that starts the task again, or that prints one.
+const STARTS: [&str; 3] = ["highwater connector ", " --dry-run", " --resume"];
+
+/// Returns the error with a remedy that ends the failure. A failed task does not notice a fix at its
+/// source, so the remedy must include the restart and must not promise a retry.
+pub(super) fn for_failed_task(mut error: ConnectorError) -> ConnectorError {
+    if error.retry == Retry::Backoff {
+        let advice: Vec<_> =
+            error.remedy.split("; ").filter(|it| !it.contains("retries automatically")).collect();
+        let advice =
+            if advice.is_empty() { "fix the reported error".to_owned() } else { advice.join("; ") };
+        error.remedy = format!("retries stopped because errors.retry.timeout expired: {advice}");
+    }
+    let remedy = &mut error.remedy;
+    let command = format!("highwater connector restart {CONNECTOR_NAME}");
+    let end_of = |words: &str| Some(remedy.rfind(words)? + words.len());
+    match end_of("restart the connector").or_else(|| end_of("restart the task")) {
+        _ if remedy.contains("highwater connector restart ") => {}
+        Some(end) => remedy.insert_str(end, &format!(" ({command})")),
+        None if STARTS.iter().any(|it| remedy.contains(it)) => {}
+        None => *remedy = format!("{remedy}; then {command}"),
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::{BY_ITSELF, ErrorKind};
+
+    use super::*;
+
+    fn completed(retry: Retry, remedy: &str) -> String {
+        let error = ConnectorError::stop("X_1", ErrorKind::Source, "it failed", remedy);
+        for_failed_task(ConnectorError { retry, ..error }).of("a").remedy
+    }
+
+    #[test]
+    fn a_remedy_gets_the_restart_unless_it_starts_the_task() {
+        for (remedy, expected) in [
+            ("GRANT x", "GRANT x; then highwater connector restart a"),
+            (
+                "restart the task: it resumes",
+                "restart the task (highwater connector restart a): it resumes",
+            ),
+            ("highwater connector patch a k=v", "highwater connector patch a k=v"),
+        ] {
+            assert_eq!(completed(Retry::Never, remedy), expected);
+        }
+    }
+
+    #[test]
+    fn expired_retries_are_no_longer_promised() {
+        for (remedy, advice) in [
+            (BY_ITSELF, "fix the reported error"),
+            ("check the port; the task retries automatically", "check the port"),
+        ] {
+            let expected = format!(
+                "retries stopped because errors.retry.timeout expired: {advice}; then highwater \
+                 connector restart a"
+            );
+            assert_eq!(completed(Retry::Backoff, remedy), expected);
+        }
+    }
+}
