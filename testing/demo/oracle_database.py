@@ -28,7 +28,7 @@ class Database:
     def __init__(self, folder, name, release=19, **settings):
         self.name = name
         self.folder = pathlib.Path(folder, "oracle", name)
-        self.folder.mkdir(parents=True)
+        self.folder.mkdir(parents=True, exist_ok=True)
         (self.folder / "simulation.json").write_text(json.dumps({"threads": THREADS, "pdbs": PDBS} | settings))
         [self.port] = processes.free_ports(1)
         self.child = processes.start([build()[2], self.folder, str(self.port), str(release)], self.folder / "log")

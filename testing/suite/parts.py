@@ -33,6 +33,11 @@ def unit_tests(folder: str, pattern: str = "test*.py") -> list[str]:
     return [PYTHON, "-m", "unittest", "discover", "-s", path, "-t", path, "-p", pattern]
 
 
+def remedies(tests: str) -> list[str]:
+    """Returns the command for a module or class of testing/remedies."""
+    return ["env", f"PYTHONPATH={TESTING / 'remedies'}", PYTHON, "-m", "unittest", tests]
+
+
 def documentation(result: Result) -> None:
     """Checks links, error pages and promises. The book is built only where mdBook needs no compiling."""
     has_book = result.run([TESTING / "docs" / "book.sh", "--find"])[0] == 0
@@ -87,6 +92,7 @@ STATIC = [
     Part("docs", documentation),
     commands("comparator", unit_tests("demo")),
     commands("debezium-comparator", unit_tests("debezium/compat")),
+    commands("remedies/coverage", remedies("test_coverage")),
     commands("suite", unit_tests("suite")),
 ]
 
@@ -111,7 +117,9 @@ BUILT = [
     commands("samples", script("streams/libraries/check.py", "samples")),
     Part("browser", browser),
     commands("asyncapi", script("streams/asyncapi.py")),
-    commands("mysql-remedies", unit_tests("mysql", "test_remedies.py")),
+    commands("remedies/mysql", remedies("test_mysql.Running")),
+    commands("remedies/postgres", remedies("test_postgres.Running")),
+    commands("remedies/worker", remedies("test_worker")),
     commands("oracle-position", script("demo/oracle_position.py")),
     commands("oracle-tools", script("demo/oracle_tools.py")),
     commands("oracle-snapshot", script("demo/oracle_snapshot.py")),
@@ -120,6 +128,11 @@ BUILT = [
     commands("servicenow", script("servicenow/check.py")),
     Part("debezium-short", partial(debezium, arguments=["--short"])),
     Part("debezium", partial(debezium, arguments=[]), full=True),
+    commands("remedies/mysql-setup", remedies("test_mysql.Setup"), full=True),
+    commands("remedies/oracle", remedies("test_oracle"), full=True),
+    commands("remedies/postgres-server", remedies("test_postgres_server"), full=True),
+    commands("remedies/postgres-setup", remedies("test_postgres.Setup"), full=True),
+    commands("remedies/servicenow", remedies("test_servicenow"), full=True),
     Part("demo-damage", partial(demos.passes_and_notices_damage, prefix=""), full=True),
     Part("nosuppress", demos.fails_without_suppression, full=True),
     Part("demo-exactly-once", partial(demos.passes, DEMO_EXACTLY_ONCE="1"), full=True),

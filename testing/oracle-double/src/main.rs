@@ -6,12 +6,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use highwater_oracle_double::{Double, Grants, Instance, Listening, Profile};
-use highwater_oracle_sim::FolderDatabase;
+use highwater_oracle_sim::{Call, FolderDatabase, Moment, ora};
 
 const USAGE: &str = "oracle-double FOLDER PORT 19|23\n\
                      serves the SIMULATED database that FOLDER/simulation.json describes, as \
                      c##cdc/secret@127.0.0.1:PORT/ORCL in the manner of that release; it begins to work once there is a \
-                     file FOLDER/begun. If FOLDER/grants.sql exists, the user has only the privileges that it grants";
+                     file FOLDER/begun. If FOLDER/grants.sql exists, the user has only the privileges that it grants. \
+                     FOLDER/expired-reads may hold the number of first reads of table rows that fail with ORA-01555";
 
 fn main() -> ExitCode {
     let Err(error) = serve(&std::env::args().skip(1).collect::<Vec<_>>());
@@ -33,6 +34,11 @@ fn serve(arguments: &[String]) -> Result<std::convert::Infallible, Box<dyn Error
         (Instance::new(database.simulation.clone()), Path::new(folder).join("grants.sql"));
     if script.exists() {
         instance.shape().grants = Some(Grants::of_script(&std::fs::read_to_string(script)?)?);
+    }
+    let expired = std::fs::read_to_string(Path::new(folder).join("expired-reads"));
+    for _ in 0..expired.map_or(Ok(0), |count| count.trim().parse::<u32>())? {
+        let error = ora(1555, "snapshot too old");
+        database.simulation.fail_next(Call::TableRows, Moment::Before, error);
     }
     let _double = Double::start(listening, Arc::new(instance))?;
     database.go_on()?;
