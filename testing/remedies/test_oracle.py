@@ -46,7 +46,7 @@ class Oracle(PipelineTest):
 
         def newest() -> int:
             line = self.shell(f"kcat -C -b {self.server.kafka} -t {self.topic} -o -1 -c 1 -e -q", check=False)
-            return int(json.loads(line or "{}").get("source", {}).get("commit_scn") or 0)
+            return int(json.loads(line.strip() or "{}").get("source", {}).get("commit_scn") or 0)
 
         self.wait("a later change arrives", lambda: newest() > last)
 
