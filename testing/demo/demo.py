@@ -21,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 
 import farewell
 import kafka
@@ -95,6 +96,7 @@ class Demo:
         self.kill_under_load()
         self.finish()
         self.see_doctor()
+        see_console(self.server, f"connector-{NAME}", f"stream-{NAME}")
         return self.judge()
 
     def prepare(self):
@@ -321,6 +323,16 @@ class Demo:
         self.server.stop()
         self.kafka.stop()
         self.postgres.stop()
+
+
+def see_console(server, *rows):
+    """Prints the console's address, and checks that its overview has the table rows with these ids."""
+    url = f"http://{server.http}/console/"
+    say(f"Opening the console at {url}")
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=60) as answer:
+        page = answer.read().decode()
+    if missing := [row for row in rows if f'<tr id="{row}">' not in page]:
+        raise RuntimeError(f"the console does not show {missing}")
 
 
 def run_script(name, *arguments):

@@ -7,6 +7,7 @@ from postgres import ADMIN, ADMIN_PASSWORD, DATABASE
 TEXT = """
 Everything is up, and stays up until Ctrl-C:
 
+  Console      http://{http}/console/
   PostgreSQL   127.0.0.1:{postgres}, database {database}, user {admin}, password {password}
   Kafka        {kafka}, topic {name}
   REST         http://{http}
@@ -36,6 +37,7 @@ Try next, each in another terminal:
    curl -X PUT http://{http}/connectors/{name}/resume
 
 5. See whether anything needs attention:
+   {highwater} --url http://{http} status
    {highwater} --url http://{http} doctor
 
 6. Replay the stream from its first record:

@@ -24,7 +24,7 @@ import processes
 from collect import list_trail
 from compare import count_reappended
 from damage import DAMAGES
-from demo import NAME, Client, detail, play, run_script, say
+from demo import NAME, Client, detail, play, run_script, say, see_console
 from killer import FRESH_SECONDS
 from oracle_database import PDBS, THREADS, Database, build
 from oracle_truth import read_history, write_books
@@ -66,6 +66,7 @@ class OracleDemo:
         self.prepare()
         self.kill_under_load()
         self.finish()
+        see_console(self.server, f"connector-{NAME}", f"stream-{NAME}")
         self.show_stops()
         return self.compare()
 
@@ -224,7 +225,8 @@ class OracleDemo:
         """Stays up for a person to try things."""
         url, kcat = f"http://{self.server.http}", f"kcat -C -b {self.kafka.address}"
         print(
-            "\nEverything is up until Ctrl-C, and the database rests. In another terminal:\n"
+            f"\nEverything is up until Ctrl-C, and the database rests. The console is at {url}/console/\n"
+            "In another terminal:\n"
             f"  alias highwater={self.server.binary}; export HIGHWATER_URL={url} CONNECT={url} NAME={NAME}\n"
             f"  highwater offsets show {NAME}\n"
             f"  {kcat} -t {NAME} -o -3 -e\n"

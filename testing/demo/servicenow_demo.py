@@ -24,7 +24,7 @@ import kafka
 import processes
 from collect import end_of
 from damage import DAMAGES
-from demo import Client, detail, play, run_script, say
+from demo import Client, detail, play, run_script, say, see_console
 from killer import FRESH_SECONDS
 from server import Server
 from servicenow_compare import LEAST_COMMITS, OVERLAP, PAGE
@@ -119,6 +119,7 @@ class ServiceNowDemo:
         self.connect()
         self.kill_under_load()
         self.finish()
+        see_console(self.server, "connector-itsm", "stream-incidents")
         self.show_stops()
         return self.compare()
 
@@ -267,7 +268,8 @@ class ServiceNowDemo:
     def stay(self):
         """Stays up for a person to try things."""
         print(
-            "\nEverything is up until Ctrl-C, without faults. In another terminal:\n"
+            f"\nEverything is up until Ctrl-C, without faults. The console is at http://{self.server.http}/console/\n"
+            "In another terminal:\n"
             f"  alias highwater={self.server.binary}; export HIGHWATER_URL=http://{self.server.http}\n"
             "  highwater connector show itsm\n"
             "  highwater stream tail incidents --begin now &\n"

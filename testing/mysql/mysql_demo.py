@@ -26,6 +26,7 @@ from postgres import DATABASE
 FAREWELL = """
 Everything is up, and stays up until Ctrl-C:
 
+  Console      http://{http}/console/
   Database     {version} on 127.0.0.1:{port}, database {database}, user root, no password
   Kafka        {kafka}, topic {name}
   REST         http://{http}
@@ -47,6 +48,7 @@ Try next, each in another terminal:
    curl http://{http}/connectors/{name}/offsets
 
 5. See whether anything needs attention:
+   {highwater} status
    {highwater} doctor
 
 6. Replay the stream from its first record:
