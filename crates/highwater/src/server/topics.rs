@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
+use super::http::row_data::Verbatim;
 use super::overview::connector_not_found;
 use crate::error::{CliError, Exit, http_error};
 use crate::kafka::Cluster;
@@ -100,7 +101,7 @@ async fn records(
     State(topics): State<Arc<Topics>>,
     Path(topic): Path<String>,
     selection: Result<Query<Selection>, QueryRejection>,
-) -> Result<Json<Value>, Response> {
+) -> Result<(Extension<Verbatim>, Json<Value>), Response> {
     let remedy =
         format!("send q, and partition, from and limit as numbers; limit is 1 to {MAX_RECORDS}");
     let invalid =
@@ -117,7 +118,8 @@ async fn records(
         return Err(http_error(StatusCode::FORBIDDEN, "HTTP_NOT_ALLOWED", &what, remedy));
     }
     let _turn = if selection.q.is_empty() { None } else { topics.searches.acquire().await.ok() };
-    read(&topics.cluster, &topic, &selection, limit).await.map(Json).map_err(failed)
+    let page = read(&topics.cluster, &topic, &selection, limit).await.map_err(failed)?;
+    Ok((Extension(Verbatim), Json(page)))
 }
 
 async fn read(

@@ -15,6 +15,8 @@ use super::{Console, login, render};
 use crate::output::segment;
 use crate::security::Asking;
 
+const FORM_EXPIRED: &str = "CONSOLE_FORM_EXPIRED";
+
 /// A page, or the reason why it cannot be shown.
 pub(super) type Page = Result<Response, Failure>;
 
@@ -90,10 +92,11 @@ impl FromRequest<Arc<Console>> for Visit {
         if is_safe || console.sessions.accepts_form(&owner, visit.field("csrf")) {
             return Ok(visit);
         }
+        tracing::warn!(code = FORM_EXPIRED, who = %visit.pass.principal(), "request rejected");
         let what =
             "the form is from another site, an earlier login or an earlier start of the server";
         let remedy = "go back, reload the page, and submit the form again";
-        Err(visit.fail(StatusCode::FORBIDDEN, "CONSOLE_FORM_EXPIRED", what, remedy).into_response())
+        Err(visit.fail(StatusCode::FORBIDDEN, FORM_EXPIRED, what, remedy).into_response())
     }
 }
 

@@ -1,7 +1,7 @@
 //! `GET /highwater/v1/doctor` and `server --check`: findings about the server and what it runs on.
 
 pub(crate) mod folders;
-mod space;
+pub(super) mod space;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

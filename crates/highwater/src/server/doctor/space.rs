@@ -1,4 +1,4 @@
-//! Reports a full log to the doctor and to the worker, in the same words.
+//! Reports a full log to the doctor, the overview and the worker, in the same words.
 
 use std::time::Duration;
 
@@ -30,7 +30,8 @@ pub(super) fn finding(usage: &Usage) -> Option<Finding> {
     Some(Finding { reason, ..Finding::from_error(&error) }.about("log"))
 }
 
-fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
+/// Returns the error of a full log, and the time since which writes are rejected.
+pub(crate) fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
     let full = usage.full.as_ref()?;
     let (what, remedy) = match full.cause {
         LogError::TotalLimit { held, most } => (

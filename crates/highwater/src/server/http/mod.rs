@@ -4,13 +4,14 @@
 mod body;
 mod browsers;
 pub(crate) mod listener;
-pub(crate) mod row_data;
+pub(super) mod row_data;
 mod stall;
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -22,6 +23,7 @@ use highwater_log::Log;
 use highwater_streams::CloseOnRefusal;
 use highwater_worker::Worker;
 use metrics_exporter_prometheus::PrometheusHandle;
+use parking_lot::Mutex;
 use serde_json::json;
 use tower_service::Service;
 
@@ -122,7 +124,12 @@ pub(crate) fn router(
     let measured = Arc::clone(&gate);
     let ticket = post(browsers::issue_ticket).with_state(Arc::clone(&access.tickets));
     let access = Arc::new(access);
-    let guard = Guard { allowed, access: Arc::clone(&access), bodies: Bodies::new() };
+    let guard = Guard {
+        allowed,
+        access: Arc::clone(&access),
+        bodies: Bodies::new(),
+        logged: Mutex::default(),
+    };
     let guard = middleware::from_fn_with_state(Arc::new(guard), guarded);
     let api = Router::new()
         .route("/metrics", get(async move || measured.metrics(&metrics)))
@@ -152,6 +159,8 @@ struct Guard {
     allowed: Allowed,
     access: Arc<HttpAccess>,
     bodies: Bodies,
+    /// The time at which each code was last logged.
+    logged: Mutex<HashMap<&'static str, Instant>>,
 }
 
 async fn guarded(State(guard): State<Arc<Guard>>, request: Request<Body>, next: Next) -> Response {
@@ -166,6 +175,7 @@ impl Guard {
         let mut asking = Asking::of(&request);
         let opens_stream = asking.stream().is_some();
         if let Err(refusal) = origin_check::check(&request, opens_stream, &self.allowed) {
+            self.log_refusal(refusal, &request);
             return refused(refusal);
         }
         let mut closer = None;
@@ -178,6 +188,17 @@ impl Guard {
         match closer {
             Some(closer) => closer.deliver(response).await,
             None => response,
+        }
+    }
+
+    /// Logs each kind of refusal at most once a second, because anyone can provoke it.
+    fn log_refusal(&self, refusal: Refusal, request: &Request<Body>) {
+        let (mut logged, now) = (self.logged.lock(), Instant::now());
+        if logged.get(refusal.code()).is_none_or(|at| now - *at >= Duration::from_secs(1)) {
+            logged.insert(refusal.code(), now);
+            let [host, origin] = ["host", "origin"].map(|name| request.headers().get(name));
+            let (code, path) = (refusal.code(), request.uri().path());
+            tracing::warn!(code, path, ?host, ?origin, "request rejected");
         }
     }
 

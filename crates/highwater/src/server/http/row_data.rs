@@ -8,8 +8,12 @@ use highwater_cdc::skip::SKIP_ROWS;
 use highwater_connector::text::{ROW_DATA_HIDDEN, ROW_DATA_START, hide_row_data, show_row_data};
 use serde_json::Value;
 
+/// Marks a response that holds records, which must not be altered. Its route has checked the grant.
+#[derive(Clone, Copy)]
+pub(crate) struct Verbatim;
+
 /// Resolves the row data marks in every string of `document` for the user of `pass`.
-pub(crate) fn filter_json(document: &mut Value, pass: Option<&Pass>) {
+fn filter_json(document: &mut Value, pass: Option<&Pass>) {
     // One message can quote any table, so no grant on a single topic or table is enough.
     filter(document, pass.is_some_and(|pass| pass.sight().is_none()));
 }
@@ -34,7 +38,8 @@ fn filter(document: &mut Value, is_shown: bool) {
 /// Applies [`filter_json`] to a JSON response. Other responses pass unchanged.
 pub(crate) async fn filter_response(response: Response, pass: Option<&Pass>) -> Response {
     let content_type = response.headers().get(header::CONTENT_TYPE);
-    if !content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json")) {
+    let is_json = content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json"));
+    if !is_json || response.extensions().get::<Verbatim>().is_some() {
         return response;
     }
     let (mut head, body) = response.into_parts();

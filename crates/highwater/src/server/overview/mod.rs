@@ -1,5 +1,5 @@
 //! The state of the whole server and of one connector, for `highwater status` and the console.
-//! Uses nothing else in `server`.
+//! Uses `doctor`.
 
 mod history;
 mod verdict;
@@ -19,12 +19,13 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::error::http_error;
+use super::doctor::space;
+use crate::error::{blocking, http_error};
 use history::{History, Sample};
 use verdict::{State as Health, Verdict};
 
 /// The parts of the server that the overview reports on.
-pub(crate) struct Overview {
+struct Overview {
     worker: Worker,
     streams: Streams,
     /// `None` on Apache Kafka.
@@ -59,7 +60,9 @@ async fn server(State(overview): State<Arc<Overview>>) -> Json<Value> {
         *counts.entry(*state).or_default() += 1;
     }
     let streams = overview.streams.status();
-    let log = overview.log.as_ref().map(log_json);
+    // A volume that hangs must not block the runtime.
+    let log = overview.log.clone();
+    let log = blocking(move || log.as_ref().map(log_json)).await.unwrap_or_default();
     let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
         || streams.iter().chain(&log).any(|it| it["error"].is_object());
     Json(json!({
@@ -90,12 +93,15 @@ pub(super) fn connector_not_found(name: &str) -> Response {
 
 fn log_json(log: &Log) -> Value {
     let text = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string());
-    let volume = log.volume();
+    let usage = log.usage();
+    let (error, since) = space::condition(&usage).unzip();
     json!({
-        "bytes": log.held_bytes().to_string(),
-        "limit_bytes": text(log.limit_bytes()),
-        "volume_bytes": text(volume.as_ref().map(|it| it.total)),
-        "volume_free_bytes": text(volume.as_ref().map(|it| it.free)),
+        "bytes": usage.held_bytes.to_string(),
+        "limit_bytes": text(usage.limit_bytes),
+        "volume_bytes": text(usage.volume.as_ref().map(|it| it.total)),
+        "volume_free_bytes": text(usage.volume.as_ref().map(|it| it.free)),
+        "error": error.map(|it| json!({ "code": it.code, "what": it.what, "kept": it.kept, "do": it.remedy })),
+        "since": since.map(|it| it.to_string()),
     })
 }
 
