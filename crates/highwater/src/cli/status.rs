@@ -110,8 +110,13 @@ fn problem(subject: &str, part: &Value) -> Option<String> {
     let mut lines = Vec::new();
     if error.is_object() {
         lines.push(("error", format!("{}: {}", safe(&error["code"]), safe(&error["what"]))));
-        let parts = [("since", &part["since"]), ("kept", &error["kept"]), ("do", &error["do"])];
-        lines.extend(parts.iter().filter(|it| it.1.is_string()).map(|it| (it.0, safe(it.1))));
+        let since = plain(&part["since"]).parse::<jiff::Timestamp>().ok();
+        lines.extend(since.map(|since| ("since", format!("{since:.0}"))));
+        lines.push(("kept", safe(&error["kept"])));
+        let remedy = safe(&error["do"]);
+        let mut alternatives = remedy.split("; or, ").map(str::to_owned);
+        lines.extend(alternatives.next().map(|first| ("do", first)));
+        lines.extend(alternatives.map(|other| ("or", other)));
     }
     if hold["pressing"] == true {
         lines.push(("holds", safe(&hold["says"])));

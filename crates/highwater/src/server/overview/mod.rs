@@ -135,7 +135,9 @@ impl Overview {
         let verdict = verdict::decide(connector, trend.unwrap_or_default(), now);
         let own = &connector.status["connector"];
         let hold = &own["highwater"]["hold"];
-        let behind = verdict::facts(connector, "behind_bytes").next();
+        // A task that does not read keeps its last facts, while the hold is still measured.
+        let is_reading = verdict.state == Health::Behind || verdict.state > Health::Paused;
+        let behind = verdict::facts(connector, "behind_bytes").next().filter(|_| is_reading);
         let warnings = verdict::facts(connector, "warnings").flat_map(str::lines);
         let entry = json!({
             "name": connector.name,
