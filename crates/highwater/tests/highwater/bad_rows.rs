@@ -159,7 +159,8 @@ async fn an_unreadable_value_in_a_table_without_a_key_is_skipped() {
                  INSERT INTO t VALUES ('a', 1), ('b', 'NaN'), ('c', 2)";
     client.batch_execute(table).await.unwrap();
     let precise = json!({
-        "decimal.handling.mode": "precise",
+        "decimal.handling.mode": "precise", "time.precision.mode": "adaptive",
+        "binary.handling.mode": "bytes",
         "key.converter": "JsonConverter", "key.converter.schemas.enable": false,
         "value.converter": "JsonConverter", "value.converter.schemas.enable": false,
     });

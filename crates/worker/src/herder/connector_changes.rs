@@ -319,7 +319,7 @@ fn check_new_names(Plan { name, topics, .. }: &Plan) -> Result<(), Refusal> {
     if let Some(problem) = topics.as_ref().and_then(ownership::unusable) {
         return Err(Refusal::Invalid(vec![problem]));
     }
-    let rule = if name.starts_with('-') {
+    let rule = if name.starts_with('-') && name != "-" {
         "must not begin with a hyphen, which commands read as an option"
     } else if matches!(name.as_str(), "." | "..") {
         "must not be . or .., which HTTP clients remove from a URL"
