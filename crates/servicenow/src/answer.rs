@@ -183,7 +183,7 @@ pub(crate) fn judge(
     let has_no_rows = is_of_the_api && parsed.result.is_none_or(|it| row::is_blank(it.get()));
     let said = complaint.map_or_else(|| strange(status, is_object).to_owned(), redact);
     let refusal = Refusal { status, excerpt: excerpt(&said), request_id };
-    let (why, lower) = (refusal.to_string(), refusal.to_string().to_lowercase());
+    let (why, lower) = (refusal.to_string(), format!(" {}", refusal.excerpt.to_lowercase()));
     Err(match status {
         429 if retry_after(headers).is_some() => Fault::Parked,
         425 | 429 => Fault::NotDone(why),

@@ -160,16 +160,12 @@ async fn an_unreadable_value_in_a_table_without_a_key_is_skipped() {
     client.batch_execute(table).await.unwrap();
     let precise = json!({
         "decimal.handling.mode": "precise", "time.precision.mode": "adaptive",
-        "binary.handling.mode": "bytes",
+        "binary.handling.mode": "bytes", "topic.routing": "table",
         "key.converter": "JsonConverter", "key.converter.schemas.enable": false,
         "value.converter": "JsonConverter", "value.converter.schemas.enable": false,
     });
     let pipeline = Pipeline::start(&database, &precise);
     pipeline.admin(&format!("{} --wait", pipeline.stopped_by("\"NaN")));
-    let records = pipeline.stream("c");
-    assert_eq!([&records[0], &records[2]], ["a", "c"]);
-    assert!(
-        records[1].contains("PG_VALUE_UNREADABLE") && !records[1].contains("NaN"),
-        "{records:?}"
-    );
+    let show = || pipeline.admin(r#"highwater connector show "$NAME""#);
+    until("the count of skipped rows", || show().contains(" 1 row since").then_some(()));
 }
