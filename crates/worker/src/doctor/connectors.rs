@@ -393,7 +393,7 @@ mod tests {
     #[test]
     fn a_gap_is_a_warning_with_both_edges() {
         assert_eq!(moved(&BTreeMap::new()), None);
-        let at = Timestamp::UNIX_EPOCH;
+        let at = jiff::Timestamp::UNIX_EPOCH;
         let orders = |partition| TopicPartition::new("orders", partition);
         let moves =
             [(orders(0), Move { from: 3, to: 8, at }), (orders(1), Move { from: 9, to: 2, at })];

@@ -183,7 +183,7 @@ impl RecordWriter {
         if let Some(error) = rejection.as_mut().filter(|_| size > MAX_RECORD_BYTES) {
             error.remedy = format!(
                 "no setting admits a record above {MAX_RECORD_BYTES} bytes; exclude the large column or \
-                 field, or set errors.tolerance=all to skip the row, then restart the connector"
+                 field, then restart the connector"
             );
         }
         Ok((limit, rejection))
