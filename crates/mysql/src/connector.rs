@@ -120,7 +120,11 @@ impl SourceConnector for MySqlConnector {
         config: &Config,
         offset: Option<&SourceOffset>,
     ) -> Result<Vec<Finding>> {
-        preflight::examine(&Arc::new(Settings::new(config)?), offset).await
+        // The worker waits 12 s for the findings, and its own error cannot name the address.
+        let mut settings = Settings::new(config)?;
+        let timeout = &mut settings.login.connect_timeout;
+        *timeout = (*timeout).min(std::time::Duration::from_secs(10));
+        preflight::examine(&Arc::new(settings), offset).await
     }
 
     async fn report(

@@ -106,8 +106,12 @@ impl Herder {
                 && it.offset.as_ref().is_some_and(|it| !it.0.is_empty())
         };
         let choice = |it: &StoredOffset| {
+            // A start marks Kafka Connect's offset, which has no version, even if the source then rejects it.
+            let is_taken_over = it.tail.0.is_empty()
+                && it.offset.as_ref().is_some_and(|it| !it.0.contains_key("v"));
             it.mark
                 .as_ref()
+                .filter(|_| !is_taken_over)
                 .map(|it| debezium::is_marked(&it.fingerprint))
                 .or(was_chosen.filter(|it| *it))
         };

@@ -209,8 +209,14 @@ impl Placed {
         let error = if error.is_passing() {
             ConnectorError::again(error.code(), ErrorKind::Data, what)
         } else {
-            let remedy =
-                format!("set {key} and its options to match the data, then restart the connector");
+            let remedy = if matches!(error, DataError::RegistryRefused(_)) {
+                format!(
+                    "fix the subject in the registry and restart the connector, or correct \
+                     {key}.schema.registry.url and the converter's credentials"
+                )
+            } else {
+                format!("set {key} and its options to match the data, then restart the connector")
+            };
             ConnectorError::stop(error.code(), ErrorKind::Data, what, remedy)
         };
         Box::new(Failure { stage: self.stage(), class: self.class.clone(), error })

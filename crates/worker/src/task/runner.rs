@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::overlong::Overlong;
+use super::remedy;
 use super::shared::{Shared, StopSignal};
 use super::sink::startup as sink_opening;
 use super::source::readers::Readers;
@@ -298,7 +299,7 @@ impl Runner {
         match self.delay(plan, &error) {
             Some(delay) => self.wait(delay, error).await,
             None => {
-                let error = self.given_up(error);
+                let error = remedy::for_failed_task(error).of(&self.name);
                 tracing::error!(%error, "the task failed");
                 let activity = failed(&error);
                 self.enter(State::Failed, Some(error), activity).await;
@@ -306,20 +307,6 @@ impl Runner {
                 (self.trouble, self.overlong) = (None, Overlong::default());
             }
         }
-    }
-
-    /// What was tried again for as long as it may is tried no more.
-    fn given_up(&self, error: ConnectorError) -> ConnectorError {
-        if error.retry == Retry::Never || !error.remedy.starts_with(highwater_connector::BY_ITSELF)
-        {
-            return error;
-        }
-        let remedy = format!(
-            "retries stopped because errors.retry.timeout expired: fix the reported error, then highwater \
-             connector restart {}",
-            self.name
-        );
-        ConnectorError { remedy, ..error }
     }
 
     /// Waits until the task shall be tried again. As with Kafka Connect, a pause leaves a failed task as

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_connector::text::row_data;
 use highwater_connector::{
-    ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER, SourceRecord,
+    CONNECTOR_NAME, ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER,
+    SourceRecord,
 };
 use highwater_kafka::OutgoingRecord;
 
@@ -62,10 +64,16 @@ pub(crate) fn too_large(
     position: &dyn Position,
 ) -> ConnectorError {
     let topic_limit = limit.topic.map_or_else(|| "unknown".to_owned(), |topic| topic.to_string());
-    let key = record.key.as_deref().map_or("none".into(), String::from_utf8_lossy);
-    let key: String = key.chars().take(200).collect();
+    let shown = |key: &[u8]| row_data(format_args!("{:.200}", String::from_utf8_lossy(key)));
+    let key = record.key.as_deref().map_or("none".into(), shown);
     let topic = &record.topic;
     let setting = keys::MAX_RECORD;
+    // The record's positions and times can have more digits at the next attempt.
+    let wanted = size + 1_024;
+    let then = match limit.connector < wanted {
+        true => format!("patch {CONNECTOR_NAME} {setting}={wanted}"),
+        false => format!("restart {CONNECTOR_NAME}"),
+    };
     ConnectorError::stop(
         "RECORD_TOO_LARGE",
         ErrorKind::Data,
@@ -76,9 +84,8 @@ pub(crate) fn too_large(
             limit.connector
         ),
         format!(
-            "raise {setting} of the connector to at least {size} and max.message.bytes of topic \
-             {topic} to at least {}, then restart the connector",
-            size + RECORD_OVERHEAD
+            "to deliver the row: highwater topic set {topic} max.message.bytes={}; highwater connector {then}",
+            limit.topic.unwrap_or(0).max(wanted + RECORD_OVERHEAD)
         ),
     )
 }
@@ -104,7 +111,7 @@ pub(crate) fn without_key(record: &OutgoingRecord, position: &dyn Position) -> C
 fn subject(record: &OutgoingRecord, position: &dyn Position) -> String {
     match table_of(record) {
         Some(table) => format!("a row of table {table}"),
-        None => format!("the record that ends at source offset {}", position.offset()),
+        None => format!("the record that ends at source offset {}", row_data(position.offset())),
     }
 }
 
@@ -151,7 +158,7 @@ mod tests {
         let said = too_large(&row, 9, &limit, &position).what;
         assert!(said.starts_with("a row of table public.files with key none"), "{said}");
         let line = record("a line");
-        let place = r#"the record that ends at source offset {"position":20}"#;
+        let place = r#"the record that ends at source offset ⟦⟦{"position":20}⟧⟧"#;
         let said = too_large(&line, 9, &limit, &position).what;
         assert!(said.starts_with(&format!("{place} with key none")), "{said}");
         assert!(without_key(&line, &position).what.starts_with(place));
