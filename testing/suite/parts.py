@@ -48,12 +48,12 @@ def documentation(result: Result) -> None:
         result.test(step)
 
 
-def browser(result: Result) -> None:
-    """Runs the TypeScript client in Chromium, if Chromium is installed."""
+def browser(result: Result, command: Sequence[str]) -> None:
+    """Runs tests that need Chromium, if it is installed."""
     if shutil.which("chromium"):
-        result.test(script("streams/libraries/check.py", "browser"))
+        result.test(command)
     else:
-        print("Left out, because chromium is not installed: the browser tests.", flush=True)
+        print(f"Left out, because chromium is not installed: {' '.join(command[1:])}", flush=True)
 
 
 def docker_lint(result: Result) -> None:
@@ -93,6 +93,7 @@ STATIC = [
     commands("comparator", unit_tests("demo")),
     commands("debezium-comparator", unit_tests("debezium/compat")),
     commands("remedies/coverage", remedies("test_coverage")),
+    commands("console-script", script("console/script_check.py")),
     commands("suite", unit_tests("suite")),
 ]
 
@@ -115,11 +116,13 @@ BUILT = [
     commands("docker", unit_tests("packaging", "test_docker.py")),
     commands("libraries", script("streams/libraries/check.py")),
     commands("samples", script("streams/libraries/check.py", "samples")),
-    Part("browser", browser),
+    Part("browser", partial(browser, command=script("streams/libraries/check.py", "browser"))),
+    Part("console", partial(browser, command=script("console/check.py"))),
     commands("asyncapi", script("streams/asyncapi.py")),
     commands("remedies/mysql", remedies("test_mysql.Running")),
     commands("remedies/postgres", remedies("test_postgres.Running")),
     commands("remedies/worker", remedies("test_worker")),
+    commands("offset-moves", unit_tests("moves")),
     commands("oracle-position", script("demo/oracle_position.py")),
     commands("oracle-tools", script("demo/oracle_tools.py")),
     commands("oracle-snapshot", script("demo/oracle_snapshot.py")),
@@ -154,6 +157,7 @@ BUILT = [
 LONGEST = [
     "cargo/oracle/replay",
     "clippy",
+    "console",
     "demo-mysql",
     "demo-apache",
     "demo",

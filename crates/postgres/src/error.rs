@@ -1,5 +1,6 @@
 //! The codes of this connector, and the errors that several parts share.
 
+use highwater_connector::text::row_data;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 
 use crate::client::byte_reader::DecodeError;
@@ -280,7 +281,11 @@ pub(crate) fn from_query(doing: &str, error: &tokio_postgres::Error) -> Connecto
         Some(answer) => ServerError {
             doing: doing.to_owned(),
             sqlstate: answer.code().code().to_owned(),
-            message: answer.message().to_owned(),
+            // Data exceptions quote the value.
+            message: match answer.code().code().starts_with("22") {
+                true => row_data(answer.message()),
+                false => answer.message().to_owned(),
+            },
         }
         .into(),
         // The client library has no kind for this error.

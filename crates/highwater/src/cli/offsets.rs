@@ -136,8 +136,8 @@ fn chosen(
             format!("connector {name} has {several} matching stored offsets, but this command changes only one"),
         )
         .remedy(format!(
-            "specify the partition as highwater offsets show {name} prints it, such as --partition \
-             kafka_topic=lines --partition kafka_partition=0"
+            "specify the partition as highwater offsets show {} prints it, such as --partition \
+             kafka_topic=lines --partition kafka_partition=0", output::shell_word(name)
         ))),
     }
 }

@@ -9,7 +9,7 @@ use super::api::{Api, segment};
 use super::args::{Cli, SnapshotArguments};
 use super::servicenow_snapshot::Source;
 use crate::error::{CliError, Exit};
-use crate::output::{self, Output, items, plain};
+use crate::output::{self, Output, items, plain, shell_word};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -18,7 +18,7 @@ const GRACE: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliError> {
     let (api, name) = (Api::of(cli)?, &asked.connector);
-    let see = format!("highwater snapshot {name} --status shows the progress");
+    let see = format!("highwater snapshot {} --status shows the progress", shell_word(name));
     let servicenow = Source::find(&api, name).await;
     if asked.cancel {
         let answer = match &servicenow {
@@ -48,7 +48,7 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliE
     if asked.wait {
         let flags = [("since", &asked.since), ("until", &asked.until), ("where", &asked.condition)];
         let flag = |(flag, value): (_, &Option<String>)| {
-            Some(format!(" --{flag} {}", output::shell_word(value.as_ref()?)))
+            Some(format!(" --{flag} {}", shell_word(value.as_ref()?)))
         };
         let flags: String = flags.into_iter().filter_map(flag).collect();
         return wait(&api, name, servicenow.as_ref(), (&accepted, &flags), cli.output).await;
@@ -160,7 +160,7 @@ async fn wait(
             let command = if is_halted { "resume" } else { "show" };
             return Err(incomplete(what)
                 .kept("the request, which continues when the connector runs")
-                .remedy(format!("highwater connector {command} {name}")));
+                .remedy(format!("highwater connector {command} {}", shell_word(name))));
         }
         let reading = items(&report["tables"]).iter().find(|entry| entry["state"] == "reading");
         progress.say(&reading.map_or_else(
@@ -179,7 +179,9 @@ fn failure(name: &str, tables: &[Value], flags: &str) -> Option<CliError> {
     let error = incomplete(format!("the snapshot of {table} ended as {state}{reason}"))
         .kept("the rows that were already delivered")
         .remedy(format!(
-            "fix the cause, then repeat the request: highwater snapshot {name} {table}{flags}"
+            "fix the cause, then repeat the request: highwater snapshot {} {}{flags}",
+            shell_word(name),
+            shell_word(&table)
         ));
     Some(error)
 }

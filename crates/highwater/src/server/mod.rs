@@ -7,6 +7,7 @@ mod console;
 mod doctor;
 mod embedded_log;
 mod external_kafka;
+mod full_log;
 mod http;
 mod overview;
 pub(crate) mod plugins;
@@ -181,6 +182,9 @@ impl Server {
         gate.readiness.enter(Phase::Streams);
         let streams = watched(&gate, start_streams(settings, &bootstrap, worker.clone())).await?;
         let log = embedded.as_ref().map(|embedded| embedded.log.clone());
+        if let Some(log) = &log {
+            tokio::spawn(full_log::follow(log.clone(), worker.clone()));
+        }
         let reports = overview::router(worker.clone(), streams.clone(), log)
             .merge(topics::router(&bootstrap, worker.clone()));
         let checked = match &embedded {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_connector::text::shell_word;
 use highwater_connector::{ConnectorError, ErrorKind, Order, OrderedWrite, Outcome, Retry};
 use highwater_kafka::OutgoingRecord;
 use serde_json::Value;
@@ -155,6 +156,7 @@ fn unknown(connector: &str, kind: &str, name: &str) -> Refusal {
 
 /// A refusal must not say that nothing was changed once the connector was stopped.
 fn after_stop(name: &str, refusal: Refusal) -> Refusal {
+    let name = shell_word(name);
     let kept = format!(
         "the stored offset; the connector was asked to stop, and highwater connector resume {name} resumes it"
     );

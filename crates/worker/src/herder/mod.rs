@@ -297,6 +297,7 @@ impl Herder {
 }
 
 fn unplannable(name: &str, problems: &[Problem]) -> ConnectorError {
+    let name = highwater_connector::text::shell_word(name);
     ConnectorError::stop(
         "CONFIG_INVALID",
         ErrorKind::Configuration,

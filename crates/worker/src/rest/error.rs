@@ -91,7 +91,10 @@ impl Refusal {
             Self::NotStopped(name) => parts(
                 "CONNECTOR_NOT_STOPPED",
                 UNCHANGED,
-                &format!("highwater connector stop {name}"),
+                &format!(
+                    "highwater connector stop {}",
+                    highwater_connector::text::shell_word(name)
+                ),
             ),
             Self::StalePlan(_) => parts(
                 "OFFSET_PLAN_STALE",

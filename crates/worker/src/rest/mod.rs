@@ -128,13 +128,18 @@ async fn root(State(herder): App) -> Json<Value> {
 
 /// A worker that is still starting has no API yet: whoever serves it answers 503.
 async fn health(State(herder): App) -> (StatusCode, Json<Value>) {
-    let (code, status, message) = match health::look(&herder).await {
+    let (code, status, mut message) = match health::look(&herder).await {
         Health::Healthy => (StatusCode::OK, "healthy", HEALTHY.to_owned()),
         Health::Stuck(why) => {
             (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", format!("{STUCK} {why}"))
         }
     };
     let ours = health::tasks(&herder);
+    if let Some((code, what)) =
+        ours["blocked"]["code"].as_str().zip(ours["blocked"]["what"].as_str())
+    {
+        message = format!("{message} {code}: {what}");
+    }
     (code, Json(json!({ "status": status, "message": message, "highwater": ours })))
 }
 

@@ -59,7 +59,8 @@ impl Order<'_> {
         let path = format!("/connectors/{}", segment(connector));
         let mut answer =
             api.call(Method::POST, &format!("{path}/orders/{name}"), Some(arguments)).await?;
-        let by_hand = format!("highwater connector resume {connector}");
+        let by_hand =
+            format!("highwater connector resume {}", crate::output::shell_word(connector));
         let mut facts = told(&answer);
         if *resume {
             let resumed = api.call(Method::PUT, &format!("{path}/resume"), None).await;

@@ -1,7 +1,6 @@
 //! `GET /highwater/v1/doctor` and `server --check`: findings about the server and what it runs on.
 
 pub(crate) mod folders;
-pub(super) mod space;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,7 +16,7 @@ use highwater_worker::Worker;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use super::external_kafka;
+use super::{external_kafka, full_log};
 use crate::host::{DiskQuota, OpenFiles};
 use crate::security::{OpenHttpSecurity, OpenKafkaSecurity};
 
@@ -44,9 +43,6 @@ pub(crate) enum Checked {
 impl Doctor {
     /// Returns the route, and starts watching the embedded log's space.
     pub(crate) fn router(self) -> Router {
-        if let Checked::Embedded { log, .. } = &self.log {
-            tokio::spawn(space::follow(log.clone(), self.worker.clone()));
-        }
         let doctor = Arc::new(self);
         let answer = async move || Json(report(doctor.findings().await));
         Router::new().route("/highwater/v1/doctor", get(answer))
@@ -99,7 +95,7 @@ async fn of_log(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Finding> {
     // A share of a volume that also holds other files is the default, and matters once the log is large.
     let is_small = matches!(quota, DiskQuota::Percent(_)) && log.held_bytes() < free;
     let free = if is_small { u64::MAX } else { free };
-    let full = space::finding(&log.usage());
+    let full = full_log::finding(&log.usage());
     findings.extend(full.or_else(|| of_limit(log.held_bytes(), log.limit_bytes(), free)));
     findings.extend(of_partitions(log));
     findings.extend(log.topics().iter().flat_map(of_holds));

@@ -1,5 +1,5 @@
 //! The state of the whole server and of one connector, for `highwater status` and the console.
-//! Uses `doctor`.
+//! Uses `full_log`.
 
 mod history;
 mod verdict;
@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::doctor::space;
+use super::full_log;
 use crate::error::{blocking, http_error};
 use history::{History, Sample};
 use verdict::{State as Health, Verdict};
@@ -94,7 +94,7 @@ pub(super) fn connector_not_found(name: &str) -> Response {
 fn log_json(log: &Log) -> Value {
     let text = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string());
     let usage = log.usage();
-    let (error, since) = space::condition(&usage).unzip();
+    let (error, since) = full_log::condition(&usage).unzip();
     json!({
         "bytes": usage.held_bytes.to_string(),
         "limit_bytes": text(usage.limit_bytes),

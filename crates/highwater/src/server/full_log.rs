@@ -31,7 +31,7 @@ pub(super) fn finding(usage: &Usage) -> Option<Finding> {
 }
 
 /// Returns the error of a full log, and the time since which writes are rejected.
-pub(crate) fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
+pub(super) fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
     let full = usage.full.as_ref()?;
     let (what, remedy) = match full.cause {
         LogError::TotalLimit { held, most } => (
