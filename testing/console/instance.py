@@ -18,6 +18,11 @@ from server import RestError, Server, build
 TIMEOUT = int(os.environ.get("HW_TIMEOUT", "120"))
 PASSWORD = "a-password-for-tests"
 ADMIN = "ann"
+KAFKA_LOGIN = f"""security.protocol=SASL_PLAINTEXT
+sasl.mechanism=PLAIN
+sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+  username="{ADMIN}" password="{PASSWORD}";
+"""
 
 
 class Instance(Server):
@@ -32,6 +37,7 @@ class Instance(Server):
         lines = [f'worker.allowed_paths = ["{self.files}"]', "worker.offset_flush_interval_ms = 100", settings]
         if users:
             lines.append(f'access.users_file = "{folder}/users.toml"')
+            (folder / "kafka.properties").write_text(KAFKA_LOGIN)
             for name, flags in {ADMIN: "--role admin", **users}.items():
                 self.add_user(name, flags)
         self.configure("\n".join(lines))
@@ -61,16 +67,16 @@ class Instance(Server):
         """Returns an environment in which `highwater` is this server's binary and talks to this server."""
         own = {"HIGHWATER_URL": self.url, "HIGHWATER_BOOTSTRAP": self.kafka, "XDG_STATE_HOME": str(self.folder)}
         if user in self.tokens:
-            own |= {"HIGHWATER_LOGIN": user, "HIGHWATER_LOGIN_PASSWORD": PASSWORD}
+            own |= {"HIGHWATER_TOKEN": self.tokens[user], "HIGHWATER_KAFKA_CONFIG": f"{self.folder}/kafka.properties"}
         return os.environ | own | {"PATH": f"{Path(self.binary).parent}:{os.environ['PATH']}", "no_proxy": "*"}
 
-    def shell(self, command: str, code: int | None = 0, user: str = ADMIN) -> str:
+    def shell(self, command: str, code: int = 0, user: str = ADMIN) -> str:
         """Runs a command as if it were pasted, checks its exit code, and returns its output and then its errors."""
         done = subprocess.run(
             ["sh", "-c", command], env=self.environment(user), cwd=self.folder,
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT,
         )  # fmt: skip
-        if code not in (None, done.returncode):
+        if done.returncode != code:
             raise AssertionError(f"{command}: exit code {done.returncode}, not {code}\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
@@ -103,7 +109,7 @@ class Instance(Server):
 
     def records(self, topic: str) -> list[Any]:
         """Reads a topic through the Kafka listener. A missing topic has no records."""
-        output = self.shell(f"highwater topic read {shlex.quote(topic)} --output json", code=None)
+        output = self.shell(f"highwater topic read {shlex.quote(topic)} --output json || test $? = 6")
         return [json.loads(line) for line in output.split("\n") if line.startswith('{"') and '"offset"' in line]
 
     def logged(self) -> str:

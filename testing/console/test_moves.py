@@ -14,12 +14,16 @@ def header(record):
     return json.loads(next(it["value"] for it in record["headers"] if it["name"] == "hw"))
 
 
+def scn_of(record):
+    return int(json.loads(record["value"])["source"]["scn"])
+
+
 def lanes(records):
     """Returns the changes of each redo thread in their order."""
     found = {}
     for record in records:
-        hw = header(record)
-        found.setdefault(hw["lane"], []).append((hw["pos"], hw["i"], record["key"]))
+        hw, event = header(record), json.loads(record["value"])
+        found.setdefault(hw["lane"], []).append((hw["pos"], scn_of(record), event["before"], event["after"]))
     return found
 
 
@@ -55,6 +59,8 @@ class Moves(ConsoleTest):
         database.begin()
         wait_until("the database rests", database.is_at_rest)
         wait_until("all arrives", lambda: self.server.offset(name).get("last_commit_scn") == database.last_commit())
+        # Open transactions hold the resume point back until they are journaled.
+        wait_until("it has advanced", lambda: self.server.offset(name)["resume_scn"] >= database.last_commit())
         self.server.shell(f"highwater connector stop {name}")
         return self.server.records(name)
 
@@ -71,6 +77,7 @@ class Moves(ConsoleTest):
         plan = self.plan(page, time.isoformat())
         [count] = re.findall(r"^(\d+) records are delivered again\.$", fact(plan, "Delivered again").inner_text())
         expect(fact(plan, "Skipped")).to_have_text("No records are skipped.")
+        expect(fact(plan, "Effects")).to_contain_text("repeated without their earlier changes")
         self.assertEqual((self.moves("back"), self.server.offset("back")["resume_scn"]), ([], before))
 
         self.apply(page, "back", "replay the import")
@@ -80,24 +87,23 @@ class Moves(ConsoleTest):
         wait_until("the redo is read", lambda: self.server.offset("back")["resume_scn"] >= before)
         again = self.server.records("back")[len(earlier) :]
         self.assertEqual(len(again), int(count))
-        for lane, changes in lanes(again).items():
-            self.assertEqual(changes, lanes(earlier)[lane][-len(changes) :])
+        after = self.moves("back")[0]["after"]["position"]
+        self.assertEqual(lanes(again), lanes(it for it in earlier if scn_of(it) >= int(after)))
         self.assertTrue({header(it)["g"] for it in again}.isdisjoint(header(it)["g"] for it in earlier))
 
         link(page, "History").click()
         move = page.locator("#moves tbody tr")
         expect(move.locator("td")).to_contain_text(["UTC", "bob", "replay the import", f"Move back from {before} to"])
         move.locator("summary").click()
-        after = self.moves("back")[0]["after"]["position"]
         expect(move.locator('dt:has(:text-is("resume_scn")) + dd')).to_have_text([str(before), after])
         self.assert_accessible(page)
-        self.assertRegex(self.server.logged(), "bob.*replay the import|replay the import.*bob")
+        self.assertRegex(self.server.logged(), "who=User:bob .*/back/offsets/apply")
 
     def test_an_scn_above_2_to_the_53_keeps_its_digits(self):
         records = self.oracle("large", first_scn=2**53 + 1)
         end = self.server.offset("large")
         # No odd number of this size is a double.
-        scn = next(it for record in records[20:] if int(it := json.loads(record["value"])["source"]["scn"]) % 2)
+        scn = next(str(it) for it in map(scn_of, records[20:]) if it % 2)
         page = self.open(f"topics/large?q={scn}")
         expect(page.locator(".record pre").first).to_contain_text(f'"{scn}"')
         page.goto("connectors/large/position")
@@ -110,7 +116,7 @@ class Moves(ConsoleTest):
         self.assertEqual(self.server.offset("large")["resume_scn"], int(scn))
         self.assertRegex(self.server.shell("highwater offsets show large"), rf"resume_scn\W+{scn}\b")
         self.assertIn(scn, self.server.shell("highwater offsets history large"))
-        self.assertIn(f'"resume_scn":{scn}', "".join(it["value"] for it in self.server.records("highwater.offsets")))
+        self.assertIn(f'"resume_scn":{scn}', str(self.server.records("highwater.offsets")))
 
         button(page, "Undo the last move…").click()
         self.apply(page, "large", "undo", resume=False, skip=str(end["resume_scn"]))
