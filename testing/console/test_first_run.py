@@ -123,7 +123,7 @@ class LostServer(ConsoleTest):
 
         self.server.kill()
         expect(banner).to_have_text(re.compile(r"does not answer\. This page shows the state at \d\d:\d\d:\d\d UTC"))
-        expect(banner).to_have_role("alert")
+        expect(page.get_by_role("alert")).to_be_in_viewport()
         expect(state).to_have_text("idle")
         self.assert_accessible(page)
 
