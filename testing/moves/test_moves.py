@@ -243,6 +243,11 @@ class Moves(unittest.TestCase):
         self.expect("skipped")
         self.wait("the snapshot ends", lambda: self.offset().get("state") == "streaming")
 
+        # Without a snapshot, starting over loses changes.
+        self.highwater(f"connector patch {self.name} snapshot.mode=no_data")
+        self.assertIn("--allow-skip", self.highwater(f"offsets set {self.name} --to snapshot --reason test", code=3))
+        self.highwater(f"connector patch {self.name} --unset snapshot.mode")
+
         self.highwater(f"connector stop {self.name}")
         self.wait("the slot is free", lambda: sql("SELECT active FROM pg_replication_slots") == "f")
         sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots; INSERT INTO t VALUES (11, 'missed')")

@@ -3,6 +3,8 @@
 //! The list is part of the connector's configuration. It is therefore durable, reaches every server,
 //! and restarts the task when it changes.
 
+use std::fmt::{self, Write as _};
+
 use highwater_connector::text::{row_data, shell_word};
 use highwater_connector::{CONNECTOR_NAME, ConfigKey, Hw, Importance, KeyType, Problem};
 use serde::{Deserialize, Serialize};
@@ -34,32 +36,44 @@ const ID_BYTES: usize = 8;
 #[serde(transparent)]
 pub struct RowId(String);
 
+/// Hashes text as it is formatted, so that a large row is not copied.
+struct Digester(Sha256);
+
+impl fmt::Write for Digester {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.update(text);
+        Ok(())
+    }
+}
+
 impl RowId {
-    /// Identifies a row by its table, its key (or its values if it has no key), and for a change its
-    /// position and event index. Snapshot rows have no `place`: they get a new position at each attempt.
-    pub fn new(place: Option<(&str, u64)>, table: &str, key: &[u8]) -> Self {
-        let (position, index) = place.unwrap_or_default();
-        let mut digest = Sha256::new();
-        for part in [position.as_bytes(), &index.to_be_bytes(), table.as_bytes(), key] {
-            digest.update((part.len() as u64).to_be_bytes());
-            digest.update(part);
-        }
-        Self(base16ct::lower::encode_string(&digest.finalize()[..ID_BYTES]))
+    /// Identifies a change by its position and event index, its table and its key. A snapshot row has no
+    /// `place`, because it gets a new position at each attempt. Its values count instead, because a
+    /// record key need not be unique.
+    pub fn new<V: fmt::Debug>(
+        place: Option<(&str, u64)>,
+        (table, key): (&str, Option<&[u8]>),
+        values: impl FnOnce() -> V,
+    ) -> Self {
+        let mut digest = Digester(Sha256::new());
+        let values = place.is_none().then(values);
+        // A digest accepts all text.
+        let _ = write!(digest, "{:?}", (place, table, key, values));
+        Self(base16ct::lower::encode_string(&digest.0.finalize()[..ID_BYTES]))
     }
 
     /// Identifies a row that is already encoded for `topic`.
     pub fn of_record(hw: &Hw, topic: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
         let is_change = hw.lane.is_some() || hw.repeats_from_us.is_some();
-        let value = value.unwrap_or_default();
-        let json: Value = serde_json::from_slice(value).unwrap_or_default();
+        let json: Value = serde_json::from_slice(value.unwrap_or_default()).unwrap_or_default();
         let envelope =
             json.get("payload").filter(|_| json.get("schema").is_some()).unwrap_or(&json);
         let [database, schema, table] = ["db", "schema", "table"].map(|it| &envelope["source"][it]);
         // The rest of an envelope has the time of the attempt.
-        let after = envelope.get("after").filter(|_| key.is_none()).map(Value::to_string);
-        let values = if is_change { &[] } else { after.as_ref().map_or(value, String::as_bytes) };
+        let unwrapped = value.filter(|_| key.is_none());
+        let values = || envelope.get("after").map(Value::to_string).ok_or(unwrapped);
         let place = is_change.then_some((hw.position.as_str(), hw.index));
-        Self::new(place, &format!("{topic} {database} {schema} {table}"), key.unwrap_or(values))
+        Self::new(place, (&format!("{topic} {database} {schema} {table}"), key), values)
     }
 
     /// Returns the remedy that skips this row. The ID counts as row data, because it lets a reader
@@ -171,8 +185,8 @@ mod tests {
         for key in [Some("7"), None] {
             assert_eq!(id(first, key, &row("t", 1, 1)), id(again, key, &row("t", 1, 2)));
             assert_ne!(id(first, key, &row("t", 1, 1)), id(first, key, &row("u", 1, 1)));
+            assert_ne!(id(first, key, &row("t", 1, 1)), id(first, key, &row("t", 2, 1)));
         }
-        assert_ne!(id(first, None, &row("t", 1, 1)), id(first, None, &row("t", 2, 1)));
         let change = |place| id(&format!(r#""lane":"0",{place}"#), Some("7"), "");
         assert_ne!(change(first), change(again));
     }

@@ -102,6 +102,8 @@ pub struct MovePlan {
     pub again: Repeats,
     /// The records that are never delivered.
     pub skipped: RecordCount,
+    /// Whether a new snapshot makes up for the skipped records, so that the skip needs no confirmation.
+    pub has_snapshot: bool,
     /// Sentences on other consequences, and on what the operator must also do.
     pub effects: Vec<String>,
     /// The end of the sentence "The move can be undone …", such as "while the redo logs exist".
@@ -118,6 +120,7 @@ impl MovePlan {
             offset,
             again: Repeats::Counted(unknown("delivered again")),
             skipped: unknown("skipped"),
+            has_snapshot: false,
             effects: Vec::new(),
             undo: "while the source can resume from the previous offset".to_owned(),
         }
@@ -140,6 +143,7 @@ impl MovePlan {
         Self {
             again: Repeats::Counted(RecordCount::Unknown(again.to_owned())),
             skipped: RecordCount::Unknown(skipped.to_owned()),
+            has_snapshot,
             ..Self::new(None)
         }
     }

@@ -124,7 +124,7 @@ impl SourceConnector for PostgresConnector {
     }
 
     fn position_text(&self, offset: &SourceOffset) -> Option<String> {
-        move_plan::positioned(offset).map(|it| it.lsn.to_string())
+        move_plan::position_text(offset)
     }
 
     fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {

@@ -22,6 +22,15 @@ pub(crate) fn positioned(offset: &SourceOffset) -> Option<StoredOffset> {
     StoredOffset::read(offset).ok().filter(|it| it.state != State::Intent)
 }
 
+pub(crate) fn position_text(offset: &SourceOffset) -> Option<String> {
+    let stored = StoredOffset::read(offset).ok()?;
+    Some(if stored.state == State::Intent {
+        "a new slot".to_owned()
+    } else {
+        stored.lsn.to_string()
+    })
+}
+
 pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     let (left, right) = (positioned(left)?, positioned(right)?);
     let systems = left.system_id.as_ref().zip(right.system_id.as_ref());
@@ -54,6 +63,12 @@ pub(crate) async fn plan(
         }
         MoveTarget::Offset(offset) => (current, offset.clone()),
         MoveTarget::Previous { offset, is_intact } => match positioned(offset) {
+            Some(earlier)
+                if earlier.system_id.as_ref().is_some_and(|it| *it != server.system_id) =>
+            {
+                let what = "the previous position belongs to another PostgreSQL server";
+                return Err(MoveTarget::refused(what, begin_again(None)));
+            }
             // The state topic has moved on, so only the position is restored.
             Some(earlier) if !is_intact => (current, at(earlier.lsn)),
             _ => (Some(offset), offset.clone()),

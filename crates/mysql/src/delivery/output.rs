@@ -283,8 +283,7 @@ impl Output {
         let shown =
             key.as_deref().map_or("unknown".into(), |it| row_data(String::from_utf8_lossy(it)));
         let place = origin.lane.map(|_| (origin.position, origin.index));
-        let values = || format!("{:?}", row.filter(|_| place.is_none()).map(|it| it.fields)).into();
-        let id = RowId::new(place, &name.to_string(), &key.clone().unwrap_or_else(values));
+        let id = RowId::new(place, (&name.to_string(), key.as_deref()), || row.map(|it| it.fields));
         let mut error = ConnectorError::stop(
             code,
             ErrorKind::Data,

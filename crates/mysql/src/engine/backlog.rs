@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::task::Background;
+use highwater_connector::Retry;
 use tokio::sync::watch;
 
 use crate::catalog::server_log;
@@ -15,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reads the sizes of the log's files in the background.
 pub(super) struct Backlog {
-    /// The end of each file. Empty once a measurement has failed.
+    /// The end of each file. Empty if the last measurement failed.
     files: watch::Receiver<Vec<Location>>,
     _work: Background<()>,
 }
@@ -26,11 +27,14 @@ impl Backlog {
         let work = Background::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                // A failed login is not repeated, because that could lock the account (rule R8).
-                let Ok(files) = measure(&settings).await else { break };
-                report.send_replace(files);
+                let files = measure(&settings).await;
+                // A rejected login is not repeated, because that could lock the account (rule R8).
+                let is_final = files.as_ref().is_err_and(|error| error.retry == Retry::Never);
+                report.send_replace(files.unwrap_or_default());
+                if is_final {
+                    break;
+                }
             }
-            report.send_replace(Vec::new());
         });
         Self { files, _work: work }
     }

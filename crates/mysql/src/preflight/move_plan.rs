@@ -100,6 +100,7 @@ async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location>
         }
         // Times are whole seconds, so the previous file may end with transactions of that second.
         let created_us = dump.assembler.file_created.map(|it| i64::from(it) * 1_000_000);
+        // Locations compare by their file's number, not by its name.
         let is_first_ever = file.at(0) == Location::new(".1", 0);
         if created_us.is_none_or(|created| created >= time_us) && !is_first_ever {
             continue;

@@ -76,7 +76,19 @@ pub(crate) fn plan(
     let Some(offset) = &plan.offset else { return Ok(plan) };
     let to = Position::read(offset)?;
     let first = to.lanes.lowest().scn;
+    let from = stored().ok();
+    let forgotten = from
+        .iter()
+        .flat_map(|it| it.base.released.iter())
+        .find(|key| !to.base.released.contains(*key));
+    let forgotten = forgotten.filter(|_| matches!(target, MoveTarget::Offset(_)));
     plan.skipped = match current.and_then(|current| compare(offset, current)) {
+        Some(Ordering::Less | Ordering::Equal) if let Some(key) = forgotten => {
+            RecordCount::Unknown(format!(
+                "Transaction {key} is removed from released_xids, so a late COMMIT may publish only part \
+                 of it."
+            ))
+        }
         Some(Ordering::Less | Ordering::Equal) => RecordCount::Exact(0),
         _ => RecordCount::Unknown(format!(
             "Undelivered changes before SCN {first} are skipped, also those of transactions that commit \

@@ -11,7 +11,7 @@ impl StoredOffset {
         let mut said = match self.state {
             State::Intent => {
                 vec![
-                    "A replication slot was about to be created; nothing has been read yet."
+                    "The next start creates the replication slot; nothing has been read yet."
                         .to_owned(),
                 ]
             }
@@ -87,7 +87,7 @@ mod tests {
         let said = explain(json!({"v": 1, "state": "intent"}));
         assert_eq!(
             said,
-            ["A replication slot was about to be created; nothing has been read yet."]
+            ["The next start creates the replication slot; nothing has been read yet."]
         );
     }
 }

@@ -244,7 +244,7 @@ impl Output {
         };
         let values = || row.map_or_else(|| format!("{failure:?}").into(), |row| row.lossy());
         let place = origin.lane.map(|_| (origin.position, origin.index));
-        let id = RowId::new(place, &table.name.to_string(), &key.clone().unwrap_or_else(values));
+        let id = RowId::new(place, (&table.name.to_string(), key.as_deref()), values);
         let mut error = self.error((table, &id), lsn, key.as_deref(), &failure);
         let note = match self.settings.options.skips.note(&id) {
             None if !self.is_tolerant => return Err(error),

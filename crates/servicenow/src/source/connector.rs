@@ -197,7 +197,9 @@ impl SourceConnector for ServiceNowSource {
         let wanted = move_plan::wanted(current, target)?;
         let change = OffsetChange { current: current.cloned(), wanted, allow_skip: true };
         let offset = self.check_offset_change(config, &change).await?.accepted()?;
-        Ok(move_plan::described(&Table::first(config).map_err(invalid)?, current, offset))
+        let table = Table::first(config).map_err(invalid)?;
+        let skips = judged(&OffsetChange { allow_skip: false, ..change }, &table).is_err();
+        Ok(move_plan::described(&table, offset, skips))
     }
 
     async fn examine(

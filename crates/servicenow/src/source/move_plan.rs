@@ -47,21 +47,16 @@ pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
 
 /// Describes an accepted move. The instance keeps only the current version of a row, so the log does
 /// not say what a rewind delivers.
-pub(super) fn described(
-    table: &Table,
-    current: Option<&SourceOffset>,
-    offset: Option<SourceOffset>,
-) -> MovePlan {
+pub(super) fn described(table: &Table, offset: Option<SourceOffset>, skips: bool) -> MovePlan {
     let (name, overlap) = (&table.name, table.overlap);
     let time = offset.as_ref().and_then(|it| it.text("timestamp"));
     let time = time.map_or_else(|| table.start.to_string(), str::to_owned);
-    let is_back = |to| current.and_then(|from| compare(to, from)).is_some_and(Ordering::is_le);
-    let skipped = if offset.as_ref().is_none_or(is_back) {
-        RecordCount::Exact(0)
-    } else {
+    let skipped = if skips {
         RecordCount::Unknown(format!(
-            "Undelivered rows of {name} that were last updated up to {time} UTC are skipped."
+            "Undelivered rows and deletes of {name} up to {time} UTC are skipped."
         ))
+    } else {
+        RecordCount::Exact(0)
     };
     let again = RecordCount::Unknown(format!(
         "Delivered rows of {name} that were updated after {time} UTC, less an overlap of {overlap} s, \

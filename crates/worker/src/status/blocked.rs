@@ -1,4 +1,4 @@
-//! Why a task that should move does not (rule U4).
+//! The conditions that block a running task (rule U4).
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 use jiff::{SignedDuration, Timestamp};

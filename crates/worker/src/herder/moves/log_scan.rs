@@ -12,8 +12,8 @@ use highwater_connector::{
 use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord, Reader};
 use tokio::time::Instant;
 
-/// The time for all counts of one plan.
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// The time for the counts of one reader or sink. Other changes and the health check wait for them.
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The offsets that a backward scan reads at a time. Only their identities are kept in memory.
 const WINDOW: i64 = 8192;
 const FETCH_BYTES: u32 = 1 << 20;
@@ -172,7 +172,8 @@ impl Tally {
                     self.boundary = Some(hw.generation);
                 }
                 Redelivery::Again | Redelivery::Truncated => {
-                    if !self.add(hw, fate) {
+                    let is_added = self.add(hw, fate);
+                    if !is_added {
                         let why = format!("Counting stopped after {MAX_RUNS} restarts.");
                         return Some(RecordCount::AtLeast(self.again, why));
                     }

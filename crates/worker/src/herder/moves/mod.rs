@@ -27,6 +27,9 @@ const UNCHANGED: &str = "the stored offset; nothing was changed";
 /// The most characters of a reason. The history truncates a longer one from Kafka Connect's routes.
 const MAX_REASON: usize = 1000;
 
+/// A move of more partitions is recorded without their offsets, so that it fits into one record.
+const MAX_PARTITIONS: usize = 1000;
+
 /// The operator's consent to a plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Approval {
@@ -78,11 +81,13 @@ impl Herder {
             self.set_target(name, earlier).await?;
         }
         let proposal = written?;
-        let (stored, mut changes) =
-            (self.offsets(name).await?, proposal.consequences.changes.clone());
-        for change in &mut changes {
-            let own = stored.iter().find(|it| it.partition == change.partition);
-            change.after = own.and_then(|it| it.offset.clone());
+        let mut changes = proposal.consequences.changes.clone();
+        // The move is done, so a failure to read it back must not be reported as a failure of the move.
+        if let Ok(stored) = self.offsets(name).await {
+            for change in &mut changes {
+                let own = stored.iter().find(|it| it.partition == change.partition);
+                change.after = own.and_then(|it| it.offset.clone());
+            }
         }
         if approval.resume {
             self.set_target(name, TargetState::Started).await?;
@@ -135,7 +140,7 @@ impl Herder {
             who: terms.who.clone(),
             reason: terms.reason.chars().take(MAX_REASON).collect(),
             summary: terms.summary.clone().unwrap_or_else(headline),
-            changes,
+            changes: if changes.len() > MAX_PARTITIONS { Vec::new() } else { changes },
         };
         Ok(vec![self.shared.offsets.move_record(name, &moved)])
     }

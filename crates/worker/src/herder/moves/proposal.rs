@@ -21,6 +21,8 @@ pub(super) struct Consequences {
     pub(super) changes: Vec<PartitionMove>,
     pub(super) again: Vec<RecordCount>,
     pub(super) skipped: Vec<RecordCount>,
+    /// Whether a new snapshot makes up for the skipped records.
+    pub(super) has_snapshot: bool,
     pub(super) effects: Vec<String>,
     /// The end of the sentence "The move can be undone …".
     pub(super) undo: String,
@@ -33,6 +35,7 @@ impl Consequences {
             changes: Vec::new(),
             again: Vec::new(),
             skipped: Vec::new(),
+            has_snapshot: false,
             effects: Vec::new(),
             undo: String::new(),
             refused: None,
@@ -117,7 +120,7 @@ impl Proposal {
             return format!("The move is refused: {}.", error.what);
         }
         let headline = self.describer.headline(changes, self.direction);
-        if self.direction == Direction::Reset && exact(again).is_none() {
+        if self.consequences.has_snapshot {
             return headline + ".";
         }
         format!(
@@ -141,7 +144,8 @@ impl Proposal {
         match (exact(skipped), &self.places()[..]) {
             (Some(0), _) => None,
             (Some(records), _) => Some(records.to_string()),
-            (None, _) if self.direction == Direction::Reset => None,
+            (None, _) if self.consequences.has_snapshot => None,
+            (None, _) if self.direction == Direction::Reset => Some("unknown".to_owned()),
             (None, [place]) if !place.contains(['=', '{']) => Some(place.clone()),
             (None, _) => Some("unknown".to_owned()),
         }
@@ -162,7 +166,8 @@ impl Proposal {
     }
 
     pub(super) fn json(&self, connector: &str) -> Value {
-        let Consequences { changes, again, skipped, effects, undo, refused } = &self.consequences;
+        let Consequences { changes, again, skipped, effects, undo, refused, .. } =
+            &self.consequences;
         let nothing = || RecordCount::Unknown("The move is refused.".to_owned());
         let [again, skipped] =
             [again, skipped].map(|it| if refused.is_some() { nothing() } else { total(it) });

@@ -94,7 +94,17 @@ impl Herder {
                 counted.map_err(Refusal::Unread)?;
             }
         }
-        all.skipped.push(plan.skipped);
+        // A start-over that has not run has delivered nothing, so its undo restores the earlier state.
+        let has_position =
+            current.is_some_and(|it| pipeline.connector.compare_offsets(it, it).is_some());
+        let is_restored =
+            matches!(target, MoveTarget::Previous { is_intact: true, .. }) && !has_position;
+        all.skipped.push(if is_restored && plan.offset.is_some() {
+            RecordCount::Exact(0)
+        } else {
+            plan.skipped
+        });
+        all.has_snapshot = plan.has_snapshot;
         (change.after, all.undo) = (plan.offset, plan.undo);
         Ok(())
     }
