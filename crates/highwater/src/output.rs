@@ -48,7 +48,7 @@ fn width() -> Option<usize> {
     Some(usize::from(size.ws_col)).filter(|columns| *columns >= 40)
 }
 
-fn cut(text: String, width: usize) -> String {
+pub(crate) fn cut(text: String, width: usize) -> String {
     if text.chars().count() <= width {
         return text;
     }
@@ -176,6 +176,12 @@ pub(crate) fn segment(name: &str) -> String {
         }
     }
     encoded
+}
+
+/// Returns a remedy as labelled lines, one for each alternative, so that a command can be copied.
+pub(crate) fn remedy_lines(remedy: &str) -> impl Iterator<Item = (&'static str, String)> {
+    let labels = std::iter::once("do").chain(std::iter::repeat("or"));
+    labels.zip(remedy.split("; or, ").map(str::to_owned))
 }
 
 /// The items of a JSON list; none of anything else.

@@ -151,7 +151,9 @@ impl Api {
         if path.split(['/', '?']).any(|segment| matches!(segment, "." | "..")) {
             return Err(CliError::usage("the names . and .. cannot be used in a URL"));
         }
-        let is_change = !method.is_safe() && !path.contains("/config/validate");
+        let is_change = !method.is_safe()
+            && !path.contains("/config/validate")
+            && !path.ends_with("/offsets/plan");
         let mut request = Request::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
         let uri = format!("{}{path}", self.url).parse();
         *request.uri_mut() =

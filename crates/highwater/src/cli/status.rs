@@ -13,6 +13,10 @@ use crate::record_text::printable;
 use crate::units;
 
 const PATH: &str = "/highwater/v1/overview";
+
+/// Longer names are truncated in the table, so that they do not widen every row.
+const NAME_WIDTH: usize = 48;
+
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Moves the cursor to the top left and clears the screen (ECMA-48 CUP and ED).
@@ -96,7 +100,10 @@ fn amount(value: &Value, unit: fn(f64) -> String) -> Option<String> {
 fn disk(log: &Value) -> String {
     let size = |key: &str| amount(&log[key], units::bytes);
     let Some(used) = size("bytes") else {
-        return "the log is in Apache Kafka; highwater doctor checks the brokers' disks".to_owned();
+        return format!(
+            "the log is in Kafka at {}; highwater doctor checks its disks",
+            safe(&log["bootstrap"])
+        );
     };
     let limit = size("limit_bytes").map(|limit| format!(" of {limit}")).unwrap_or_default();
     let volume = size("volume_free_bytes").zip(size("volume_bytes"));
@@ -113,10 +120,7 @@ fn problem(subject: &str, part: &Value) -> Option<String> {
         let since = plain(&part["since"]).parse::<jiff::Timestamp>().ok();
         lines.extend(since.map(|since| ("since", format!("{since:.0}"))));
         lines.push(("kept", safe(&error["kept"])));
-        let remedy = safe(&error["do"]);
-        let mut alternatives = remedy.split("; or, ").map(str::to_owned);
-        lines.extend(alternatives.next().map(|first| ("do", first)));
-        lines.extend(alternatives.map(|other| ("or", other)));
+        lines.extend(output::remedy_lines(&safe(&error["do"])));
     }
     if hold["pressing"] == true {
         lines.push(("holds", safe(&hold["says"])));
@@ -132,7 +136,7 @@ fn connector_row(connector: &Value) -> Vec<String> {
         connector["lag_records"].as_str().map(|it| format!("{} records", units::grouped(it)));
     let code = connector["error"]["code"].as_str();
     let cells = [
-        Some(safe(&connector["name"])),
+        Some(output::cut(safe(&connector["name"]), NAME_WIDTH)),
         Some(safe(&connector["state"])),
         amount(&connector["rate"], units::rate),
         amount(&connector["lag_seconds"], units::duration),

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS`, delete \
+const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS` (it frees whole segments, so MS may have to be small), delete \
      a topic with `highwater topic delete TOPIC --yes`";
 
 /// Keeps the worker informed of whether the log is full, for as long as it is polled.

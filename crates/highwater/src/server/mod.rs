@@ -185,7 +185,7 @@ impl Server {
         if let Some(log) = &log {
             tokio::spawn(full_log::follow(log.clone(), worker.clone()));
         }
-        let reports = overview::router(worker.clone(), streams.clone(), log)
+        let reports = overview::router(worker.clone(), streams.clone(), log, &bootstrap)
             .merge(topics::router(&bootstrap, worker.clone()));
         let checked = match &embedded {
             Some(embedded) => Checked::Embedded {

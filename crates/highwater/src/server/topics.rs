@@ -12,7 +12,7 @@ use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Pass, Resource};
 use highwater_connector::TableDescription;
-use highwater_kafka::{Bootstrap, OffsetSpec, ReadRecord};
+use highwater_kafka::{Bootstrap, ErrorCode, OffsetSpec, ReadRecord};
 use highwater_worker::Worker;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -29,6 +29,9 @@ const MAX_RECORDS: usize = 500;
 
 /// The keys, values and headers of one answer share this many bytes. Longer ones are truncated.
 const MAX_BYTES: usize = 1 << 20;
+
+/// The JSON around one header, so that empty headers count too.
+const HEADER_OVERHEAD: usize = 24;
 
 const FETCH_BYTES: u32 = 1 << 20;
 
@@ -87,8 +90,8 @@ async fn list(
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Selection {
-    #[serde(default)]
-    partition: i32,
+    /// The default is the first partition that has records.
+    partition: Option<i32>,
     /// The first offset. The default is the start for a search, and otherwise near the end.
     from: Option<i64>,
     limit: Option<usize>,
@@ -106,7 +109,13 @@ async fn records(
         format!("send q, and partition, from and limit as numbers; limit is 1 to {MAX_RECORDS}");
     let invalid =
         |what: &str| http_error(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, &remedy);
-    let Query(selection) = selection.map_err(|error| invalid(&error.body_text()))?;
+    let Query(selection) = selection.map_err(|error| {
+        invalid(
+            &error
+                .body_text()
+                .replace("Failed to deserialize query string", "the query is invalid"),
+        )
+    })?;
     let limit = selection.limit.unwrap_or(DEFAULT_RECORDS);
     if !(1..=MAX_RECORDS).contains(&limit) {
         return Err(invalid("limit is out of range"));
@@ -128,7 +137,17 @@ async fn read(
     Selection { partition, from, q, .. }: &Selection,
     limit: usize,
 ) -> Result<Value, CliError> {
-    let partitions = cluster.partitions(topic).await?;
+    let partitions = match cluster.admin.partitions(topic).await {
+        Err(error) if error.is(ErrorCode::INVALID_TOPIC_EXCEPTION) => None,
+        partitions => partitions?,
+    };
+    let partitions = partitions.ok_or_else(|| {
+        let what = format!("topic {topic} does not exist");
+        CliError::unchanged(Exit::NotFound, "TOPIC_NOT_FOUND", what).remedy("highwater topic list")
+    })?;
+    let filled =
+        if partitions.len() > 1 { filled_partitions(cluster, topic).await } else { Vec::new() };
+    let partition = &partition.or(filled.first().copied()).unwrap_or(0);
     if partitions.iter().all(|it| it.index != *partition) {
         let what = format!("topic {topic} has no partition {partition}");
         return Err(CliError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
@@ -171,6 +190,7 @@ async fn read(
         "topic": topic,
         "partition": partition,
         "partitions": partitions.len(),
+        "filled_partitions": filled,
         "start": start.to_string(),
         "end": end.to_string(),
         "from": first.to_string(),
@@ -180,9 +200,23 @@ async fn read(
     }))
 }
 
+/// Returns the partitions that hold any bytes, or none if the cluster does not report sizes.
+async fn filled_partitions(cluster: &Cluster, topic: &str) -> Vec<i32> {
+    let sizes = cluster.admin.partition_sizes().await.unwrap_or_default().into_iter();
+    sizes
+        .filter(|((name, _), bytes)| name == topic && *bytes > 0)
+        .map(|((_, index), _)| index)
+        .collect()
+}
+
 /// Returns the record's JSON, with at most `budget` bytes of its headers, key and value.
 fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: usize) -> Value {
     let mut omitted = 0;
+    record.headers.retain(|(name, value)| {
+        let left = budget.checked_sub(name.len() + HEADER_OVERHEAD);
+        omitted += if left.is_some() { 0 } else { name.len() + value.len() };
+        left.inspect(|left| budget = *left).is_some()
+    });
     let headers = record.headers.iter_mut().map(|(_, value)| value);
     for part in headers.chain(&mut record.key).chain(&mut record.value) {
         let length = std::str::from_utf8(part)

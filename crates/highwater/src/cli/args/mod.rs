@@ -92,7 +92,7 @@ pub(crate) enum Command {
     Server(ServerFlags),
     /// Show the whole server on one screen: connectors, streams and disk use.
     ///
-    /// Exit code 1 if a connector has failed or is blocked, the log is full, or a stream is unavailable.
+    /// Exit code 1 if a connector has failed or is blocked, the log is full or unreachable, or a stream is unavailable.
     Status {
         /// Refresh every two seconds until interrupted. With --output json, print one document per line.
         #[arg(long)]

@@ -114,7 +114,10 @@ fn task(task: &Value) -> Vec<Fact> {
 fn error(part: &Value) -> Vec<Fact> {
     let error = part["highwater"]["error"].as_object();
     let given = |key: &str| Some(fact(key, output::plain(error?.get(key)?)));
-    ["code", "kept", "do"].into_iter().filter_map(given).collect()
+    let remedy =
+        part["highwater"]["error"]["do"].as_str().into_iter().flat_map(output::remedy_lines);
+    let remedy = remedy.map(|(label, text)| fact(label, text));
+    ["code", "kept"].into_iter().filter_map(given).chain(remedy).collect()
 }
 
 /// The stored offsets; of several each with its partition.

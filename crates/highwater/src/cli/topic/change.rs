@@ -91,7 +91,7 @@ pub(crate) async fn set(
     }
     changes.extend(unset.iter().map(|name| SettingChange { name: name.clone(), value: None }));
     alter(cluster, topic, &changes).await?;
-    let text = format!("topic {topic}: {} settings changed", changes.len());
+    let text = format!("topic {topic}: settings changed");
     done(topic, &changes, &text)
 }
 

@@ -6,7 +6,7 @@ use highwater_access::{Operation, Resource};
 use highwater_worker::is_suspect;
 use serde_json::{Map, Value, json};
 
-use super::visit::{Failure, Page, Visit};
+use super::visit::{self, Failure, Page, Visit};
 use crate::output::{items, plain, segment};
 
 /// The prefix of the form fields that are configuration keys.
@@ -60,7 +60,7 @@ async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
 
 /// Returns the configuration in the form, or the number of a line that is not `KEY=VALUE`.
 fn config(fields: &Map<String, Value>) -> Result<Map<String, Value>, usize> {
-    let text = |name| fields.get(name).and_then(Value::as_str).unwrap_or_default();
+    let text = |name| visit::text(fields, name);
     let mut config = Map::new();
     config.insert("name".to_owned(), text("name").trim().into());
     config.insert("connector.class".to_owned(), text("class").into());
@@ -99,8 +99,16 @@ async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
     })?;
     let path = format!("{}/validate?connect=true", plugin_path(visit));
     let checked = visit.call(Method::PUT, &path, Some(config.clone().into())).await?;
-    let problems: Vec<_> =
-        items(&checked["configs"]).iter().flat_map(|it| items(&it["value"]["errors"])).collect();
+    let mut problems: Vec<_> = items(&checked["configs"])
+        .iter()
+        .flat_map(|it| items(&it["value"]["errors"]))
+        .cloned()
+        .collect();
+    let name = visit.field("name").trim();
+    if !name.is_empty() && visit.get(&format!("/connectors/{}/status", segment(name))).await.is_ok()
+    {
+        problems.push(format!("connector {name} already exists; choose another name").into());
+    }
     let (findings, warnings) =
         (&checked["highwater"]["findings"], &checked["highwater"]["warnings"]);
     let has_errors = items(findings).iter().any(|it| it["severity"] == "error");

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use highwater_access::{Authorization, Password};
 use serde_json::{Map, Value, json};
 
-use super::visit::{self, Visit};
+use super::visit::{self, Visit, text};
 use super::{Console, HOME, render};
 use crate::security::{Asking, sessions};
 
@@ -44,10 +44,6 @@ impl Cookie {
         );
         ([(header::SET_COOKIE, cookie)], Redirect::to(to)).into_response()
     }
-}
-
-fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
-    fields.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Returns the page to show after the login. A link cannot make it another site's.

@@ -57,6 +57,11 @@ pub(super) async fn fields(request: Request) -> Map<String, Value> {
     form_urlencoded::parse(&encoded).map(|(key, value)| (key.into(), value.into())).collect()
 }
 
+/// Returns a field, or "" if it is missing.
+pub(super) fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
+    fields.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
 impl FromRequest<Arc<Console>> for Visit {
     type Rejection = Response;
 
@@ -103,12 +108,12 @@ impl FromRequest<Arc<Console>> for Visit {
 impl Visit {
     /// Returns a parameter of the path, or "".
     pub(super) fn param(&self, name: &str) -> &str {
-        self.params.get(name).and_then(Value::as_str).unwrap_or_default()
+        text(&self.params, name)
     }
 
     /// Returns a field of the query or form, or "".
     pub(super) fn field(&self, name: &str) -> &str {
-        self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
+        text(&self.fields, name)
     }
 
     /// Calls a REST route as the visitor.

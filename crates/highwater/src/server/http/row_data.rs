@@ -12,12 +12,7 @@ use serde_json::Value;
 #[derive(Clone, Copy)]
 pub(crate) struct Verbatim;
 
-/// Resolves the row data marks in every string of `document` for the user of `pass`.
-fn filter_json(document: &mut Value, pass: Option<&Pass>) {
-    // One message can quote any table, so no grant on a single topic or table is enough.
-    filter(document, pass.is_some_and(|pass| pass.sight().is_none()));
-}
-
+/// Resolves the row data marks in every string of `document`.
 fn filter(document: &mut Value, is_shown: bool) {
     match document {
         Value::String(text) if text.contains(ROW_DATA_START) => {
@@ -29,13 +24,17 @@ fn filter(document: &mut Value, is_shown: bool) {
             if let Some(list) = members.get_mut(SKIP_ROWS).filter(|_| !is_shown) {
                 *list = ROW_DATA_HIDDEN.into();
             }
+            // A configuration is the operator's own text, and may be sent back unchanged.
+            if members.contains_key("connector.class") {
+                return;
+            }
             members.values_mut().for_each(|member| filter(member, is_shown));
         }
         _ => {}
     }
 }
 
-/// Applies [`filter_json`] to a JSON response. Other responses pass unchanged.
+/// Filters a JSON response for the user of `pass`. Other responses pass unchanged.
 pub(crate) async fn filter_response(response: Response, pass: Option<&Pass>) -> Response {
     let content_type = response.headers().get(header::CONTENT_TYPE);
     let is_json = content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json"));
@@ -50,7 +49,8 @@ pub(crate) async fn filter_response(response: Response, pass: Option<&Pass>) -> 
         return Response::from_parts(head, Body::from(bytes));
     }
     let Ok(mut document) = serde_json::from_str(&text) else { return failed() };
-    filter_json(&mut document, pass);
+    // One message can quote any table, so no grant on a single topic or table is enough.
+    filter(&mut document, pass.is_some_and(|pass| pass.sight().is_none()));
     head.headers.remove(header::CONTENT_LENGTH);
     Response::from_parts(head, document.to_string().into())
 }

@@ -28,7 +28,10 @@ pub(super) struct Sample {
 impl Sample {
     /// Returns `None` if the counter was reset in between, as it is for a new task.
     fn rate_since(&self, earlier: &Self) -> Option<f64> {
-        Some(self.records?.checked_sub(earlier.records?)? as f64 / self.seconds_since(earlier)?)
+        Some(
+            self.records?.checked_sub(earlier.records.unwrap_or(0))? as f64
+                / self.seconds_since(earlier)?,
+        )
     }
 
     fn seconds_since(&self, earlier: &Self) -> Option<f64> {
@@ -53,6 +56,13 @@ pub(super) struct History {
 }
 
 impl History {
+    /// Starts the history of a new connector, whose records were all delivered since the last sample.
+    pub(super) fn new(now: Timestamp) -> Self {
+        let at = now.checked_sub(INTERVAL).unwrap_or(now);
+        let samples = [Sample { at, records: None, lag_seconds: None }].into();
+        Self { samples, changes: VecDeque::new() }
+    }
+
     pub(super) fn add(&mut self, sample: Sample) {
         self.samples.truncate(MAX_SAMPLES - 1);
         self.samples.push_front(sample);
@@ -116,6 +126,14 @@ mod tests {
         let trend = history.trend(&sample(6, 120, 78.0));
         assert_eq!(trend, Trend { rate: Some(20.0), lag_slope: Some(-2.0) });
         assert_eq!(history.trend(&sample(10, 3, 70.0)).rate, None);
+    }
+
+    #[test]
+    fn the_first_point_has_the_records_since_the_start() {
+        let first = sample(100, 500, 0.0);
+        let mut history = History::new(first.at);
+        history.add(first);
+        assert_eq!(history.points()[0]["rate"], 100.0);
     }
 
     #[test]

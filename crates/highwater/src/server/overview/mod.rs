@@ -2,6 +2,7 @@
 //! Uses `full_log`.
 
 mod history;
+mod log_status;
 mod verdict;
 
 use std::collections::{BTreeMap, HashMap};
@@ -12,6 +13,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use highwater_kafka::Bootstrap;
 use highwater_log::Log;
 use highwater_streams::Streams;
 use highwater_worker::{ConnectorSummary, Worker};
@@ -19,22 +21,30 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::full_log;
-use crate::error::{blocking, http_error};
+use crate::error::http_error;
 use history::{History, Sample};
+use log_status::LogStatus;
 use verdict::{State as Health, Verdict};
 
 /// The parts of the server that the overview reports on.
 struct Overview {
     worker: Worker,
     streams: Streams,
-    /// `None` on Apache Kafka.
-    log: Option<Log>,
+    log: LogStatus,
     histories: Mutex<HashMap<String, History>>,
 }
 
-/// Starts sampling the connectors, and returns the routes.
-pub(crate) fn router(worker: Worker, streams: Streams, log: Option<Log>) -> Router {
+/// Starts sampling the connectors, and returns the routes. `log` is `None` on Apache Kafka.
+pub(crate) fn router(
+    worker: Worker,
+    streams: Streams,
+    log: Option<Log>,
+    bootstrap: &Bootstrap,
+) -> Router {
+    let log = log.map_or_else(
+        || LogStatus::of_kafka(bootstrap, worker.configs_topic()),
+        LogStatus::Embedded,
+    );
     let overview = Arc::new(Overview { worker, streams, log, histories: Mutex::default() });
     tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
     Router::new()
@@ -54,17 +64,15 @@ async fn server(State(overview): State<Arc<Overview>>) -> Json<Value> {
     let summaries = overview.worker.summaries();
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
     // Connectors that are well keep their place while they change between moving and idle.
-    connectors.sort_by_key(|(state, _)| if state.is_well() { Health::Moving } else { *state });
+    connectors.sort_by_key(|(state, _)| Health::Moving.min(*state));
     let mut counts: BTreeMap<Health, usize> = BTreeMap::new();
     for (state, _) in &connectors {
         *counts.entry(*state).or_default() += 1;
     }
     let streams = overview.streams.status();
-    // A volume that hangs must not block the runtime.
-    let log = overview.log.clone();
-    let log = blocking(move || log.as_ref().map(log_json)).await.unwrap_or_default();
+    let log = overview.log.json().await;
     let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
-        || streams.iter().chain(&log).any(|it| it["error"].is_object());
+        || streams.iter().chain([&log]).any(|it| it["error"].is_object());
     Json(json!({
         "at": format!("{now:.0}"),
         "version": env!("CARGO_PKG_VERSION"),
@@ -91,20 +99,6 @@ pub(super) fn connector_not_found(name: &str) -> Response {
     http_error(StatusCode::NOT_FOUND, "CONNECTOR_NOT_FOUND", &what, remedy)
 }
 
-fn log_json(log: &Log) -> Value {
-    let text = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string());
-    let usage = log.usage();
-    let (error, since) = full_log::condition(&usage).unzip();
-    json!({
-        "bytes": usage.held_bytes.to_string(),
-        "limit_bytes": text(usage.limit_bytes),
-        "volume_bytes": text(usage.volume.as_ref().map(|it| it.total)),
-        "volume_free_bytes": text(usage.volume.as_ref().map(|it| it.free)),
-        "error": error.map(|it| json!({ "code": it.code, "what": it.what, "kept": it.kept, "do": it.remedy })),
-        "since": since.map(|it| it.to_string()),
-    })
-}
-
 fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
     Sample { at, records: connector.records, lag_seconds: verdict::lag_seconds(connector, at) }
 }
@@ -116,7 +110,7 @@ impl Overview {
         // The histories of deleted connectors are left in `previous`.
         let mut previous = std::mem::take(&mut *histories);
         for connector in connectors {
-            let mut history = previous.remove(&connector.name).unwrap_or_default();
+            let mut history = previous.remove(&connector.name).unwrap_or_else(|| History::new(now));
             let sample = sample_of(&connector, now);
             let Verdict { state, sentence, error, .. } =
                 verdict::decide(&connector, history.trend(&sample), now);
@@ -134,7 +128,10 @@ impl Overview {
         let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
         let verdict = verdict::decide(connector, trend.unwrap_or_default(), now);
         let own = &connector.status["connector"];
+        // The numbers of a source that cannot be reached are from before the error.
+        let is_retrying = verdict.state == Health::Waiting && verdict.error.is_object();
         let hold = &own["highwater"]["hold"];
+        let hold = if is_retrying && hold["pressing"] != true { &Value::Null } else { hold };
         // A task that does not read keeps its last facts, while the hold is still measured.
         let is_reading = verdict.state == Health::Behind || verdict.state > Health::Paused;
         let behind = verdict::facts(connector, "behind_bytes").next().filter(|_| is_reading);

@@ -12,6 +12,9 @@ use crate::units;
 /// A connector is moving for this long after it has delivered a record.
 const RECENT_MS: i64 = 15_000;
 
+/// A source that is behind delivers without pauses. After a longer one, it has caught up.
+const BUSY_MS: i64 = 4_000;
+
 /// A connector with less lag is not behind.
 const BEHIND_SECONDS: f64 = 10.0;
 
@@ -56,8 +59,11 @@ pub(super) struct Verdict {
 
 /// Returns the current lag. A source's last measurement is void once its records stop.
 pub(super) fn lag_seconds(connector: &ConnectorSummary, now: Timestamp) -> Option<f64> {
-    let is_current = connector.status["type"] == "sink" || is_moving(connector, now);
-    let measured = connector.lag_ms.filter(|_| is_current).map(|ms| ms.max(0) as f64 / 1e3);
+    let is_current = |lag: &f64| {
+        let limit_ms = if *lag < BEHIND_SECONDS { RECENT_MS } else { BUSY_MS };
+        connector.status["type"] == "sink" || has_delivered(connector, limit_ms, now)
+    };
+    let measured = connector.lag_ms.map(|ms| ms.max(0) as f64 / 1e3).filter(is_current);
     let reported = facts(connector, "lag_seconds").filter_map(|it| it.parse().ok());
     measured.or_else(|| reported.reduce(f64::max))
 }
@@ -71,8 +77,8 @@ pub(super) fn facts<'a>(
     tasks.filter_map(move |task| task["highwater"]["facts"][name].as_str())
 }
 
-fn is_moving(connector: &ConnectorSummary, now: Timestamp) -> bool {
-    connector.last_record_ms.is_some_and(|at| now.as_millisecond() - at < RECENT_MS)
+fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -> bool {
+    connector.last_record_ms.is_some_and(|at| now.as_millisecond() - at < within_ms)
 }
 
 /// Returns the verdict of the connector's worst part.
@@ -92,7 +98,7 @@ pub(super) fn decide(connector: &ConnectorSummary, trend: Trend, now: Timestamp)
         (None, _) => of_part(State::Waiting, own),
         (_, Some(task)) => of_part(State::Snapshot, task),
         (Some(task), _) if connector.records.is_none() => of_part(State::Remote, task),
-        (Some(task), _) if !is_moving(connector, now) => {
+        (Some(task), _) if !has_delivered(connector, RECENT_MS, now) => {
             let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
             let verdict = of_part(State::Idle, task);
             Verdict { since: last.map(|at| at.to_string()).or(verdict.since.clone()), ..verdict }
@@ -121,10 +127,14 @@ fn of_part(state: State, part: &Value) -> Verdict {
     let own = &part["highwater"];
     let cause = [&own["blocked"], &own["error"]].into_iter().find(|it| it.is_object());
     let cause = cause.unwrap_or(&Value::Null);
-    let what = cause["what"].as_str().filter(|_| state <= State::Blocked);
+    let sentence = match (state, cause["what"].as_str()) {
+        (State::Failed | State::Blocked, Some(what)) => capitalized(what),
+        (State::Waiting, Some(what)) => format!("Retrying: {what}"),
+        _ => capitalized(own["activity"].as_str().unwrap_or("The state is unknown")),
+    };
     Verdict {
         state,
-        sentence: capitalized(what.or(own["activity"].as_str()).unwrap_or("The state is unknown")),
+        sentence,
         since: cause["since"].as_str().or(own["since"].as_str()).map(str::to_owned),
         error: cause.clone(),
     }
@@ -238,6 +248,7 @@ mod tests {
         );
         assert_eq!(decided(100, 600_000, Some(0.5)).0, State::Behind);
         assert_eq!(decided(100, 600_000, None).0, State::Behind);
+        assert_eq!(decided(BUSY_MS, 600_000, Some(0.0)).0, State::Moving);
         assert_eq!(
             decided(RECENT_MS, 600_000, None),
             (State::Idle, "Streaming from slot s".into(), None)
