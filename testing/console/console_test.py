@@ -155,9 +155,12 @@ class ConsoleTest(unittest.TestCase):
         page.goto(path or ".")
         return page
 
-    def wait_for_state(self, name: str, *states: str) -> Any:
-        """Waits until REST reports one of the states, and returns that report."""
-        return wait_until(f"{name} is {states}", lambda: (it := self.server.overview(name))["state"] in states and it)
+    def wait_for_state(self, name: str, *states: str) -> None:
+        """Waits until REST reports one of the states."""
+        try:
+            wait_until(f"{name} is {states}", lambda: self.server.overview(name)["state"] in states)
+        except TimeoutError as error:
+            self.fail(f"{error}: {self.server.overview(name)['sentence']}")
 
     def wait_for_record(self, topic: str, text: str) -> None:
         wait_until(f"{text!r} arrives", lambda: text in str(self.server.records(topic)))

@@ -84,6 +84,23 @@ class Connector(ConsoleTest):
                 expect(page.locator("main")).to_contain_text(text)
                 self.assert_accessible(page)
 
+    def test_every_tab_renders_for_a_failed_a_stopped_and_a_sink_connector(self):
+        server = self.server
+        failed = Shop("failed")
+        failed.insert("x" * 20_000)
+        server.create("failed", failed.config | {"producer.override.max.request.size": "10000"})
+        Shop("stopped").capture(server)
+        server.shell("highwater connector stop stopped")
+        sink = {"connector.class": "file-sink", "topics": "shop", "file": str(server.files / "out")}
+        plain = dict.fromkeys(["key.converter", "value.converter"], "org.apache.kafka.connect.storage.StringConverter")
+        server.create("sink", sink | plain)
+        page = self.open()
+        for name, states in {"failed": ["failed"], "stopped": ["stopped"], "sink": ["moving", "idle"]}.items():
+            self.addCleanup(server.rest, "DELETE", f"/connectors/{name}")
+            self.wait_for_state(name, *states)
+            for tab in ("status", "tables", "position", "configuration", "history"):
+                self.assertEqual(page.request.get(f"connectors/{name}/{tab}").status, 200, (name, tab))
+
     def test_unknown_names_get_an_error_page(self):
         self.tolerate_status(404)
         page = self.open()
