@@ -61,6 +61,9 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/highwater/v1/connectors/{connector}/snapshots", "view"),
     ("post", "/highwater/v1/connectors/{connector}/snapshots", "admin"),
     ("delete", "/highwater/v1/connectors/{connector}/snapshots", "admin"),
+    ("get", "/highwater/v1/connectors/{connector}/history", "view"),
+    ("post", "/highwater/v1/connectors/{connector}/offsets/plan", "admin"),
+    ("post", "/highwater/v1/connectors/{connector}/offsets/apply", "admin"),
     ("get", "/nothing/at/all", "view"),
     ("post", "/nothing/at/all", "admin"),
 ];

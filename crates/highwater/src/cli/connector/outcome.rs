@@ -156,10 +156,14 @@ pub(crate) fn failure(name: &str, status: &Value, retry: &str) -> Option<CliErro
         remedy if failed["state"] == RESTARTING => {
             ("is not running yet", format!("{remedy}; if you change the configuration: {retry}"))
         }
-        remedy if remedy.contains("highwater connector") => ("failed", remedy),
         remedy => {
-            let remedy = remedy.trim_end_matches(", then restart the connector");
-            ("failed", format!("{remedy}; then {retry}"))
+            // A restart alone does not apply a corrected file, so the command's own advice replaces it.
+            let restart = format!("highwater connector restart {}", output::shell_word(name));
+            let fix = remedy
+                .trim_end_matches(&format!("; then {restart}"))
+                .trim_end_matches(&format!(", then restart the connector ({restart})"));
+            let has_command = fix.contains("highwater connector");
+            ("failed", if has_command { remedy.clone() } else { format!("{fix}; then {retry}") })
         }
     };
     let what = format!("connector {name} {state}: {}", part("what"));
