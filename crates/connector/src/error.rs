@@ -46,7 +46,7 @@ pub struct ConnectorError {
     pub kind: ErrorKind,
     /// See [`Retry`].
     pub retry: Retry,
-    /// What happened, and to what. Keys and values are marked with [`row_data`](crate::text::row_data).
+    /// The cause and its subject. Keys and values are marked with [`row_data`](crate::text::row_data).
     pub what: String,
     /// What is safe.
     pub kept: String,

@@ -197,7 +197,7 @@ async fn each_worker_tells_of_what_the_others_run() {
         let ours = &tasks(&status)[usize::try_from(id).unwrap()]["highwater"];
         assert_eq!(
             (&ours["error"]["code"], &ours["error"]["do"]),
-            (&json!("FAKE_ODD"), &json!("mend the row; then highwater connector restart a"))
+            (&json!("FAKE_ODD"), &json!("fix the row; then highwater connector restart a"))
         );
         let found = worker.worker.examine().await;
         let odd: Vec<_> = found.iter().filter(|finding| finding.code == "FAKE_ODD").collect();

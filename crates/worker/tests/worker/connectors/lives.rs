@@ -74,7 +74,7 @@ async fn a_passing_error_restarts_with_backoff_and_a_lasting_one_stops_by_name()
     bench.server.state().failures.push(lasting());
     let status = life.api.until_task("a", "FAILED").await;
     let trace = status["tasks"][0]["trace"].as_str().unwrap();
-    for part in ["FAKE_ODD", "a row is odd", "Kept: ", "Do: mend the row"] {
+    for part in ["FAKE_ODD", "a row is odd", "Kept: ", "Do: fix the row"] {
         assert!(trace.contains(part), "{trace}");
     }
     life.api.call(Method::POST, "/connectors/a/tasks/0/restart", None).await.expect(204);

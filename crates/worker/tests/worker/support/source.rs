@@ -599,5 +599,5 @@ pub(crate) fn passing() -> ConnectorError {
 
 /// An error that a person has to act on.
 pub(crate) fn lasting() -> ConnectorError {
-    ConnectorError::stop("FAKE_ODD", ErrorKind::Data, "a row is odd", "mend the row")
+    ConnectorError::stop("FAKE_ODD", ErrorKind::Data, "a row is odd", "fix the row")
 }
