@@ -35,7 +35,11 @@ MAY_USE = {
     "console": {"access", "connector", "kafka"},
     "file": {"connector"},
     "oracle-driver": {"connector", "net", "oracle"},
-    **{system: {"cdc", "connector", "net"} for system in SYSTEMS},
+    "database": {"connector", "net"},
+    "sql-sink": {"cdc", "connector", "data", "database"},
+    "http-sink": {"cdc", "connector", "data", "net"},
+    "verify": {"connector", "database"},
+    **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},
 }
 TOP = "highwater"
 # What a crate's tests alone may use besides: the embedded log stands in for a cluster, and a test for one

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use highwater_data::{Header, SchemaAndValue};
 use highwater_protocol::TopicPartition;
 
-use crate::{Claim, Config, ConfigDef, ConnectorError, Fact, Problem};
+use crate::{Claim, Config, ConfigDef, ConnectorError, Fact, Problem, TableDescription};
 
 /// The next offset to read in each partition. An offset covers all records before it.
 pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
@@ -30,6 +30,19 @@ pub struct SinkRecord {
     pub value: SchemaAndValue,
     /// Headers, in order.
     pub headers: Vec<Header>,
+}
+
+impl SinkRecord {
+    /// Wraps a record that no converter has read. See [`SinkTask::reads_raw`].
+    pub fn raw(original: LogRecord) -> Self {
+        let (topic, null) = (Arc::clone(&original.from.topic), SchemaAndValue::default);
+        Self { original, topic, key: null(), value: null(), headers: Vec::new() }
+    }
+
+    /// Returns true if the key, the value and the headers are empty, as [`Self::raw`] leaves them.
+    pub fn is_raw(&self) -> bool {
+        self.headers.is_empty() && [&self.key, &self.value] == [&SchemaAndValue::default(); 2]
+    }
 }
 
 /// A record as it is stored in the log.
@@ -153,6 +166,35 @@ pub trait SinkContext: Send + Sync {
     /// # Errors
     /// If the log did not acknowledge them all. Some may have been written.
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError>;
+
+    /// Waits until the dead letters of all reported records are acknowledged. A sink that stores its
+    /// own offsets calls it before it stores an offset after such a record.
+    ///
+    /// # Errors
+    /// If a dead letter cannot be written.
+    async fn flush_reports(&self) -> Result<(), ConnectorError> {
+        Ok(())
+    }
+
+    /// Returns the id that distinguishes a topic from an earlier one with the same name, or `None`
+    /// if the topic does not exist.
+    ///
+    /// # Errors
+    /// If the log is unreachable.
+    async fn topic_id(&self, _topic: &str) -> Result<Option<String>, ConnectorError> {
+        Ok(None)
+    }
+
+    /// Reads all table descriptions in a schema topic (rule R4). A missing topic has none.
+    ///
+    /// # Errors
+    /// If the log is unreachable, or the topic has other records.
+    async fn table_descriptions(
+        &self,
+        _topic: &str,
+    ) -> Result<Vec<TableDescription>, ConnectorError> {
+        Ok(Vec::new())
+    }
 }
 
 /// One run of a sink writer.
@@ -176,6 +218,27 @@ pub trait SinkTask: Send {
     /// # Errors
     /// If the sink cannot handle the partitions. The run then ends.
     async fn open(&mut self, _partitions: &SinkOffsets) -> Result<(), ConnectorError> {
+        Ok(())
+    }
+
+    /// Returns true if the sink reads this record from [`SinkRecord::original`]. Unless the connector
+    /// has transforms, the worker then skips the converters, and leaves the key and the value null
+    /// and the headers empty. The default is false.
+    fn reads_raw(&self, _record: &LogRecord) -> bool {
+        false
+    }
+
+    /// Announces that the log no longer has offset `from` of a partition, and that reading continues
+    /// at `to`. The default accepts that.
+    ///
+    /// # Errors
+    /// If the sink cannot continue without those records. The run then ends.
+    fn moved(
+        &mut self,
+        _partition: &TopicPartition,
+        _from: i64,
+        _to: i64,
+    ) -> Result<(), ConnectorError> {
         Ok(())
     }
 

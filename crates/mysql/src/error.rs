@@ -1,19 +1,16 @@
 //! The error codes of this connector, and the errors that several parts share.
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
-
-use crate::reader::Malformed;
+pub(crate) use highwater_database::mysql::connection;
+use highwater_database::mysql::reader::Malformed;
 
 /// Stable codes. `highwater explain CODE` describes each.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
 pub mod code {
+    pub use highwater_database::mysql::code::*;
+
     pub const CONFIG: &str = "MYSQL_CONFIG";
-    pub const CONNECTION: &str = "MYSQL_CONNECTION";
-    pub const LOGIN: &str = "MYSQL_LOGIN_REFUSED";
-    pub const TLS: &str = "MYSQL_TLS";
-    pub const STATEMENT: &str = "MYSQL_STATEMENT_FAILED";
     pub const SETTING: &str = "MYSQL_SERVER_SETTING";
-    pub const PRIVILEGE: &str = "MYSQL_PRIVILEGE";
     pub const TABLE: &str = "MYSQL_TABLE_MISSING";
     pub const CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
     pub const OFFSET: &str = "MYSQL_OFFSET_UNREADABLE";
@@ -53,10 +50,6 @@ pub(crate) fn patch(setting: &str) -> String {
 pub(crate) fn wrong_config(what: impl Into<String>) -> ConnectorError {
     let remedy = "fix the configuration and restart the connector";
     ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy)
-}
-
-pub(crate) fn connection(what: impl Into<String>) -> ConnectorError {
-    ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
 }
 
 /// Returns the error for a part of the binary log that cannot be decoded.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_connector::{Position as _, SourceOffset};
+use highwater_database::mysql::Flavor;
+use highwater_database::mysql::reader::{Parsed, Reader, little_endian, lossy};
 
 use crate::binlog::charset::Charsets;
 use crate::binlog::event::{Event, EventReader, kind};
@@ -13,9 +15,7 @@ use crate::binlog::rows::{Action, Rows};
 use crate::binlog::statement::Query;
 use crate::binlog::table_map::MapHead;
 use crate::binlog::transaction::{Assembler, Step};
-use crate::client::Flavor;
 use crate::position::{Gtids, Offset};
-use crate::reader::{Parsed, Reader, little_endian, lossy};
 use crate::schema::{Definition, Kind, Layout};
 
 /// A parser's name, and the function that gives it any bytes.

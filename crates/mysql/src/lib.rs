@@ -3,7 +3,7 @@
 //! The modules, along the flow of data:
 //!
 //! - `settings`: the configuration, under Debezium's names.
-//! - `client`, `catalog`: connections, the dump of the log, and the dictionary.
+//! - `catalog`: the dump of the log, and the dictionary.
 //! - `position`: GTIDs, the stored offset, and whether a server can continue from it.
 //! - `preflight`: the checks before a start, for the doctor, and of a moved offset.
 //! - `binlog`: events, transactions, statements and values.
@@ -24,7 +24,6 @@
 
 mod binlog;
 mod catalog;
-mod client;
 mod connector;
 mod delivery;
 mod engine;
@@ -34,7 +33,6 @@ pub mod fuzz;
 mod name;
 mod position;
 mod preflight;
-mod reader;
 mod schema;
 mod settings;
 mod snapshot;

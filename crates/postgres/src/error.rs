@@ -2,6 +2,7 @@
 
 use highwater_connector::text::row_data;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
+pub(crate) use highwater_database::postgres::connection;
 
 use crate::client::byte_reader::DecodeError;
 use crate::table_name::literal;
@@ -19,22 +20,12 @@ pub(crate) fn drop_statement(slot: &str) -> String {
 
 /// Stable codes, one a condition.
 pub mod code {
+    pub use highwater_database::postgres::code::*;
+
     /// The configuration does not hold together.
     pub const CONFIG: &str = "PG_CONFIG";
-    /// The server cannot be reached, or the connection broke.
-    pub const CONNECTION: &str = "PG_CONNECTION";
     /// The server refuses the user or the password.
     pub const LOGIN: &str = "PG_LOGIN_REFUSED";
-    /// The server does not speak TLS.
-    pub const TLS_UNAVAILABLE: &str = "PG_TLS_UNAVAILABLE";
-    /// The server's certificate is not accepted.
-    pub const TLS_CERTIFICATE: &str = "PG_TLS_CERTIFICATE";
-    /// The server does not accept our certificate.
-    pub const TLS_CLIENT: &str = "PG_TLS_CLIENT_CERTIFICATE";
-    /// No TLS connection can be agreed on.
-    pub const TLS_HANDSHAKE: &str = "PG_TLS_HANDSHAKE";
-    /// A certificate or key file cannot be used.
-    pub const TLS_FILES: &str = "PG_TLS_FILES";
     /// The server refuses a statement.
     pub const STATEMENT: &str = "PG_STATEMENT_FAILED";
     /// The server is older than what is read.
@@ -142,16 +133,6 @@ pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
 impl From<DecodeError> for ConnectorError {
     fn from(error: DecodeError) -> Self {
         unreadable(format!("a replication message cannot be decoded: {error}"))
-    }
-}
-
-/// Something failed that may pass by itself.
-pub(crate) fn connection(what: impl Into<String>) -> ConnectorError {
-    ConnectorError {
-        remedy: "check that PostgreSQL accepts connections at database.hostname and database.port (pg_isready \
-             -h HOST -p PORT); the task retries automatically"
-            .to_owned(),
-        ..ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
     }
 }
 

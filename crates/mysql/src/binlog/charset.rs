@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::reader::{Malformed, Parsed};
+use highwater_database::mysql::reader::{Malformed, Parsed};
 
 const INVALID: Malformed = Malformed("it is not valid in the column's character set");
 
@@ -95,7 +95,7 @@ impl Charset {
     /// Decodes names and statements, which must not stop the stream.
     pub(crate) fn lossy(&self, bytes: &[u8]) -> String {
         self.decode(bytes, &mut String::new())
-            .map_or_else(|_| crate::reader::lossy(bytes), str::to_owned)
+            .map_or_else(|_| highwater_database::mysql::reader::lossy(bytes), str::to_owned)
     }
 }
 

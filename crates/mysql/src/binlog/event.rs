@@ -2,9 +2,8 @@
 //! transactions one event at a time.
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader};
 use zstd::stream::raw::{Decoder, Operation as _};
-
-use crate::reader::{Malformed, Parsed, Reader};
 
 /// Event types.
 pub(crate) mod kind {

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader};
 
 use super::value;
-use crate::reader::{Malformed, Parsed, Reader};
 
 const INVALID: Malformed = Malformed("it is not valid binary JSON");
 const NO_PLACE: Malformed = Malformed("a partial JSON update does not fit the old document");

@@ -15,7 +15,7 @@ pub(crate) mod value;
 
 use std::io::Read;
 
-use crate::reader::{Malformed, Parsed, Reader};
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader};
 
 /// Inflates MariaDB's compressed form: a header byte, the plain length, and deflate data.
 fn inflate(bytes: &[u8]) -> Parsed<Vec<u8>> {

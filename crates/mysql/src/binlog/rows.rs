@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader, bit};
+
 use super::event::Event;
 use super::table_map::Storage;
 use super::{inflate, json, value};
-use crate::reader::{Malformed, Parsed, Reader, bit};
 
 const PARTIAL_UPDATE: u8 = 39;
 

@@ -6,10 +6,11 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
+use highwater_database::mysql::reader::{Parsed, Reader, lossy};
+
 use super::event::{Event, kind};
 use super::inflate;
 use crate::name::TableName;
-use crate::reader::{Parsed, Reader, lossy};
 
 const ANSI_QUOTES: u64 = 1 << 2;
 const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;

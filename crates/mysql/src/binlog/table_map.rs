@@ -1,8 +1,9 @@
 //! The table map event: the storage types of a table's columns, and its optional metadata.
 
-use crate::client::Flavor;
+use highwater_database::mysql::Flavor;
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader, bit, lossy};
+
 use crate::name::TableName;
-use crate::reader::{Malformed, Parsed, Reader, bit, lossy};
 
 /// The encoding of a column in a row event. The number is a size in bytes, unless it is named.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

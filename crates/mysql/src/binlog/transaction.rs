@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader, little_endian, lossy};
 use uuid::Uuid;
 
 use super::event::{Event, kind};
@@ -16,7 +17,6 @@ use super::statement::{Control, Query};
 use super::table_map::MapHead;
 use crate::name::TableName;
 use crate::position::{Gtid, Gtids, Location};
-use crate::reader::{Malformed, Parsed, Reader, little_endian, lossy};
 
 /// The most bytes of one transaction that are kept in memory.
 const MAX_KEPT: usize = 4 << 20;

@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader, little_endian};
+
 use super::inflate;
 use super::table_map::Storage;
-use crate::reader::{Malformed, Parsed, Reader, little_endian};
 
 const INVALID: Malformed = Malformed("it is not a valid value of its type");
 

@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_database::mysql::{ClientError, Connection, Flavor, Row};
+
 use crate::binlog::charset::{Charset, Charsets, CodeTable};
-use crate::client::{ClientError, Connection, Flavor, Row};
 use crate::error::Result;
 use crate::name::{TableName, literal, quoted};
 use crate::schema::{Column, Definition, Kind, ROW_HASH};

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use bytes::Buf as _;
 use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_database::mysql::reader::Malformed;
+use highwater_database::mysql::{ClientError, Connection, Flavor};
 use tokio::time::Instant;
 
 use crate::binlog::event::{Event, EventReader, kind};
 use crate::binlog::transaction::{Assembler, Step, Transaction, Wanted};
-use crate::client::{ClientError, Connection, Flavor};
 use crate::error::{Result, code, connection, patch, unreadable};
 use crate::name::literal;
 use crate::position::resume::{purged, reset};
 use crate::position::{Location, Start};
-use crate::reader::Malformed;
 use crate::settings::Settings;
 
 const COM_BINLOG_DUMP: u8 = 0x12;

@@ -6,12 +6,13 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use highwater_database::mysql::Connection;
+
 use super::dictionary::{Found, definition, load_charsets};
 use super::{Source, log_end};
 use crate::binlog::charset::Charsets;
 use crate::binlog::event::Event;
 use crate::binlog::statement::{Effect, Query};
-use crate::client::Connection;
 use crate::error::{Result, unreadable};
 use crate::name::TableName;
 use crate::position::{Location, Start};

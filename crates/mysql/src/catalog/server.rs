@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::client::{ClientError, Connection, Flavor, Row};
+use highwater_database::mysql::{ClientError, Connection, Flavor, Row};
+
 use crate::error::{Result, connection};
 use crate::position::resume::ServerLog;
 use crate::position::{Gtids, Location};

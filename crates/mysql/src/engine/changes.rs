@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use highwater_cdc::debezium::{Signal, side};
 use highwater_cdc::{Cell, Op, Origin};
 use highwater_connector::{ConnectorError, ErrorKind, Position};
+use highwater_database::mysql::reader::lossy;
 
 use super::{BATCH_BYTES, Engine};
 use crate::binlog::event::{Event, kind};
@@ -17,7 +18,6 @@ use crate::error::{Result, code, connection, unreadable};
 use crate::name::TableName;
 use crate::position::resume::skip_to;
 use crate::position::{InsideTransaction, Location, Offset, Start};
-use crate::reader::lossy;
 use crate::schema::{Image, Layout};
 use crate::snapshot::{key_of, sort_key};
 

@@ -23,12 +23,12 @@ use highwater_cdc::task::{Signals, now_us};
 use highwater_connector::{
     ConnectorError, Position, SkippedRow, SourceItem, SourceOffset, TaskStore,
 };
+use highwater_database::mysql::Connection;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::binlog::transaction::Step;
 use crate::catalog::{Dump, Lookahead, Source, log_end};
-use crate::client::Connection;
 use crate::delivery::Output;
 use crate::delivery::state::State;
 use crate::error::{Result, connection};

@@ -13,12 +13,12 @@ use highwater_cdc::decode::TABLE_HEADER;
 use highwater_cdc::task::{Background, now_us, vanished};
 use highwater_cdc::{Cell, Op, Origin, SnapshotMark};
 use highwater_connector::{ConnectorError, Position, RecordPath, Retry};
+use highwater_database::mysql::{ClientError, Connection, Flavor};
 use tokio::time::Instant;
 
 use super::{BATCH_BYTES, Engine};
 use crate::binlog::rows::Field;
 use crate::catalog::{self, is_visible, log_end, snapshot_location};
-use crate::client::{ClientError, Connection, Flavor};
 use crate::delivery::state::{Intent, Job, Known, Reach};
 use crate::delivery::{SourceBlock, Table, describe};
 use crate::error::{Result, connection};

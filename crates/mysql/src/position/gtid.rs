@@ -4,9 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use highwater_database::mysql::reader::{Parsed, Reader, lossy};
 use uuid::Uuid;
-
-use crate::reader::{Parsed, Reader, lossy};
 
 /// The identifier of one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Finding, Severity, SourceOffset,
 };
+use highwater_database::mysql::Connection;
 
 use crate::catalog::{Source, Variables, log_status, server_log};
-use crate::client::Connection;
 use crate::error::{Result, code, start_over, wrong_config};
 use crate::name::{TableName, literal};
 use crate::position::{Offset, is_debeziums};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use highwater_connector::{
     ConnectorError, ErrorKind, OffsetChange, OffsetVerdict, Position as _, Retry, SourceOffset,
 };
+use highwater_database::mysql::Flavor;
 
 use super::{source, stored_offset};
 use crate::catalog::{Variables, server_log};
-use crate::client::Flavor;
 use crate::error::{Result, code};
 use crate::name::literal;
 use crate::position::{FIELDS, Offset, Start, is_debeziums};

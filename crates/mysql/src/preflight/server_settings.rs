@@ -1,10 +1,10 @@
 //! Checks the server's variables. A fix is worded for the place where the server keeps them.
 
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_database::mysql::{Connection, Flavor};
 
 use super::{Report, warning};
 use crate::catalog::Variables;
-use crate::client::{Connection, Flavor};
 use crate::error::{Result, code, patch};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

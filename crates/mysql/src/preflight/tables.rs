@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_database::mysql::{Connection, Row};
 
 use super::{Report, cannot_select, denied, warning};
 use crate::catalog::{self, Found, Source};
-use crate::client::{Connection, Row};
 use crate::delivery::describe;
 use crate::error::{Result, code};
 use crate::name::{TableName, quoted};

@@ -3,13 +3,13 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use highwater_cdc::{Cell, Row, Scratch, ValueError};
+use highwater_database::mysql::reader::{Malformed, Parsed, Reader, little_endian};
 
 use super::{Definition, Kind};
 use crate::binlog::charset::{Charset, Charsets};
 use crate::binlog::rows::Field;
 use crate::binlog::table_map::Storage;
 use crate::binlog::{json, value};
-use crate::reader::{Malformed, Parsed, Reader, little_endian};
 
 /// A definition with what is needed to decode its rows.
 #[derive(Debug)]

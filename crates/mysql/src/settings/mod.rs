@@ -7,9 +7,8 @@ use highwater_cdc::debezium::Options;
 use highwater_cdc::encode::{TimeMode, ValueModes};
 use highwater_cdc::settings::{self as shared, ChangeHandling, RECORD_LIMIT, Skipped};
 use highwater_connector::{CONNECTOR_NAME, Config, ConnectorError, Problem, RecordPath};
-use highwater_net::tls::{ClientTls, Pem, PemPlace};
+use highwater_database::mysql::{Login, SslMode, client_tls};
 
-use crate::client::{Login, SslMode};
 use crate::error::{Result, patch, wrong_config};
 use crate::name::{TableName, check_condition};
 pub(crate) use filter::Filter;
@@ -176,9 +175,6 @@ pub(crate) fn fingerprint(config: &Config) -> String {
 }
 
 fn login(config: &Config) -> Login {
-    let pem = |setting| {
-        config.given(setting).map(|path| Pem { setting, place: PemPlace::File(path.into()) })
-    };
     let mode = config.text("database.ssl.mode");
     Login {
         host: config.text("database.hostname").trim_matches(['[', ']']).to_owned(),
@@ -187,16 +183,11 @@ fn login(config: &Config) -> Login {
         password: config.text("database.password").into(),
         connect_timeout: config.millis("connect.timeout.ms"),
         answer_timeout: config.millis("database.answer.timeout.ms"),
-        ssl_mode: match mode {
-            "disabled" | "disable" => SslMode::Disabled,
-            "preferred" => SslMode::Preferred,
-            "required" | "trust" => SslMode::Required,
-            _ => SslMode::Verified,
-        },
-        tls: ClientTls {
-            authorities: pem("database.ssl.truststore"),
-            identity: pem("database.ssl.keystore").map(|both| (both.clone(), both)),
-            verify_host: matches!(mode, "verify_identity" | "verify-full"),
-        },
+        ssl_mode: SslMode::of(mode),
+        tls: client_tls(
+            mode,
+            config.given("database.ssl.truststore"),
+            config.given("database.ssl.keystore"),
+        ),
     }
 }

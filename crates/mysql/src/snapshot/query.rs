@@ -1,12 +1,12 @@
 //! Builds the query of a chunk, and reads its rows.
 
 use highwater_cdc::schema::ColumnSchema;
+use highwater_database::mysql::fields;
+use highwater_database::mysql::reader::Parsed;
 
 use super::OwnedRow;
 use crate::binlog::rows::Field;
-use crate::client::fields;
 use crate::name::{TableName, literal, quoted};
-use crate::reader::Parsed;
 use crate::schema::{Column, Definition, Kind, Layout};
 
 /// The kind of order that a table's key gives its rows.

@@ -8,16 +8,14 @@ pub(crate) mod server;
 use std::collections::HashMap;
 
 use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_database::postgres::{Login, LoginError};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tokio_postgres::config::{SslMode, SslNegotiation};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, Statement};
 
-use crate::client::login::Login;
 use crate::client::replication_connection::{PINNED, PREPARE, silent, until_shutdown};
-use crate::client::transport::{Established, Transport};
 use crate::error::{code, from_query, unreadable};
 
 /// An ordinary connection to the database.
@@ -84,24 +82,11 @@ impl Catalog {
     }
 
     async fn log_in(login: &Login) -> Result<Self, ConnectorError> {
-        let transport = Transport::open(login).await?;
-        let mut config = tokio_postgres::Config::new();
-        // The transport has agreed on TLS already, or on doing without.
-        let mode = if transport.is_encrypted() { SslMode::Require } else { SslMode::Disable };
-        config
-            .user(&login.user)
-            .dbname(&login.database)
-            .application_name("highwater")
-            .ssl_mode(mode)
-            .ssl_negotiation(SslNegotiation::Direct)
-            .options(options());
-        if !login.password.is_empty() {
-            config.password(&login.password);
-        }
-        let (client, connection) = config
-            .connect_raw(transport, Established)
-            .await
-            .map_err(|error| from_query("connecting", &error))?;
+        let (client, connection) =
+            login.connect(&options()).await.map_err(|error| match error {
+                LoginError::Transport(error) => error,
+                LoginError::Server(error) => from_query("connecting", &error),
+            })?;
         let server = login.clone();
         let driver = tokio::spawn(async move {
             // An open connection would keep a smart shutdown waiting (rule R8). Either way, whoever
@@ -182,12 +167,10 @@ impl Catalog {
     }
 }
 
-fn options() -> String {
+fn options() -> Vec<(&'static str, &'static str)> {
     // With `row_security` off the server raises an error instead of hiding rows.
     let own = [("lock_timeout", "10000"), ("row_security", "off"), ("jit", "off")];
-    let settings = PINNED.into_iter().chain(own);
-    let option = |(name, value): (_, &str)| format!("-c {name}={}", value.replace(' ', "\\ "));
-    settings.map(option).collect::<Vec<_>>().join(" ")
+    PINNED.into_iter().chain(own).collect()
 }
 
 /// Whether policies may hide rows of table `c` from the current user. All rows are visible if one permissive

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_database::postgres::Login;
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{
     ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
@@ -9,7 +10,6 @@ use postgres_protocol::authentication::sasl::{
 use postgres_protocol::message::frontend;
 
 use super::byte_reader::Cursor;
-use crate::client::login::Login;
 use crate::error::{LOGIN_REMEDY, code, unreadable};
 
 /// Hashing is our work, and its amount the server's choice: `scram_iterations` is 4,096 unless

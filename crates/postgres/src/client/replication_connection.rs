@@ -5,6 +5,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
+use highwater_database::postgres::Login;
+use highwater_database::postgres::tls_error;
+use highwater_database::postgres::{Transport, tls_cause};
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -12,9 +15,6 @@ use tokio::time::timeout;
 use super::auth::{Authentication, Step};
 use super::byte_reader::{Cursor, DecodeError};
 use super::frame::{Frame, FrameBuffer};
-use super::tls::tls_error;
-use super::transport::{Transport, tls_cause};
-use crate::client::login::Login;
 use crate::error::{ServerError, connection, sqlstate, unreadable};
 
 /// Settings of every connection, so that snapshot and stream give the same text, whatever the

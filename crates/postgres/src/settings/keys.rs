@@ -1,9 +1,9 @@
 //! The configuration keys, with their defaults and documentation.
 
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
+use highwater_database::postgres::SslMode;
 
 use super::{RECORD_LIMIT, debezium};
-use crate::client::tls::SslMode;
 
 /// The keys that the connector takes.
 pub(crate) fn definition() -> ConfigDef {

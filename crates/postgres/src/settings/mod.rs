@@ -13,10 +13,10 @@ pub(crate) use highwater_cdc::settings::{
     ChangeHandling, RECORD_LIMIT, Skipped, is_per_table, routing, signals_topic, state_topic,
 };
 use highwater_connector::{Config, ConnectorError, ErrorKind, Problem, RecordPath, Routing};
+use highwater_database::postgres::Login;
+use highwater_database::postgres::{SslMode, Tls};
 use sha2::{Digest as _, Sha256};
 
-use crate::client::login::Login;
-use crate::client::tls::{SslMode, Tls};
 use crate::error::code;
 use crate::filter::Filter;
 use crate::table_name::TableName;

@@ -83,6 +83,10 @@ impl ConversionChain {
         self.chain.rerouting()
     }
 
+    pub(crate) fn has_transforms(&self) -> bool {
+        !self.chain.is_empty()
+    }
+
     /// What transforms make of a record; none when they drop it.
     pub(crate) fn transform(&self, record: Record) -> Result<Option<Record>, Box<Failure>> {
         if self.chain.is_empty() {

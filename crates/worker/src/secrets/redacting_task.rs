@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, Hold, Position, Receipt, SinkContext, SinkOffsets, SinkRecord, SinkTask,
-    SinkTrouble, SourceItem, SourceTask, Start, TaskStore, TopicPartition,
+    ConnectorError, Fact, Hold, LogRecord, Position, Receipt, SinkContext, SinkOffsets, SinkRecord,
+    SinkTask, SinkTrouble, SourceItem, SourceTask, Start, TableDescription, TaskStore,
+    TopicPartition,
 };
 
 use super::redact::Redactor;
@@ -91,6 +92,19 @@ impl SinkTask for Redacting<Box<dyn SinkTask>> {
         self.inner.open(partitions).await.map_err(|error| self.redactor.error(error))
     }
 
+    fn reads_raw(&self, record: &LogRecord) -> bool {
+        self.inner.reads_raw(record)
+    }
+
+    fn moved(
+        &mut self,
+        partition: &TopicPartition,
+        from: i64,
+        to: i64,
+    ) -> Result<(), ConnectorError> {
+        self.inner.moved(partition, from, to).map_err(|error| self.redactor.error(error))
+    }
+
     async fn put(&mut self, records: &[SinkRecord]) -> Result<usize, ConnectorError> {
         self.inner.put(records).await.map_err(|error| self.redactor.error(error))
     }
@@ -147,6 +161,21 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
 
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {
         self.inner.publish(receipts).await
+    }
+
+    async fn flush_reports(&self) -> Result<(), ConnectorError> {
+        self.inner.flush_reports().await
+    }
+
+    async fn topic_id(&self, topic: &str) -> Result<Option<String>, ConnectorError> {
+        self.inner.topic_id(topic).await
+    }
+
+    async fn table_descriptions(
+        &self,
+        topic: &str,
+    ) -> Result<Vec<TableDescription>, ConnectorError> {
+        self.inner.table_descriptions(topic).await
     }
 
     async fn report(

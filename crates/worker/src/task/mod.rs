@@ -7,6 +7,7 @@ mod overlong;
 mod remedy;
 mod retention_probe;
 pub(crate) mod runner;
+mod schema_topic;
 mod shared;
 pub(crate) mod sink;
 pub(crate) mod source;

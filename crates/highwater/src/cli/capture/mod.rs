@@ -1,6 +1,5 @@
 //! `highwater capture`: from a database URL to a change feed. Uses `connector`, `stream` and `server`.
 
-mod database_url;
 mod follow;
 mod mysql;
 mod plan;

@@ -2,66 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::database_url::DatabaseUrl;
+use highwater_database::DatabaseUrl;
+
 use super::plan::pattern;
 
 pub(super) const DATABASES: &str = "database.include.list";
 
-/// Parameters that drivers and hosting providers add, and that do not concern a connector.
-const IGNORED: [&str; 8] = [
-    "allowpublickeyretrieval",
-    "charset",
-    "characterencoding",
-    "connectiontimezone",
-    "parsetime",
-    "reconnect",
-    "servertimezone",
-    "useunicode",
-];
-
-/// Returns the keys of the connection and the database. As for `mysql`, the password may be in `MYSQL_PWD`.
+/// Returns the keys of the connection and the database.
 pub(super) fn connection(
     url: &DatabaseUrl,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<BTreeMap<String, String>, String> {
-    let or = |value: &str, default: &str| if value.is_empty() { default } else { value }.to_owned();
-    let mut parts = vec![
-        ("hostname", or(&url.host, "localhost")),
-        ("port", or(&url.port, "3306")),
-        ("user", url.user.clone()),
-        ("password", or(&url.password, &environment("MYSQL_PWD").unwrap_or_default())),
-        ("include.list", pattern(&url.database, false)),
-    ];
-    for (name, value) in &url.parameters {
-        let name_only = name.to_ascii_lowercase().replace(['-', '_'], "");
-        parts.push(match (name_only.as_str(), value.to_ascii_lowercase()) {
-            (name, _) if IGNORED.contains(&name) => continue,
-            ("user", _) => ("user", value.clone()),
-            ("password", _) => ("password", value.clone()),
-            ("sslca", _) => ("ssl.truststore", value.clone()),
-            ("sslmode", mode) => ("ssl.mode", mode),
-            ("ssl" | "usessl" | "tls", flag) if flag == "true" => {
-                ("ssl.mode", "required".to_owned())
-            }
-            ("ssl" | "usessl" | "tls", flag) if flag == "false" => {
-                ("ssl.mode", "disabled".to_owned())
-            }
-            _ => {
-                return Err(format!(
-                    "it has {}; supported are user, password, ssl-mode and ssl-ca",
-                    url.unknown(name)
-                ));
-            }
-        });
-    }
-    let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
-    let keys: BTreeMap<_, _> =
-        given.map(|(key, value)| (format!("database.{key}"), value)).collect();
-    match ["database.user", DATABASES].map(|key| keys.contains_key(key)) {
-        [false, _] => Err("it has no user".to_owned()),
-        [_, false] => Err("it has no database name".to_owned()),
-        _ => Ok(keys),
-    }
+    let mut keys = highwater_database::mysql::url_keys(url, environment)?;
+    keys.insert(DATABASES.to_owned(), pattern(&url.database, false));
+    Ok(keys)
 }
 
 /// Returns the lists that select these tables. A name without a database means the URL's.

@@ -1,10 +1,10 @@
 //! Decides on the connector that `highwater capture` asks for. No I/O.
 
+use highwater_database::DatabaseUrl;
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::database_url::DatabaseUrl;
 use super::{mysql, postgres};
 use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::configs::patched;

@@ -25,6 +25,8 @@ const CRATES: &[&str] = &[
     "highwater_kafka",
     "highwater_log",
     "highwater_mysql",
+    "highwater_database",
+    "highwater_sql_sink",
     "highwater_net",
     "highwater_oracle",
     "highwater_oracle_driver",

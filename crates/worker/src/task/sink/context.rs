@@ -6,14 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, LogRecord, Receipt, SinkContext, SinkOffsets, SinkRecord, TopicPartition,
+    ConnectorError, LogRecord, Receipt, SinkContext, SinkOffsets, SinkRecord, TableDescription,
+    TopicPartition,
 };
 use parking_lot::{Mutex, MutexGuard};
 
 use super::offset_tracker::SinkOffsetTracker;
 use super::reporter::Reporter;
 use crate::config::{ErrorTolerance, Stage, Verdict, or_tolerated};
+use crate::storage::{Cluster, log_error};
 use crate::task::dead_letters::{Cause, DeadLetters};
+use crate::task::schema_topic::table_descriptions;
 use crate::telemetry::TaskMetrics;
 
 /// The worker's [`SinkContext`], shared by a sink and its poll loop.
@@ -25,6 +28,7 @@ pub(crate) struct WorkerSinkContext {
     pub(crate) tolerance: ErrorTolerance,
     pub(crate) dead_letters: Option<tokio::sync::Mutex<DeadLetters>>,
     pub(crate) reporter: Reporter,
+    pub(crate) cluster: Cluster,
     pub(crate) tracker: Mutex<SinkOffsetTracker>,
     pub(crate) rewinds: Mutex<SinkOffsets>,
     pub(crate) commit_asked: AtomicBool,
@@ -130,6 +134,25 @@ impl SinkContext for WorkerSinkContext {
 
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {
         self.reporter.publish(receipts).await
+    }
+
+    async fn flush_reports(&self) -> Result<(), ConnectorError> {
+        self.settle().await
+    }
+
+    async fn topic_id(&self, topic: &str) -> Result<Option<String>, ConnectorError> {
+        let described = self.cluster.admin.describe_topic(topic).await;
+        Ok(described.map_err(|error| log_error(&error))?.map(|topic| topic.id.to_string()))
+    }
+
+    async fn table_descriptions(
+        &self,
+        topic: &str,
+    ) -> Result<Vec<TableDescription>, ConnectorError> {
+        match self.topic_id(topic).await? {
+            Some(_) => table_descriptions(&self.cluster, topic).await,
+            None => Ok(Vec::new()),
+        }
     }
 
     async fn report(

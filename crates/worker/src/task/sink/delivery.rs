@@ -66,6 +66,12 @@ impl RunningSink {
             return Ok(());
         }
         while let Some(record) = self.batch.raw().front() {
+            if !self.conversion.has_transforms() && self.task.reads_raw(record) {
+                if let Some(original) = self.batch.take() {
+                    self.batch.ready(SinkRecord::raw(original));
+                }
+                continue;
+            }
             let goes_on = match self.conversion.read(record).await {
                 Ok(read) => self.transform(read).await?,
                 Err(failure) => self.unread(failure).await?,

@@ -194,7 +194,10 @@ impl RunningSink {
                 self.batch.clear();
                 self.let_go(partitions).await;
             }
-            Polled::Moved { partition, from, to } => self.moved(&partition, from, to),
+            Polled::Moved { partition, from, to } => {
+                self.task.moved(&partition, from, to)?;
+                self.moved(&partition, from, to);
+            }
         }
         Ok(())
     }

@@ -50,6 +50,7 @@ pub(crate) async fn open(
         tolerance,
         dead_letters,
         reporter: Reporter::new(cluster, settings),
+        cluster: cluster.clone(),
         tracker: Default::default(),
         rewinds: Default::default(),
         commit_asked: AtomicBool::new(false),

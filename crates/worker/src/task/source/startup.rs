@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::schema::topic::History;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, GenerationMark, RecordForm, Routing, Start,
-    TableDescription, Tail, TaskStore, start_over_remedy,
+    ConnectorError, ErrorKind, Generation, GenerationMark, RecordForm, Routing, Start, Tail,
+    TaskStore, start_over_remedy,
 };
-use highwater_kafka::{ReadRecord, Writer};
+use highwater_kafka::Writer;
 use tokio::sync::{Mutex, watch};
 
 use super::convert::SourceConverter;
@@ -26,6 +25,7 @@ use crate::status::Status;
 use crate::storage::{
     Cluster, OffsetTopics, StoredOffset, UsedTopics, log_error, offset_store, topics,
 };
+use crate::task::schema_topic::table_descriptions;
 use crate::task::shared::StopSignal;
 use crate::task::topics as task_topics;
 use crate::task::topics::TaskTopics;
@@ -238,20 +238,5 @@ async fn start(
         meter,
         name,
         unreported: Unreported::default(),
-    })
-}
-
-/// All descriptions of the schema topic, the newest of each key.
-async fn table_descriptions(
-    cluster: &Cluster,
-    topic: &str,
-) -> Result<Vec<TableDescription>, ConnectorError> {
-    let mut history = History::default();
-    let mut each = |record: ReadRecord| history.add(record.offset, record.value.as_deref());
-    cluster.reader.read_all(topic, 0, &mut each).await.map_err(|error| log_error(&error))?;
-    history.finish().map_err(|(offset, error)| {
-        let what = format!("record {offset} of topic {topic} is not a table description: {error}");
-        let remedy = "write only table descriptions to that topic, or choose another topic.prefix";
-        ConnectorError::stop("SCHEMA_UNREADABLE", ErrorKind::Log, what, remedy)
     })
 }

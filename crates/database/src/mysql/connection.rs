@@ -8,8 +8,8 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::Flavor;
-use crate::error::{code, connection};
-use crate::reader::{Malformed, Parsed, Reader, little_endian, lossy};
+use super::error::{code, connection};
+use super::reader::{Malformed, Parsed, Reader, little_endian, lossy};
 
 /// The length of a packet that the next packet continues.
 const MAX_PACKET: usize = 0xFF_FFFF;
@@ -38,22 +38,23 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
 
 /// A row of a query as text. NULL is `None`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Row(pub(crate) Vec<Option<String>>);
+pub struct Row(pub Vec<Option<String>>);
 
 impl Row {
     /// Returns a field, or an empty string for NULL.
-    pub(crate) fn text(&self, index: usize) -> &str {
+    pub fn text(&self, index: usize) -> &str {
         self.0.get(index).and_then(Option::as_deref).unwrap_or_default()
     }
 
-    pub(crate) fn number<T: std::str::FromStr + Default>(&self, index: usize) -> T {
+    /// Parses a field. NULL and other text give the default.
+    pub fn number<T: std::str::FromStr + Default>(&self, index: usize) -> T {
         self.text(index).parse().unwrap_or_default()
     }
 }
 
 /// A request failed.
 #[derive(Debug)]
-pub(crate) enum ClientError {
+pub enum ClientError {
     /// The server's error number and message. The connection is still usable.
     Server(u16, String),
     /// Any other error. The connection may be broken.
@@ -62,18 +63,19 @@ pub(crate) enum ClientError {
 
 impl ClientError {
     /// Reads an error packet.
-    pub(crate) fn of(packet: &[u8]) -> Self {
+    pub fn of(packet: &[u8]) -> Self {
         let number = little_endian(packet.get(1..3).unwrap_or_default()) as u16;
         let message = packet.get(if packet.get(3) == Some(&b'#') { 9 } else { 3 }..);
         Self::Server(number, lossy(message.unwrap_or_default()))
     }
 
-    pub(crate) fn is_denied(&self) -> bool {
+    /// Returns true if the user lacks a privilege.
+    pub fn is_denied(&self) -> bool {
         matches!(self, Self::Server(number, _) if DENIED.contains(number))
     }
 
     /// Returns true if the table, its database or its tablespace does not exist.
-    pub(crate) const fn is_missing(&self) -> bool {
+    pub const fn is_missing(&self) -> bool {
         matches!(self, Self::Server(1049 | 1146 | 1814, _))
     }
 }
@@ -115,17 +117,18 @@ impl From<ClientError> for ConnectorError {
 type Answer<T> = Result<T, ClientError>;
 
 /// An open connection.
-pub(crate) struct Connection {
+pub struct Connection {
     pub(super) stream: Box<dyn Transport>,
     pub(super) buffer: BytesMut,
     pub(super) sequence: u8,
     /// The bytes that are left of a packet that is read in pieces, and whether it ends its message.
     pub(super) unfinished: Option<(usize, bool)>,
     /// The read and write timeout.
-    pub(crate) timeout: Duration,
-    pub(crate) flavor: Flavor,
+    pub timeout: Duration,
+    /// The kind of server.
+    pub flavor: Flavor,
     /// `server_uuid`, or for MariaDB `server-` and its `server_id`.
-    pub(crate) server: String,
+    pub server: String,
 }
 
 impl Connection {
@@ -144,7 +147,7 @@ impl Connection {
 
     /// Returns the next packet, or a piece of a large one, and whether that ends a message.
     #[inline]
-    pub(crate) fn buffered_piece(&mut self) -> Option<(Bytes, bool)> {
+    pub fn buffered_piece(&mut self) -> Option<(Bytes, bool)> {
         let (length, ends_message) = match self.unfinished {
             Some(rest) => rest,
             None => {
@@ -165,7 +168,7 @@ impl Connection {
     }
 
     /// Reads more bytes, without a timeout. Cancelling it loses nothing.
-    pub(crate) async fn fill(&mut self) -> Answer<()> {
+    pub async fn fill(&mut self) -> Answer<()> {
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 16 {
             self.buffer.reserve(READ_BYTES);
         }
@@ -176,7 +179,8 @@ impl Connection {
         }
     }
 
-    pub(crate) fn silence(&self) -> ClientError {
+    /// Returns the error for a server that exceeded the timeout.
+    pub fn silence(&self) -> ClientError {
         broken(format!("the server sent nothing for {} s", self.timeout.as_secs()))
     }
 
@@ -227,13 +231,14 @@ impl Connection {
         written.map_err(|error| broken(format!("the connection broke: {error}")))
     }
 
-    pub(crate) async fn command(&mut self, command: u8, arguments: &[u8]) -> Answer<()> {
+    /// Sends a command without reading its response.
+    pub async fn command(&mut self, command: u8, arguments: &[u8]) -> Answer<()> {
         self.sequence = 0;
         self.send(&[&[command], arguments].concat()).await
     }
 
     /// Sends a statement. Returns true if rows follow, which [`Self::next_row`] must read to the end.
-    pub(crate) async fn start(&mut self, sql: &str) -> Answer<bool> {
+    pub async fn start(&mut self, sql: &str) -> Answer<bool> {
         self.command(COM_QUERY, sql.as_bytes()).await?;
         self.result_header().await
     }
@@ -248,7 +253,7 @@ impl Connection {
     }
 
     /// Returns the next row, for [`fields`].
-    pub(crate) async fn next_row(&mut self) -> Answer<Option<Bytes>> {
+    pub async fn next_row(&mut self) -> Answer<Option<Bytes>> {
         loop {
             let row = self.message().await?;
             if row.first() != Some(&0xFE) || row.len() > 8 {
@@ -263,7 +268,7 @@ impl Connection {
     }
 
     /// Runs a statement and returns its rows.
-    pub(crate) async fn query(&mut self, sql: &str) -> Answer<Vec<Row>> {
+    pub async fn query(&mut self, sql: &str) -> Answer<Vec<Row>> {
         let (mut rows, has_rows) = (Vec::new(), self.start(sql).await?);
         while has_rows && let Some(row) = self.next_row().await? {
             let texts = fields(&row).map(|field| Ok(field?.map(lossy)));
@@ -273,12 +278,12 @@ impl Connection {
     }
 
     /// Runs a query and returns its first row, which is empty if there is none.
-    pub(crate) async fn row(&mut self, sql: &str) -> Answer<Row> {
+    pub async fn row(&mut self, sql: &str) -> Answer<Row> {
         Ok(self.query(sql).await?.into_iter().next().unwrap_or_default())
     }
 
     /// Runs a statement that this server or this user may not have. Returns `None` if it is rejected.
-    pub(crate) async fn optional(&mut self, sql: &str) -> Answer<Option<Vec<Row>>> {
+    pub async fn optional(&mut self, sql: &str) -> Answer<Option<Vec<Row>>> {
         match self.query(sql).await {
             Err(ClientError::Server(number, _)) if !TRANSIENT.contains(&number) => Ok(None),
             answer => answer.map(Some),
@@ -295,7 +300,7 @@ impl Drop for Connection {
 }
 
 /// Splits a row of a text result.
-pub(crate) fn fields(row: &[u8]) -> impl Iterator<Item = Parsed<Option<&[u8]>>> {
+pub fn fields(row: &[u8]) -> impl Iterator<Item = Parsed<Option<&[u8]>>> {
     let mut reader = Reader(row);
     std::iter::from_fn(move || {
         Some(match reader.0.first()? {

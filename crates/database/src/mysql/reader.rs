@@ -2,50 +2,55 @@
 
 /// The reason that bytes cannot be decoded. It never quotes them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Malformed(pub(crate) &'static str);
+pub struct Malformed(pub &'static str);
 
-pub(crate) type Parsed<T> = Result<T, Malformed>;
+/// The result of decoding.
+pub type Parsed<T> = Result<T, Malformed>;
 
 const TRUNCATED: Malformed = Malformed("it ends too early");
 
 /// The bytes that are still to be read.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
+pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
-    pub(crate) const fn is_empty(&self) -> bool {
+    /// Returns true if no bytes are left.
+    pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Reads this many bytes.
     #[inline]
-    pub(crate) fn take(&mut self, count: usize) -> Parsed<&'a [u8]> {
+    pub fn take(&mut self, count: usize) -> Parsed<&'a [u8]> {
         self.0.split_off(..count).ok_or(TRUNCATED)
     }
 
-    pub(crate) fn array<const N: usize>(&mut self) -> Parsed<[u8; N]> {
+    /// Reads `N` bytes.
+    pub fn array<const N: usize>(&mut self) -> Parsed<[u8; N]> {
         self.take(N)?.try_into().map_err(|_| TRUNCATED)
     }
 
+    /// Reads one byte.
     #[inline]
-    pub(crate) fn byte(&mut self) -> Parsed<u8> {
+    pub fn byte(&mut self) -> Parsed<u8> {
         self.0.split_off_first().copied().ok_or(TRUNCATED)
     }
 
     /// Reads a little-endian integer of at most eight bytes.
     #[inline]
-    pub(crate) fn le(&mut self, bytes: usize) -> Parsed<u64> {
+    pub fn le(&mut self, bytes: usize) -> Parsed<u64> {
         self.take(bytes).map(little_endian)
     }
 
     /// Reads a big-endian integer of at most eight bytes.
     #[inline]
-    pub(crate) fn be(&mut self, bytes: usize) -> Parsed<u64> {
+    pub fn be(&mut self, bytes: usize) -> Parsed<u64> {
         Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     /// Reads a length-encoded integer.
     #[inline]
-    pub(crate) fn packed(&mut self) -> Parsed<u64> {
+    pub fn packed(&mut self) -> Parsed<u64> {
         match self.byte()? {
             0xFC => self.le(2),
             0xFD => self.le(3),
@@ -57,36 +62,38 @@ impl<'a> Reader<'a> {
 
     /// Reads bytes after their length-encoded count.
     #[inline]
-    pub(crate) fn packed_bytes(&mut self) -> Parsed<&'a [u8]> {
+    pub fn packed_bytes(&mut self) -> Parsed<&'a [u8]> {
         let count = self.packed()?;
         self.take(usize::try_from(count).map_err(|_| TRUNCATED)?)
     }
 
     /// Reads bytes after their count, which has `prefix` bytes and at most four.
     #[inline]
-    pub(crate) fn prefixed(&mut self, prefix: usize) -> Parsed<&'a [u8]> {
+    pub fn prefixed(&mut self, prefix: usize) -> Parsed<&'a [u8]> {
         let count = self.le(prefix)?;
         self.take(count as usize)
     }
 
     /// Reads bytes up to a NUL, and skips the NUL.
-    pub(crate) fn terminated(&mut self) -> Parsed<&'a [u8]> {
+    pub fn terminated(&mut self) -> Parsed<&'a [u8]> {
         let text = self.take(self.0.iter().position(|byte| *byte == 0).ok_or(TRUNCATED)?)?;
         self.byte().map(|_| text)
     }
 }
 
+/// Converts at most eight little-endian bytes.
 #[inline]
-pub(crate) fn little_endian(bytes: &[u8]) -> u64 {
+pub fn little_endian(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// Returns a bit of a bitmap whose lowest bit comes first.
 #[inline]
-pub(crate) fn bit(bitmap: &[u8], index: usize) -> bool {
+pub fn bit(bitmap: &[u8], index: usize) -> bool {
     bitmap.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1)
 }
 
-pub(crate) fn lossy(bytes: &[u8]) -> String {
+/// Decodes UTF-8, replacing invalid sequences.
+pub fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -11,11 +11,11 @@ use highwater_net::tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use highwater_net::tls::rustls::{CertificateError, Error, RootCertStore};
 use highwater_net::tls::{self, ClientConfig, Identity, Verification, pem};
 
-use crate::error::code;
+use super::code;
 
 /// What is promised of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum SslMode {
+pub enum SslMode {
     /// No TLS.
     #[default]
     Disable,
@@ -31,10 +31,11 @@ pub(crate) enum SslMode {
 
 impl SslMode {
     /// The names that `database.sslmode` takes, weakest first.
-    pub(crate) const NAMES: [&'static str; 5] =
+    pub const NAMES: [&'static str; 5] =
         ["disable", "prefer", "require", "verify-ca", "verify-full"];
 
-    pub(crate) fn of(name: &str) -> Self {
+    /// Returns the mode of one of [`Self::NAMES`].
+    pub fn of(name: &str) -> Self {
         match name {
             "prefer" => Self::Prefer,
             "require" => Self::Require,
@@ -45,27 +46,27 @@ impl SslMode {
     }
 
     /// Whether a connection without TLS is out of the question.
-    pub(crate) const fn insists(self) -> bool {
+    pub const fn insists(self) -> bool {
         !matches!(self, Self::Disable | Self::Prefer)
     }
 }
 
 /// The mode and the files that it names; empty where none is named.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Tls {
+pub struct Tls {
     /// See [`SslMode`].
-    pub(crate) mode: SslMode,
+    pub mode: SslMode,
     /// Root certificates, PEM.
-    pub(crate) root: String,
+    pub root: String,
     /// Our certificate with those between it and its root, PEM.
-    pub(crate) certificate: String,
+    pub certificate: String,
     /// The key of our certificate, PEM or PKCS#8 DER.
-    pub(crate) key: String,
+    pub key: String,
 }
 
 impl Tls {
     /// Says what does not fit together.
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<String> {
         let verifies = matches!(self.mode, SslMode::VerifyCa | SslMode::VerifyFull);
         if verifies && self.root.is_empty() {
             return Some(
@@ -82,7 +83,7 @@ impl Tls {
     ///
     /// # Errors
     /// If a file is unreadable or has the wrong content.
-    pub(crate) async fn config(&self) -> Result<ClientConfig, ConnectorError> {
+    pub async fn config(&self) -> Result<ClientConfig, ConnectorError> {
         let verification = self.verification().await?;
         let identity =
             if self.certificate.is_empty() { None } else { Some(self.identity().await?) };
@@ -156,7 +157,7 @@ fn unusable(what: String) -> ConnectorError {
 }
 
 /// The error that a failed handshake, or an alert of the server behind it, amounts to.
-pub(crate) fn tls_error(host: &str, error: &Error) -> ConnectorError {
+pub fn tls_error(host: &str, error: &Error) -> ConnectorError {
     match error {
         Error::InvalidCertificate(why) => certificate(host, why),
         Error::AlertReceived(alert) if tls::rejects_client(*alert) => refused(

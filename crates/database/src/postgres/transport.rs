@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_net::tls::TlsConnector;
-pub(crate) use highwater_net::tls::cause as tls_cause;
+pub use highwater_net::tls::cause as tls_cause;
 use highwater_net::tls::rustls::pki_types::ServerName;
 use postgres_protocol::message::frontend;
 use socket2::{SockRef, TcpKeepalive};
@@ -23,8 +23,7 @@ use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use super::channel_binding::server_end_point;
 use super::tls::{SslMode, tls_error};
-use crate::client::login::Login;
-use crate::error::{code, connection};
+use super::{Login, code, connection};
 
 /// A connection on which nothing came for so long is probed, so that a server that went away without
 /// a word is told from one that has nothing to say. What is sent and not acknowledged for as long as
@@ -40,7 +39,7 @@ trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
 /// See the module.
-pub(crate) struct Transport {
+pub struct Transport {
     stream: Box<dyn Stream>,
     encrypted: bool,
     /// What SCRAM binds a login to (RFC 5929, `tls-server-end-point`).
@@ -52,7 +51,7 @@ impl Transport {
     ///
     /// # Errors
     /// When the server cannot be reached, or not in the way that was asked for.
-    pub(crate) async fn open(login: &Login) -> Result<Self, ConnectorError> {
+    pub async fn open(login: &Login) -> Result<Self, ConnectorError> {
         let unreachable = |error| connection(format!("{login:?} cannot be reached: {error}"));
         if login.host.starts_with('/') {
             // TLS says nothing on a Unix socket, as in libpq: nobody stands in between.
@@ -102,12 +101,12 @@ impl Transport {
     }
 
     /// Whether TLS protects it.
-    pub(crate) const fn is_encrypted(&self) -> bool {
+    pub const fn is_encrypted(&self) -> bool {
         self.encrypted
     }
 
     /// See [`Transport::binding`].
-    pub(crate) fn channel_binding(&self) -> Option<Vec<u8>> {
+    pub fn channel_binding(&self) -> Option<Vec<u8>> {
         self.binding.clone()
     }
 }
@@ -198,7 +197,7 @@ impl TlsStream for Transport {
 }
 
 /// Tells `tokio-postgres` that the stream it is given speaks TLS already.
-pub(crate) struct Established;
+pub(super) struct Established;
 
 impl TlsConnect<Transport> for Established {
     type Stream = Transport;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 use highwater_net::tls::rustls::pki_types::ServerName;
-use highwater_net::tls::{self, ClientTls, Password, TlsConnector};
+use highwater_net::tls::{self, ClientTls, Password, Pem, PemPlace, TlsConnector};
 use mysql_common::auth::plugins::{ChallengeResponsePlugin as _, Context};
 use mysql_common::constants::CapabilityFlags;
 use mysql_common::io::ParseBuf;
@@ -15,9 +15,9 @@ use mysql_common::proto::MySerialize;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
+use super::error::{Result, code, connection};
+use super::reader::{Reader, lossy};
 use super::{ClientError, Connection, Flavor};
-use crate::error::{Result, code, connection};
-use crate::reader::{Reader, lossy};
 
 const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_LONG_PASSWORD
     .union(CapabilityFlags::CLIENT_PROTOCOL_41)
@@ -38,25 +38,65 @@ const SESSION: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zon
 
 /// `database.ssl.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum SslMode {
+pub enum SslMode {
+    /// No TLS.
     Disabled,
+    /// TLS if the server offers it.
     Preferred,
+    /// TLS without verifying the server.
     Required,
     /// `verify_ca` or `verify_identity`.
     Verified,
 }
 
+impl SslMode {
+    /// The names of the modes in MySQL's driver, and then in MariaDB's.
+    pub const NAMES: [&str; 9] = [
+        "disabled",
+        "preferred",
+        "required",
+        "verify_ca",
+        "verify_identity",
+        "disable",
+        "trust",
+        "verify-ca",
+        "verify-full",
+    ];
+
+    /// Returns the mode of one of [`Self::NAMES`].
+    pub fn of(name: &str) -> Self {
+        match name {
+            "disabled" | "disable" => Self::Disabled,
+            "preferred" => Self::Preferred,
+            "required" | "trust" => Self::Required,
+            _ => Self::Verified,
+        }
+    }
+}
+
+/// Returns the TLS settings of a mode and the paths of two PEM files.
+pub fn client_tls(mode: &str, truststore: Option<&str>, keystore: Option<&str>) -> ClientTls {
+    let pem = |setting, path: &str| Pem { setting, place: PemPlace::File(path.into()) };
+    let keystore = keystore.map(|path| pem("database.ssl.keystore", path));
+    ClientTls {
+        authorities: truststore.map(|path| pem("database.ssl.truststore", path)),
+        identity: keystore.map(|both| (both.clone(), both)),
+        verify_host: matches!(mode, "verify_identity" | "verify-full"),
+    }
+}
+
 /// The server's address and the credentials.
 #[derive(Clone, Debug)]
-pub(crate) struct Login {
-    pub(crate) host: String,
-    pub(crate) port: u16,
-    pub(crate) user: String,
-    pub(crate) password: Password,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) answer_timeout: Duration,
-    pub(crate) ssl_mode: SslMode,
-    pub(crate) tls: ClientTls,
+#[expect(missing_docs, reason = "named after the settings")]
+pub struct Login {
+    pub host: String,
+    pub port: u16,
+    pub user: String,
+    pub password: Password,
+    pub connect_timeout: Duration,
+    pub answer_timeout: Duration,
+    pub ssl_mode: SslMode,
+    pub tls: ClientTls,
 }
 
 /// The inputs of an authentication method.
@@ -90,12 +130,13 @@ impl Context for Exchange<'_> {
 }
 
 impl Login {
-    pub(crate) fn address(&self) -> String {
+    /// Returns `HOST:PORT`.
+    pub fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
 
     /// Opens a connection.
-    pub(crate) async fn connect(&self) -> Result<Connection> {
+    pub async fn connect(&self) -> Result<Connection> {
         let late = |_| {
             let (address, millis) = (self.address(), self.connect_timeout.as_millis());
             connection(format!("the login to {address} did not finish within {millis} ms"))
@@ -113,7 +154,7 @@ impl Login {
     }
 
     /// Opens a further connection, which must reach the same server as the first.
-    pub(crate) async fn connect_to(&self, server: &str) -> Result<Connection> {
+    pub async fn connect_to(&self, server: &str) -> Result<Connection> {
         let opened = self.connect().await?;
         if opened.server != server {
             let (address, other) = (self.address(), &opened.server);

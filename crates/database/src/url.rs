@@ -3,20 +3,25 @@
 use percent_encoding::percent_decode_str;
 
 /// `SCHEME://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE][?NAME=VALUE&…]`, decoded. Absent parts are empty.
-#[derive(PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 #[cfg_attr(test, derive(Debug))]
-pub(super) struct DatabaseUrl {
-    pub(super) scheme: String,
-    pub(super) user: String,
-    pub(super) password: String,
-    pub(super) host: String,
-    pub(super) port: String,
-    pub(super) database: String,
-    pub(super) parameters: Vec<(String, String)>,
+#[expect(missing_docs, reason = "the parts of the syntax above")]
+pub struct DatabaseUrl {
+    pub scheme: String,
+    pub user: String,
+    pub password: String,
+    pub host: String,
+    pub port: String,
+    pub database: String,
+    pub parameters: Vec<(String, String)>,
 }
 
 impl DatabaseUrl {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    /// Splits a URL, which may begin with `jdbc:`.
+    ///
+    /// # Errors
+    /// A clause about the URL, such as "it has no scheme".
+    pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let text = text.strip_prefix("jdbc:").unwrap_or(text);
         let (scheme, rest) =
@@ -58,7 +63,7 @@ impl DatabaseUrl {
     }
 
     /// Describes a parameter that is not supported, without quoting a password.
-    pub(super) fn unknown(&self, name: &str) -> String {
+    pub fn unknown(&self, name: &str) -> String {
         // An unencoded & or ? makes part of a password look like a parameter.
         let is_secret = |(name, value): &(String, String)| {
             name == "password" || name.contains('@') || value.contains('@')

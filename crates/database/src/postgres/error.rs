@@ -1,0 +1,29 @@
+//! The errors of connecting to PostgreSQL.
+
+use highwater_connector::{ConnectorError, ErrorKind};
+
+/// Stable codes.
+pub mod code {
+    /// The server cannot be reached, or the connection broke.
+    pub const CONNECTION: &str = "PG_CONNECTION";
+    /// The server does not speak TLS.
+    pub const TLS_UNAVAILABLE: &str = "PG_TLS_UNAVAILABLE";
+    /// The server's certificate is not accepted.
+    pub const TLS_CERTIFICATE: &str = "PG_TLS_CERTIFICATE";
+    /// The server does not accept our certificate.
+    pub const TLS_CLIENT: &str = "PG_TLS_CLIENT_CERTIFICATE";
+    /// No TLS connection can be agreed on.
+    pub const TLS_HANDSHAKE: &str = "PG_TLS_HANDSHAKE";
+    /// A certificate or key file cannot be used.
+    pub const TLS_FILES: &str = "PG_TLS_FILES";
+}
+
+/// Returns the error for a server that is unreachable or a connection that broke.
+pub fn connection(what: impl Into<String>) -> ConnectorError {
+    ConnectorError {
+        remedy: "check that PostgreSQL accepts connections at database.hostname and database.port (pg_isready \
+             -h HOST -p PORT); the task retries automatically"
+            .to_owned(),
+        ..ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
+    }
+}

@@ -1,0 +1,1 @@
+//! Posts records to a webhook.

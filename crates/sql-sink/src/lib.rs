@@ -1,0 +1,1 @@
+//! Applies change records to PostgreSQL, MySQL or MariaDB exactly once.
