@@ -1,0 +1,1 @@
+//! Captures the changes of SQL Server databases from their change tables.
