@@ -1,1 +1,36 @@
-//! Applies change records to PostgreSQL, MySQL or MariaDB exactly once.
+//! Applies change records to PostgreSQL, MySQL or MariaDB, so that each change takes effect once.
+//!
+//! Rows commit in one target transaction with a checkpoint: the offset, the topic id, the source's
+//! generation and lane marks, and a fencing epoch. After any failure the task reads the checkpoint
+//! and continues from it. The consumer group's offsets only show progress.
+//!
+//! The modules, along the flow of data:
+//!
+//! - `settings`: the configuration, under the names of Debezium's JDBC sink.
+//! - `types`: column types of all sources and targets, and whether a value fits one.
+//! - `record`: turns trail records and Connect values into changes of rows.
+//! - `sql`: decides tables, batches and the text of statements, without I/O.
+//! - `target`: the connection, the catalog and the checkpoints.
+//! - `write`: the task, and the writer that runs its transactions.
+//!
+//! ```
+//! use highwater_connector::SinkConnector as _;
+//!
+//! let sink = highwater_sql_sink::SqlSinkConnector::new();
+//! let values = [("connection.url".to_owned(), "postgres://app@db/copy".to_owned())].into();
+//! let config = sink.config().parse(&values, &[]).unwrap();
+//! assert!(sink.problems(&config).is_empty());
+//! ```
+
+mod connector;
+mod error;
+mod keys;
+mod record;
+mod settings;
+mod sql;
+mod target;
+mod types;
+mod write;
+
+pub use connector::SqlSinkConnector;
+pub use error::code;

@@ -74,6 +74,11 @@ impl ClientError {
         matches!(self, Self::Server(number, _) if DENIED.contains(number))
     }
 
+    /// Returns true for an error that clears by itself, such as a lock wait or a shutdown.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Server(number, _) if TRANSIENT.contains(number))
+    }
+
     /// Returns true if the table, its database or its tablespace does not exist.
     pub const fn is_missing(&self) -> bool {
         matches!(self, Self::Server(1049 | 1146 | 1814, _))
@@ -275,6 +280,15 @@ impl Connection {
             rows.push(Row(texts.collect::<Parsed<_>>()?));
         }
         Ok(rows)
+    }
+
+    /// Runs a statement that returns no rows, and returns the number of rows that it changed.
+    pub async fn execute(&mut self, sql: &str) -> Answer<u64> {
+        self.command(COM_QUERY, sql.as_bytes()).await?;
+        match &self.message().await?[..] {
+            [0, counts @ ..] => Ok(Reader(counts).packed()?),
+            _ => Err(Malformed("a statement returned rows").into()),
+        }
     }
 
     /// Runs a query and returns its first row, which is empty if there is none.

@@ -210,6 +210,8 @@ fn the_configuration_reference_says_what_the_code_says() {
     mysql.retain(|key| shared.iter().all(|other| other.name != key.name));
     let fresh = with_section(&fresh, "mysql keys", &table(&mysql));
     let oracle = highwater_oracle::settings::definition();
+    let sql_sink = highwater_sql_sink::SqlSinkConnector::new();
+    let fresh = with_section(&fresh, "sql sink keys", &table(sql_sink.config().keys()));
     let fresh = with_section(&fresh, "oracle keys", &table(oracle.keys()));
     let allowed = highwater_connector::AllowedPaths::new(crate::settings::ALLOWED_PATHS, []);
     let source = highwater_file::FileSourceConnector::new(allowed.clone());

@@ -9,6 +9,7 @@ use highwater_oracle::OracleConnector;
 use highwater_oracle_driver::Driver;
 use highwater_postgres::PostgresConnector;
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource};
+use highwater_sql_sink::SqlSinkConnector;
 use highwater_worker::Plugin;
 
 /// The connectors of a server, given where files may lie.
@@ -21,6 +22,8 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
         Plugin::Source(Arc::new(PostgresConnector::new())),
         Plugin::Source(Arc::new(MySqlConnector::default())),
         Plugin::Source(Arc::new(OracleConnector::new(Arc::new(Driver::default())))),
+        Plugin::Sink(Arc::new(SqlSinkConnector::new())),
+        Plugin::Sink(Arc::new(SqlSinkConnector::debezium())),
         Plugin::Source(Arc::new(ServiceNowSource::new(instances.clone()))),
         Plugin::Sink(Arc::new(ServiceNowSink::new(instances))),
         Plugin::Source(Arc::new(FileSourceConnector::new(allowed.clone()))),

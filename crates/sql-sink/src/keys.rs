@@ -1,0 +1,125 @@
+//! The keys of the two connector classes. They differ only in their defaults.
+
+use highwater_connector::Importance::{High, Low, Medium};
+use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};
+use highwater_connector::{ConfigDef, ConfigKey, keys};
+
+/// The defaults of Debezium's JDBC sink, where they differ from Highwater's.
+const DEBEZIUM_DEFAULTS: [(&str, &str); 8] = [
+    ("insert.mode", "insert"),
+    ("primary.key.mode", "none"),
+    ("delete.enabled", "false"),
+    ("truncate.enabled", "false"),
+    ("snapshot.delete.enabled", "false"),
+    ("schema.evolution", "none"),
+    ("quote.identifiers", "false"),
+    ("collection.name.format", "${topic}"),
+];
+
+/// Debezium's keys that have no meaning here: a task has one connection, and always retries.
+const WITHOUT_EFFECT: [&str; 15] = [
+    "cloud.events.schema.name.pattern",
+    "collection.table.format",
+    "connection.pool.acquire_increment",
+    "connection.pool.max_size",
+    "connection.pool.min_size",
+    "connection.pool.timeout",
+    "connection.provider",
+    "connection.restart.on.errors",
+    "dialect.postgres.postgis.schema",
+    "dialect.postgres.unnest.insert.enabled",
+    "dialect.sqlserver.identity.insert",
+    "flush.max.retries",
+    "flush.retry.delay.ms",
+    "hibernate.<setting>",
+    "use.reduction.buffer",
+];
+
+const TABLE_STRATEGIES: &[&str] = &[
+    "",
+    "io.debezium.sink.naming.DefaultCollectionNamingStrategy",
+    "io.debezium.connector.jdbc.naming.DefaultTableNamingStrategy",
+];
+const COLUMN_STRATEGIES: &[&str] =
+    &["", "io.debezium.connector.jdbc.naming.DefaultColumnNamingStrategy"];
+const KEY_MODES: &[&str] = &["record_key", "record_value", "record_header", "kafka", "none"];
+const UTC: &[&str] = &["UTC", "GMT", "Etc/UTC", "Z"];
+
+pub(crate) fn highwater() -> ConfigDef {
+    ConfigDef::new(own())
+}
+
+pub(crate) fn debezium() -> ConfigDef {
+    let mut all = own();
+    for key in &mut all {
+        let default = DEBEZIUM_DEFAULTS.iter().find(|(name, _)| *name == key.name);
+        key.default = default.map(|(_, value)| *value).or(key.default);
+    }
+    all.extend(keys! {
+        /// Only Debezium's default is accepted. Use collection.name.format.
+        "collection.naming.strategy": Choice(TABLE_STRATEGIES), Some(""), Low;
+        /// The former name of collection.naming.strategy.
+        "table.naming.strategy": Choice(TABLE_STRATEGIES), Some(""), Low;
+        /// Only Debezium's default is accepted. Use the ReplaceField transform.
+        "column.naming.strategy": Choice(COLUMN_STRATEGIES), Some(""), Low;
+        /// Times are always written in UTC.
+        "use.time.zone": Choice(UTC), Some("UTC"), Low;
+        /// The former name of use.time.zone.
+        "database.time_zone": Choice(UTC), Some("UTC"), Low;
+    });
+    let accepted = |name| ConfigKey::new(name, String, Some(""), Low, "Has no effect.");
+    all.extend(WITHOUT_EFFECT.map(accepted));
+    ConfigDef::new(all)
+}
+
+fn own() -> Vec<ConfigKey> {
+    Vec::from(keys! {
+        /// The target database: postgres://HOST:PORT/DATABASE or mysql://HOST:PORT/DATABASE, with or without
+        /// the prefix jdbc:. It takes the TLS parameters of highwater capture, and currentSchema.
+        "connection.url": String, None, High;
+        /// Database user. Overrides the user in the URL.
+        "connection.username": String, Some(""), High;
+        /// Password of the user. Overrides the password in the URL.
+        "connection.password": Password, Some(""), High;
+        /// mirror: the table has the source's rows. soft_delete: deleted rows remain, with true in the
+        /// column __deleted. history: each change is appended as a row.
+        "write.mode": Choice(&["mirror", "soft_delete", "history"]), Some("mirror"), High;
+        /// The name of a record's table, as TABLE or SCHEMA.TABLE. It may contain ${topic}, ${source.db},
+        /// ${source.schema} and ${source.table}. Empty: the source's name.
+        "collection.name.format": String, Some(""), Medium;
+        /// The former name of collection.name.format. It takes precedence.
+        "table.name.format": String, Some(""), Low;
+        /// true: names keep their case. false: columns, and tables in PostgreSQL, are in lower case.
+        "quote.identifiers": Boolean, Some("true"), Low;
+        /// none: the sink never changes a definition. basic: it creates tables and adds columns. widen: it
+        /// also widens column types.
+        "schema.evolution": Choice(&["widen", "basic", "none"]), Some("widen"), Medium;
+        /// upsert: a row is inserted or updated by its key. insert: every new row image is inserted. update:
+        /// only existing rows are changed.
+        "insert.mode": Choice(&["upsert", "insert", "update"]), Some("upsert"), Medium;
+        /// The origin of the key columns: the record's key, its value, its headers, its topic, partition and
+        /// offset (kafka), or none. Rows without a key are matched by all their values.
+        "primary.key.mode": Choice(KEY_MODES), Some("record_key"), Medium;
+        /// The fields that form the key. Empty: all fields of the origin.
+        "primary.key.fields": List, Some(""), Medium;
+        /// Whether deletes and tombstones are applied.
+        "delete.enabled": Boolean, Some("true"), Medium;
+        /// Whether a truncate record deletes the table's rows.
+        "truncate.enabled": Boolean, Some("true"), Medium;
+        /// Whether a complete snapshot deletes the rows that the source no longer has.
+        "snapshot.delete.enabled": Boolean, Some("true"), Medium;
+        /// Fields to write, each as FIELD or TOPIC:FIELD. Empty: all. Key fields are always written.
+        "field.include.list": List, Some(""), Low;
+        /// Fields to leave out, in the same format. Cannot be combined with field.include.list.
+        "field.exclude.list": List, Some(""), Low;
+        /// false: the target does not check foreign keys for the sink's writes. In PostgreSQL this also
+        /// disables triggers, and requires the right to set session_replication_role.
+        "foreign.key.checks": Boolean, Some("true"), Low;
+        /// true: fractional seconds that a column cannot hold are cut off. false: such a value does not fit.
+        "time.truncate.enabled": Boolean, Some("false"), Low;
+        /// The text that the source writes in place of an unchanged or unavailable value.
+        "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
+        /// The most records that are written at once. A batch also ends at 4 MiB of records.
+        "batch.size": Int { min: 1, max: 1_000_000 }, Some("5000"), Low;
+    })
+}

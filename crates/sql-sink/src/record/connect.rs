@@ -1,0 +1,251 @@
+//! Reads Connect values: Debezium's envelopes, flat records and tombstones.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use highwater_cdc::decode::Operation;
+use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Value};
+
+use super::connect_value::{column_type, is_placeholder, text};
+use super::naming::SourceNames;
+use super::shape::Fields;
+use super::{Cell, Event, Row, Shape};
+use crate::error::{Result, unreadable};
+use crate::settings::{KeyMode, Settings, WriteMode};
+use crate::types::{ColumnType, SqlType};
+
+/// The most shapes that are kept for one topic. Records without a schema can have any number.
+const MAX_SHAPES: usize = 2_000;
+
+/// The schemas of Debezium's records that are not about rows.
+const SIDE_RECORDS: [&str; 5] = [
+    "SchemaChangeValue",
+    ".Heartbeat",
+    "TransactionMetadataValue",
+    "MessageValue",
+    ".Notification",
+];
+
+/// A field's name, schema and value.
+type Member<'a> = (&'a str, Option<&'a Schema>, &'a Value);
+
+/// Returns the fields of a struct, or of a map that was read without a schema.
+fn members(value: &Value) -> Option<Vec<Member<'_>>> {
+    match value {
+        Value::Struct(row) => Some(
+            row.entries()
+                .map(|(field, value)| (&*field.name, Some(&field.schema), value))
+                .collect(),
+        ),
+        Value::Map(entries) => {
+            entries.iter().map(|(name, value)| Some((as_text(name)?, None, value))).collect()
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn member<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+    match value {
+        Value::Struct(row) => row.get(name),
+        Value::Map(entries) => entries.get(&Value::text(name)),
+        _ => None,
+    }
+}
+
+fn as_text(value: &Value) -> Option<&str> {
+    match value {
+        Value::String(text) => Some(text),
+        _ => None,
+    }
+}
+
+/// Returns the `op` of an envelope, or `None` for a flat record.
+pub(super) fn envelope_op(value: &Value) -> Option<&str> {
+    members(member(value, "source")?)?;
+    member(value, "before").or_else(|| member(value, "after"))?;
+    as_text(member(value, "op")?)
+}
+
+fn source_names(source: &Value) -> SourceNames {
+    let [connector, name, db, schema, table, pdb] =
+        ["connector", "name", "db", "schema", "table", "pdb"].map(|name| {
+            member(source, name).and_then(as_text).filter(|it| !it.is_empty()).map(str::to_owned)
+        });
+    SourceNames { connector, name, db, schema, table, pdb }
+}
+
+/// The facts from which a shape was built.
+struct Known {
+    source: SourceNames,
+    columns: Vec<(String, Option<Schema>, SqlType)>,
+    key_length: usize,
+    shape: Arc<Shape>,
+}
+
+/// Caches the shapes of each topic.
+#[derive(Default)]
+pub(super) struct ConnectReader {
+    shapes: HashMap<Arc<str>, Vec<Known>>,
+    /// The source table of each topic's last record. A tombstone names none.
+    sources: HashMap<Arc<str>, SourceNames>,
+}
+
+impl ConnectReader {
+    /// Returns `None` for a record that is not about a table. `has_states` is true if placeholders
+    /// are announced in a header, so that any other text is a real value.
+    pub(super) fn read(
+        &mut self,
+        settings: &Settings,
+        record: &SinkRecord,
+        has_states: bool,
+    ) -> Result<Option<Event>> {
+        let SchemaAndValue { schema, value } = &record.value;
+        let name =
+            schema.as_ref().and_then(Schema::name).filter(|it| it.starts_with("io.debezium."));
+        if name.is_some_and(|name| SIDE_RECORDS.iter().any(|end| name.ends_with(end))) {
+            return Ok(None);
+        }
+        let image = |name| member(value, name).and_then(members);
+        let (operation, before, after) = match envelope_op(value) {
+            Some("c") => (Operation::Insert, None, image("after")),
+            Some("r") => (Operation::SnapshotRow, None, image("after")),
+            Some("u") => (Operation::Update, image("before"), image("after")),
+            Some("d") => (Operation::Delete, Some(image("before").unwrap_or_default()), None),
+            Some("t") => (Operation::Truncate, None, None),
+            Some(_) => return Err(unreadable("the envelope has an unknown op")),
+            None if value.is_null() => (Operation::Tombstone, Some(Vec::new()), None),
+            None => {
+                let what = format!("the record's value is {}, not a row", value.kind_name());
+                (Operation::Insert, None, Some(members(value).ok_or_else(|| unreadable(what))?))
+            }
+        };
+        let key = key_members(settings, record, after.as_ref().or(before.as_ref()))?;
+        if operation == Operation::Tombstone && key.is_empty() {
+            return Ok(None);
+        }
+        let source = self.source(record, operation);
+        let is_trail = source.name.as_deref() == Some(&record.original.from.topic);
+        let mut columns = key.clone();
+        let row = after.iter().chain(&before).next().into_iter().flatten();
+        columns.extend(row.filter(|column| key.iter().all(|it| it.0 != column.0)));
+        let is_appended =
+            operation == Operation::Delete && settings.write_mode == WriteMode::History;
+        let is_complete = after.is_some() || is_appended;
+        let shape =
+            self.shape(settings, &record.topic, source, &columns, key.len(), is_complete)?;
+        let placeholder = (!has_states).then_some(&*settings.placeholder);
+        // The record's key is the new row's key, unless the record is a delete.
+        let old_key = if after.is_some() { &[][..] } else { &key };
+        let before = before.map(|row| cells(&shape, row.iter().chain(old_key), placeholder));
+        let after = after.map(|row| cells(&shape, row.iter().chain(&key), placeholder));
+        let (before, after) = (before.transpose()?, after.transpose()?);
+        Ok(Some(Event { shape, operation, before, after, is_trail }))
+    }
+
+    /// Remembers the source table of a record that another reader has read.
+    pub(super) fn remember(&mut self, topic: &Arc<str>, source: impl FnOnce() -> SourceNames) {
+        if !self.sources.contains_key(topic) {
+            self.sources.insert(Arc::clone(topic), source());
+        }
+    }
+
+    fn source(&mut self, record: &SinkRecord, operation: Operation) -> SourceNames {
+        let value = &record.value.value;
+        if operation != Operation::Tombstone {
+            let source = envelope_op(value).and(member(value, "source")).map(source_names);
+            let source = source.unwrap_or_default();
+            self.sources.insert(Arc::clone(&record.topic), source.clone());
+            return source;
+        }
+        self.sources.get(&record.topic).cloned().unwrap_or_default()
+    }
+
+    fn shape(
+        &mut self,
+        settings: &Settings,
+        topic: &Arc<str>,
+        source: SourceNames,
+        columns: &[Member<'_>],
+        key_length: usize,
+        is_complete: bool,
+    ) -> Result<Arc<Shape>> {
+        let known = self.shapes.entry(Arc::clone(topic)).or_default();
+        let is_same = |(old, new): (&(String, Option<Schema>, SqlType), &Member<'_>)| {
+            (&*old.0, old.1.as_ref()) == (new.0, new.1)
+                && (new.1.is_some() || old.2 == column_type(None, new.2).kind)
+        };
+        let matches = |it: &Known| {
+            (&it.source, it.key_length, it.columns.len(), it.shape.is_complete)
+                == (&source, key_length, columns.len(), is_complete)
+                && it.columns.iter().zip(columns).all(is_same)
+        };
+        if let Some(found) = known.iter().rev().find(|it| matches(it)) {
+            return Ok(Arc::clone(&found.shape));
+        }
+        let typed: Vec<(String, ColumnType)> =
+            columns.iter().map(|it| (it.0.to_owned(), column_type(it.1, it.2))).collect();
+        let key: Vec<_> = typed.iter().take(key_length).map(|it| it.0.clone()).collect();
+        let facts = typed
+            .iter()
+            .zip(columns)
+            .map(|(it, member)| (it.0.clone(), member.1.cloned(), it.1.kind));
+        let facts = facts.collect();
+        let fields = Fields { source: source.clone(), columns: typed, key, is_complete };
+        let shape = Shape::new(settings, topic, fields)?;
+        if known.len() >= MAX_SHAPES {
+            known.clear();
+        }
+        known.push(Known { source, columns: facts, key_length, shape: Arc::clone(&shape) });
+        Ok(shape)
+    }
+}
+
+/// Returns the fields that `primary.key.mode` and `primary.key.fields` select.
+fn key_members<'a>(
+    settings: &'a Settings,
+    record: &'a SinkRecord,
+    row: Option<&Vec<Member<'a>>>,
+) -> Result<Vec<Member<'a>>> {
+    let SchemaAndValue { schema, value } = &record.key;
+    let of_key = || match (members(value), &settings.key_fields[..]) {
+        (Some(members), _) => Ok(members),
+        (None, _) if value.is_null() => Ok(Vec::new()),
+        (None, [name]) => Ok(vec![(name.as_str(), schema.as_ref(), value)]),
+        (None, _) => Err(unreadable(
+            "the record's key is a single value, so primary.key.fields must name its column",
+        )),
+    };
+    let mut key = match (settings.key_mode, row) {
+        (KeyMode::None | KeyMode::Kafka, _) | (_, None) => Vec::new(),
+        (KeyMode::RecordValue, Some(row)) if !row.is_empty() => row.clone(),
+        (KeyMode::RecordKey | KeyMode::RecordValue, _) => of_key()?,
+        (KeyMode::RecordHeader, _) => {
+            let headers =
+                record.headers.iter().filter(|it| !matches!(&*it.name, "hw" | "hw.states"));
+            headers.map(|it| (&*it.name, it.value.schema.as_ref(), &it.value.value)).collect()
+        }
+    };
+    key.retain(|it| {
+        settings.key_fields.is_empty() || settings.key_fields.iter().any(|name| name == it.0)
+    });
+    Ok(key)
+}
+
+fn cells<'a>(
+    shape: &Shape,
+    members: impl Iterator<Item = &'a Member<'a>>,
+    placeholder: Option<&str>,
+) -> Result<Row> {
+    let mut row = shape.empty_row();
+    for (guess, (name, schema, value)) in members.enumerate() {
+        // Without schemas, the old row can have fields that the new one lacks.
+        let Ok(Some(at)) = shape.column_of(name, guess) else { continue };
+        let out_of_range = || unreadable(format!("the value of field {name} is out of range"));
+        row[at] = match value {
+            Value::Null => Cell::Null,
+            _ if placeholder.is_some_and(|it| is_placeholder(value, it)) => Cell::Missing,
+            _ => Cell::Text(text(*schema, value).ok_or_else(out_of_range)?),
+        };
+    }
+    Ok(row)
+}

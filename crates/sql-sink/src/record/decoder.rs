@@ -1,0 +1,139 @@
+//! Chooses the reader of a record, and applies the write mode to what it read.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_connector::{
+    ColumnStates, HW_HEADER, Hw, LogRecord, STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord,
+    Value,
+};
+
+use super::action::{action, remove_placeholders};
+use super::connect::{ConnectReader, envelope_op, member};
+use super::connect_value::json;
+use super::trail::{self, TrailReader};
+use super::{Change, Event};
+use crate::error::{Result, unreadable};
+use crate::settings::Settings;
+
+/// A record's effect.
+#[derive(Default)]
+pub(crate) struct Decoded {
+    pub(crate) change: Option<Change>,
+    /// Whether the topic is a trail, which has whole transactions in order.
+    pub(crate) is_trail: bool,
+    pub(crate) is_delete: bool,
+}
+
+/// Decodes the records of one task.
+#[derive(Default)]
+pub(crate) struct Decoder {
+    trail: TrailReader,
+    connect: ConnectReader,
+}
+
+fn header<'a>(record: &'a LogRecord, name: &str) -> Option<&'a [u8]> {
+    record.headers.iter().find(|(own, _)| own == name).map(|(_, value)| &value[..])
+}
+
+impl Decoder {
+    /// Returns true for a record that needs no converter.
+    pub(crate) fn reads_raw(record: &LogRecord) -> bool {
+        let is_plain = |key: &[u8]| key_columns(key).is_some_and(|it| it.get().len() == key.len());
+        header(record, HW_HEADER).is_some()
+            && match &record.value {
+                Some(value) => trail::has_source_text(value) || trail::is_table_event(value),
+                None => record.key.as_deref().is_some_and(is_plain),
+            }
+    }
+
+    pub(crate) async fn decode(
+        &mut self,
+        (settings, context): (&Settings, &dyn SinkContext),
+        record: &SinkRecord,
+        hw: Option<&Hw>,
+    ) -> Result<Decoded> {
+        let original = &record.original;
+        let is_raw = record.is_raw() && Self::reads_raw(original);
+        let own_format = match is_raw {
+            true => original.value.clone(),
+            false => hw.and_then(|_| own_format(record)),
+        };
+        let event = match own_format {
+            Some(value) => Some(self.own(settings, context, record, trail::payload(&value)).await?),
+            None if is_raw => self.connect.read(settings, &with_key(record), true)?,
+            None => self.converted(settings, record, hw)?,
+        };
+        let Some(event) = event else { return Ok(Decoded::default()) };
+        let (shape, is_trail) = (Arc::clone(&event.shape), event.is_trail);
+        let is_delete = event.operation == Operation::Delete;
+        let commit_time_us = hw.and_then(|hw| hw.commit_time_us).or_else(|| source_time_us(record));
+        let change = action(settings, event, original, commit_time_us)?
+            .map(|action| Change { shape, action });
+        Ok(Decoded { change, is_trail, is_delete })
+    }
+
+    async fn own(
+        &mut self,
+        settings: &Settings,
+        context: &dyn SinkContext,
+        record: &SinkRecord,
+        value: &[u8],
+    ) -> Result<Event> {
+        let LogRecord { from, offset, key, headers, .. } = &record.original;
+        let mut event = ChangeEvent::decode(*offset, key.as_deref(), Some(value), headers)
+            .map_err(|error| unreadable(error.detail))?;
+        let is_trail = event.server() == Some(&from.topic);
+        let read = self.trail.read((settings, context), &record.topic, &mut event, value).await?;
+        if !is_trail && read.shape.is_complete {
+            self.connect.remember(&record.topic, || read.shape.source_names.clone());
+        }
+        Ok(Event { is_trail, ..read })
+    }
+
+    fn converted(
+        &mut self,
+        settings: &Settings,
+        record: &SinkRecord,
+        hw: Option<&Hw>,
+    ) -> Result<Option<Event>> {
+        let states = header(&record.original, STATES_HEADER).map(ColumnStates::decode).transpose();
+        let states = states.map_err(|_| unreadable("the header hw.states is not readable"))?;
+        // A transform may have renamed the columns that the header lists.
+        let has_states = hw.is_some() && states.is_none();
+        let mut event = self.connect.read(settings, record, has_states)?;
+        if let Some((event, states)) = event.as_mut().zip(states) {
+            remove_placeholders(event, &states, &settings.placeholder);
+        }
+        Ok(event)
+    }
+}
+
+/// Returns Highwater's own envelope again after converters and transforms have read it.
+fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
+    let value = &record.value.value;
+    let has_rows = matches!(envelope_op(value)?, "c" | "r" | "u" | "d");
+    if has_rows && member(value, "ts_ns").is_some() {
+        return None;
+    }
+    json(record.value.schema.as_ref(), value)
+}
+
+/// Returns a tombstone with the columns of its JSON key as text.
+fn with_key(record: &SinkRecord) -> SinkRecord {
+    let image = record.original.key.as_deref().and_then(key_columns).and_then(Image::parse);
+    let column = |(name, json): (Cow<'_, str>, &str)| {
+        let text = serde_json::from_str::<String>(json).unwrap_or_else(|_| json.to_owned());
+        (Value::text(name), Value::text(text))
+    };
+    let key = image.map_or(Value::Null, |image| Value::map(image.0.into_iter().map(column)));
+    SinkRecord { key: SchemaAndValue::schemaless(key), ..record.clone() }
+}
+
+fn source_time_us(record: &SinkRecord) -> Option<i64> {
+    match member(member(&record.value.value, "source")?, "ts_ms")? {
+        Value::Int64(millis) => millis.checked_mul(1_000),
+        _ => None,
+    }
+}

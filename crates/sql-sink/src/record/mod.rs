@@ -1,0 +1,89 @@
+//! Turns records into changes of rows. Uses `settings` and `types`.
+//!
+//! `trail` reads Highwater's own format with the help of the schema topic, and `connect` reads
+//! Connect values. Both produce an [`Event`], which `action` interprets under the write mode.
+
+mod action;
+mod connect;
+mod connect_value;
+mod decoder;
+mod naming;
+mod shape;
+mod trail;
+
+use std::sync::Arc;
+
+pub(crate) use decoder::{Decoded, Decoder};
+pub(crate) use naming::{NameFormat, TableName};
+pub(crate) use shape::{DELETED, Shape};
+
+/// One value of a row.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) enum Cell {
+    /// The record does not have the value, so the target keeps its own.
+    #[default]
+    Missing,
+    Null,
+    Text(String),
+}
+
+impl Cell {
+    pub(crate) fn text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
+/// One cell for each column of a [`Shape`].
+pub(crate) type Row = Vec<Cell>;
+
+/// The effect of a record on its table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Action {
+    Insert(Row),
+    Upsert(Row),
+    /// Changes the row that `before` identifies, or without it the row with the same key.
+    Update {
+        before: Option<Row>,
+        after: Row,
+        inserts: bool,
+    },
+    Delete(Row),
+    Truncate,
+    SnapshotBegin,
+    SnapshotEnd,
+    /// The source skipped a change, so a running snapshot is incomplete.
+    Gap,
+}
+
+impl Action {
+    /// Returns the new row, or the old row of a delete.
+    pub(crate) const fn row(&self) -> Option<&Row> {
+        match self {
+            Self::Insert(row)
+            | Self::Upsert(row)
+            | Self::Update { after: row, .. }
+            | Self::Delete(row) => Some(row),
+            _ => None,
+        }
+    }
+}
+
+/// An action and the table that it applies to.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    pub(crate) shape: Arc<Shape>,
+    pub(crate) action: Action,
+}
+
+/// A record's content, before the write mode applies.
+struct Event {
+    shape: Arc<Shape>,
+    operation: highwater_cdc::decode::Operation,
+    before: Option<Row>,
+    after: Option<Row>,
+    /// Whether the topic is a trail, which has whole transactions in order.
+    is_trail: bool,
+}

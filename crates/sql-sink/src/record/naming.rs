@@ -1,0 +1,141 @@
+//! Derives the name of a target table from a record.
+
+use std::fmt;
+
+use highwater_connector::{name_part, qualified_name};
+
+use crate::types::Engine;
+
+const PLACEHOLDERS: [&str; 5] =
+    ["topic", "source.db", "source.schema", "source.table", "source.name"];
+
+/// A table in the target. Without a schema it is in the connection's default one.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct TableName {
+    pub(crate) schema: Option<String>,
+    pub(crate) table: String,
+}
+
+impl fmt::Display for TableName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.schema {
+            Some(schema) => f.write_str(&qualified_name(schema, &self.table)),
+            None => f.write_str(&name_part(&self.table)),
+        }
+    }
+}
+
+/// The names in an envelope's `source`. A flat record has none.
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+pub(super) struct SourceNames {
+    pub(super) connector: Option<String>,
+    pub(super) name: Option<String>,
+    pub(super) db: Option<String>,
+    pub(super) schema: Option<String>,
+    pub(super) table: Option<String>,
+    /// Oracle's pluggable database.
+    pub(super) pdb: Option<String>,
+}
+
+impl SourceNames {
+    /// Returns a name that distinguishes the table from those of other sources.
+    pub(super) fn identity(&self) -> Option<String> {
+        self.table.as_ref()?;
+        let parts =
+            [&self.name, &self.db, &self.pdb, &self.schema, &self.table].into_iter().flatten();
+        Some(parts.map(|part| name_part(part)).collect::<Vec<_>>().join("."))
+    }
+}
+
+/// `collection.name.format`, split at its dot so that a dot in a substituted name stays text.
+#[derive(Clone, Debug)]
+pub(crate) struct NameFormat(Vec<Vec<Piece>>);
+
+#[derive(Clone, Debug)]
+enum Piece {
+    Letter(char),
+    /// An index into [`PLACEHOLDERS`].
+    Placeholder(usize),
+}
+
+impl NameFormat {
+    pub(crate) fn parse(format: &str) -> Result<Self, String> {
+        let (mut parts, mut part, mut rest) = (Vec::new(), Vec::new(), format.trim());
+        while let Some(letter) = rest.chars().next() {
+            if let Some(inside) = rest.strip_prefix("${") {
+                let (name, tail) = inside.split_once('}').ok_or("has a ${ without a }")?;
+                let index = PLACEHOLDERS.iter().position(|known| *known == name);
+                let known = || {
+                    format!("has the placeholder {name}; supported are {}", PLACEHOLDERS.join(", "))
+                };
+                part.push(Piece::Placeholder(index.ok_or_else(known)?));
+                rest = tail;
+                continue;
+            }
+            match letter {
+                '.' => parts.push(std::mem::take(&mut part)),
+                _ => part.push(Piece::Letter(letter)),
+            }
+            rest = &rest[letter.len_utf8()..];
+        }
+        parts.extend(Some(part).filter(|_| !format.trim().is_empty()));
+        match parts.len() > 2 || parts.iter().any(Vec::is_empty) {
+            true => Err("must have the form TABLE or SCHEMA.TABLE".to_owned()),
+            false => Ok(Self(parts)),
+        }
+    }
+
+    /// Returns the table of a record, or the placeholder for which the record has no value.
+    pub(super) fn apply(
+        &self,
+        engine: Engine,
+        topic: &str,
+        source: &SourceNames,
+    ) -> Result<TableName, &'static str> {
+        let topic = Some(topic.replace('.', "_"));
+        // MySQL's databases are its schemas.
+        let schema = source.schema.clone().or_else(|| source.db.clone());
+        let values = [&topic, &source.db, &schema, &source.table, &source.name];
+        let piece = |piece: &Piece| match *piece {
+            Piece::Letter(letter) => Ok(letter.to_string()),
+            Piece::Placeholder(index) => values[index].clone().ok_or(PLACEHOLDERS[index]),
+        };
+        let part = |pieces: &Vec<Piece>| pieces.iter().map(piece).collect::<Result<String, _>>();
+        let mut parts = self.0.iter().map(part).collect::<Result<Vec<_>, _>>()?;
+        let (schema, table) = match (parts.pop(), source.table.clone(), engine) {
+            (Some(table), ..) => (parts.pop(), table),
+            (None, None, _) => (None, topic.unwrap_or_default()),
+            (None, Some(table), Engine::Postgres) => (schema, table),
+            (None, Some(table), Engine::MySql) => match source.schema.as_deref() {
+                None | Some("public" | "dbo") => (None, table),
+                Some(_) if source.connector.as_deref() == Some("oracle") => (None, table),
+                Some(schema) => (None, format!("{schema}_{table}")),
+            },
+        };
+        Ok(TableName { schema, table })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(format: &str, engine: Engine, schema: &str) -> String {
+        let (schema, table) = (Some(schema.to_owned()), Some("a.b".to_owned()));
+        let source = SourceNames { schema, table, ..SourceNames::default() };
+        let name = NameFormat::parse(format).unwrap().apply(engine, "shop.x", &source);
+        name.map_or_else(str::to_owned, |name| name.to_string())
+    }
+
+    #[test]
+    fn only_a_dot_in_the_format_separates_the_schema() {
+        assert_eq!(named("", Engine::Postgres, "sales"), r#"sales."a.b""#);
+        assert_eq!(named("", Engine::MySql, "sales"), r#""sales_a.b""#);
+        assert_eq!(named("copy.${topic}", Engine::Postgres, "s"), "copy.shop_x");
+        assert_eq!(named("${source.schema}_${source.table}", Engine::Postgres, "s"), r#""s_a.b""#);
+        assert_eq!(named("${source.db}", Engine::Postgres, "s"), "source.db");
+        for wrong in ["a.b.c", "a.", "${table}", "${topic"] {
+            assert!(NameFormat::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

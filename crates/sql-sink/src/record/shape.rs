@@ -1,0 +1,173 @@
+//! The columns and the key that a kind of record needs in the target.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::naming::SourceNames;
+use super::{Cell, Row, TableName};
+use crate::error::{Result, unreadable};
+use crate::settings::{KeyMode, Settings, WriteMode};
+use crate::types::{ColumnType, Engine, SqlType};
+
+/// The column that marks a deleted row under `write.mode=soft_delete`.
+pub(crate) const DELETED: &str = "__deleted";
+
+/// The columns that `write.mode=history` adds.
+const HISTORY: [(&str, SqlType); 6] = [
+    ("__op", SqlType::Text(Some(1))),
+    ("__committed_at", SqlType::ZonedTimestamp(6)),
+    ("__partition", SqlType::Integer(32)),
+    ("__offset", SqlType::Integer(64)),
+    ("__old_key", SqlType::Text(None)),
+    ("__unchanged", SqlType::Text(None)),
+];
+
+/// The key of `primary.key.mode=kafka`, with Debezium's names.
+pub(super) const COORDINATES: [(&str, SqlType); 3] = [
+    ("__connect_topic", SqlType::Text(Some(249))),
+    ("__connect_partition", SqlType::Integer(32)),
+    ("__connect_offset", SqlType::Integer(64)),
+];
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ShapeColumn {
+    /// The name in the target.
+    pub(crate) name: String,
+    pub(crate) column_type: ColumnType,
+}
+
+/// One version of a table, as the target should have it.
+#[derive(Debug)]
+pub(crate) struct Shape {
+    /// Distinguishes this shape from all others in the process.
+    pub(crate) id: u64,
+    pub(crate) table: TableName,
+    /// The identity of the source table, if records name one.
+    pub(crate) source: Option<String>,
+    /// The record's columns, and then those that the write mode adds.
+    pub(crate) columns: Vec<ShapeColumn>,
+    /// The indexes of the target's key columns.
+    pub(crate) key: Vec<usize>,
+    /// Whether the columns are the table's real ones, so that the table may be created from them.
+    pub(crate) is_complete: bool,
+    pub(super) source_names: SourceNames,
+    /// The record's key, which differs from `key` in a history table.
+    pub(super) record_key: Vec<usize>,
+    /// The record's name of each of its columns.
+    pub(super) fields: Vec<String>,
+    /// The column of each field; `None` for a field that is left out.
+    by_field: HashMap<String, Option<usize>>,
+}
+
+/// The fields of a kind of record.
+pub(super) struct Fields {
+    pub(super) source: SourceNames,
+    pub(super) columns: Vec<(String, ColumnType)>,
+    /// The fields of the origin that `primary.key.mode` selects.
+    pub(super) key: Vec<String>,
+    pub(super) is_complete: bool,
+}
+
+impl Shape {
+    pub(super) fn new(settings: &Settings, topic: &str, fields: Fields) -> Result<Arc<Self>> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let Fields { source, mut columns, key, is_complete } = fields;
+        let key = match settings.key_mode {
+            KeyMode::None => Vec::new(),
+            KeyMode::Kafka => {
+                columns.splice(..0, COORDINATES.map(|(name, kind)| (name.to_owned(), kind.into())));
+                COORDINATES.map(|(name, _)| name.to_owned()).into()
+            }
+            _ if settings.key_fields.is_empty() || columns.is_empty() => key,
+            _ => settings.key_fields.clone(),
+        };
+        let mut by_field: HashMap<_, _> = columns.iter().map(|it| (it.0.clone(), None)).collect();
+        columns.retain(|(name, _)| key.contains(name) || settings.writes(topic, name));
+        let fields: Vec<_> = columns.iter().map(|(name, _)| name.clone()).collect();
+        by_field.extend(fields.iter().cloned().zip((0..).map(Some)));
+        let index = |name: &String| {
+            let index = by_field.get(name).copied().flatten();
+            index.ok_or_else(|| unreadable(format!("the record has no key field {name}")))
+        };
+        let record_key = key.iter().map(index).collect::<Result<Vec<_>>>()?;
+        let added: &[_] = match settings.write_mode {
+            WriteMode::Mirror => &[],
+            WriteMode::SoftDelete => &[(DELETED, SqlType::Boolean)],
+            WriteMode::History => &HISTORY,
+        };
+        columns.extend(added.iter().map(|(name, kind)| ((*name).to_owned(), (*kind).into())));
+        let column = |(name, column_type): (String, ColumnType)| ShapeColumn {
+            name: if settings.keeps_case { name } else { name.to_lowercase() },
+            column_type,
+        };
+        Ok(Arc::new(Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            table: table_name(settings, topic, &source)?,
+            source: source.identity(),
+            columns: columns.into_iter().map(column).collect(),
+            key: if settings.write_mode == WriteMode::History {
+                Vec::new()
+            } else {
+                record_key.clone()
+            },
+            is_complete,
+            source_names: source,
+            record_key,
+            fields,
+            by_field,
+        }))
+    }
+
+    pub(super) fn empty_row(&self) -> Row {
+        vec![Cell::Missing; self.columns.len()]
+    }
+
+    /// Returns the column of a field, or `None` if it is left out. Trying `guess` first saves a lookup.
+    pub(super) fn column_of(&self, field: &str, guess: usize) -> Result<Option<usize>> {
+        if self.fields.get(guess).is_some_and(|name| name == field) {
+            return Ok(Some(guess));
+        }
+        let unknown = || unreadable(format!("the table's description has no column {field}"));
+        self.by_field.get(field).copied().ok_or_else(unknown)
+    }
+
+    /// Returns the key of a row as `id=7`, for messages and history rows.
+    pub(crate) fn key_text(&self, row: &Row) -> String {
+        let pair =
+            |at: &usize| format!("{}={}", self.fields[*at], row[*at].text().unwrap_or("NULL"));
+        self.record_key.iter().map(pair).collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn table_name(settings: &Settings, topic: &str, source: &SourceNames) -> Result<TableName> {
+    let name = settings.name_format.apply(settings.engine(), topic, source).map_err(|missing| {
+        unreadable(format!(
+            "the table name format uses ${{{missing}}}, which the record does not have"
+        ))
+    })?;
+    Ok(match settings.keeps_case || settings.engine() == Engine::MySql {
+        true => name,
+        false => TableName {
+            schema: name.schema.map(|schema| schema.to_lowercase()),
+            table: name.table.to_lowercase(),
+        },
+    })
+}
+
+#[cfg(test)]
+impl Shape {
+    /// Returns a table with the integer columns `id`, which is the key, and `n`.
+    pub(crate) fn for_test(table: &str) -> Arc<Self> {
+        let values = [("connection.url".to_owned(), "postgres://u@h/d".to_owned())].into();
+        let config = crate::keys::highwater().parse(&values, &[]).unwrap();
+        let columns = ["id", "n"].map(|name| (name.to_owned(), SqlType::Integer(32).into())).into();
+        let fields = Fields {
+            source: SourceNames::default(),
+            columns,
+            key: vec!["id".to_owned()],
+            is_complete: true,
+        };
+        Self::new(&Settings::new(&config, false).unwrap(), table, fields).unwrap()
+    }
+}

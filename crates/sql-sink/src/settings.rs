@@ -1,0 +1,182 @@
+//! The checked configuration.
+
+use highwater_connector::{Config, Problem};
+use highwater_database::{Address, DatabaseUrl};
+
+use crate::record::NameFormat;
+use crate::types::Engine;
+
+/// JDBC parameters that only tune the Java drivers.
+const DRIVER_PARAMETERS: [&str; 5] = [
+    "rewritebatchedinserts",
+    "rewritebatchedstatements",
+    "stringtype",
+    "tcpkeepalive",
+    "useserverprepstmts",
+];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WriteMode {
+    Mirror,
+    SoftDelete,
+    History,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum InsertMode {
+    Upsert,
+    Insert,
+    Update,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum KeyMode {
+    RecordKey,
+    RecordValue,
+    RecordHeader,
+    Kafka,
+    None,
+}
+
+/// `schema.evolution`. Each level includes the one before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Evolution {
+    None,
+    Basic,
+    Widen,
+}
+
+/// The keys of `keys.rs`, which documents them.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) connector: String,
+    /// Whether a partition without a checkpoint starts at the group's offset, as in Debezium's sink.
+    pub(crate) trusts_group: bool,
+    pub(crate) address: Address,
+    /// PostgreSQL's `currentSchema`.
+    pub(crate) schema: Option<String>,
+    pub(crate) write_mode: WriteMode,
+    pub(crate) name_format: NameFormat,
+    pub(crate) keeps_case: bool,
+    pub(crate) evolution: Evolution,
+    pub(crate) insert_mode: InsertMode,
+    pub(crate) key_mode: KeyMode,
+    pub(crate) key_fields: Vec<String>,
+    pub(crate) deletes: bool,
+    pub(crate) truncates: bool,
+    pub(crate) sweeps: bool,
+    included: Vec<String>,
+    excluded: Vec<String>,
+    pub(crate) checks_foreign_keys: bool,
+    pub(crate) truncates_times: bool,
+    pub(crate) placeholder: String,
+    pub(crate) batch_size: usize,
+}
+
+impl Settings {
+    pub(crate) fn new(config: &Config, trusts_group: bool) -> Result<Self, Problem> {
+        let (address, schema) = address(config)
+            .map_err(|why| Problem::new("connection.url", format!("cannot be used: {why}")))?;
+        let list = |key| config.list(key).into_iter().map(str::to_owned).collect();
+        let format_key = match config.given("table.name.format") {
+            Some(_) => "table.name.format",
+            None => "collection.name.format",
+        };
+        let settings = Self {
+            connector: config.connector().to_owned(),
+            trusts_group,
+            address,
+            schema,
+            write_mode: match config.text("write.mode") {
+                "soft_delete" => WriteMode::SoftDelete,
+                "history" => WriteMode::History,
+                _ => WriteMode::Mirror,
+            },
+            name_format: NameFormat::parse(config.text(format_key))
+                .map_err(|why| Problem::new(format_key, why))?,
+            keeps_case: config.flag("quote.identifiers"),
+            evolution: match config.text("schema.evolution") {
+                "none" => Evolution::None,
+                "basic" => Evolution::Basic,
+                _ => Evolution::Widen,
+            },
+            insert_mode: match config.text("insert.mode") {
+                "insert" => InsertMode::Insert,
+                "update" => InsertMode::Update,
+                _ => InsertMode::Upsert,
+            },
+            key_mode: match config.text("primary.key.mode") {
+                "record_value" => KeyMode::RecordValue,
+                "record_header" => KeyMode::RecordHeader,
+                "kafka" => KeyMode::Kafka,
+                "none" => KeyMode::None,
+                _ => KeyMode::RecordKey,
+            },
+            key_fields: list("primary.key.fields"),
+            deletes: config.flag("delete.enabled"),
+            truncates: config.flag("truncate.enabled"),
+            sweeps: config.flag("snapshot.delete.enabled"),
+            included: list("field.include.list"),
+            excluded: list("field.exclude.list"),
+            checks_foreign_keys: config.flag("foreign.key.checks"),
+            truncates_times: config.flag("time.truncate.enabled"),
+            placeholder: config.text("unavailable.value.placeholder").to_owned(),
+            batch_size: usize::try_from(config.int("batch.size")).unwrap_or(1),
+        };
+        settings.contradiction().map_or(Ok(settings), Err)
+    }
+
+    fn contradiction(&self) -> Option<Problem> {
+        let has_row_key = !matches!(self.key_mode, KeyMode::None | KeyMode::Kafka);
+        let is_appended = self.write_mode == WriteMode::History;
+        let (key, message) = if !self.included.is_empty() && !self.excluded.is_empty() {
+            ("field.exclude.list", "cannot be combined with field.include.list")
+        } else if !has_row_key && !self.key_fields.is_empty() {
+            (
+                "primary.key.fields",
+                "has no effect unless primary.key.mode is record_key, record_value or record_header",
+            )
+        } else if self.key_mode == KeyMode::None
+            && self.insert_mode != InsertMode::Insert
+            && !is_appended
+        {
+            ("primary.key.mode", "cannot be none unless insert.mode is insert")
+        } else if !has_row_key && self.deletes && !is_appended {
+            ("delete.enabled", "must be false if primary.key.mode is none or kafka")
+        } else if self.placeholder.is_empty() {
+            ("unavailable.value.placeholder", "must not be empty")
+        } else {
+            return None;
+        };
+        Some(Problem::new(key, message))
+    }
+
+    pub(crate) const fn engine(&self) -> Engine {
+        match self.address {
+            Address::Postgres(_) => Engine::Postgres,
+            Address::MySql(..) => Engine::MySql,
+        }
+    }
+
+    /// Returns whether the field lists let a field of this topic through.
+    pub(crate) fn writes(&self, topic: &str, field: &str) -> bool {
+        let names = |item: &String| {
+            item == field || item.split_once(':').is_some_and(|parts| parts == (topic, field))
+        };
+        let concerns = |item: &String| item.split_once(':').is_none_or(|(own, _)| own == topic);
+        let is_included = !self.included.iter().any(concerns) || self.included.iter().any(names);
+        is_included && !self.excluded.iter().any(names)
+    }
+}
+
+/// The server's environment is not consulted, so that a connector cannot borrow its credentials.
+fn address(config: &Config) -> Result<(Address, Option<String>), String> {
+    let mut url = DatabaseUrl::parse(config.text("connection.url"))?;
+    url.parameters.retain(|(name, _)| !DRIVER_PARAMETERS.contains(&&*name.to_ascii_lowercase()));
+    for (key, parameter) in [("connection.username", "user"), ("connection.password", "password")] {
+        url.parameters.extend(config.given(key).map(|it| (parameter.to_owned(), it.to_owned())));
+    }
+    let schema = url.parameters.iter().find(|(name, _)| name == "currentSchema");
+    let schema = schema.map(|(_, schema)| schema.clone());
+    Ok((Address::of(&url, &|_| None)?, schema))
+}

@@ -1,0 +1,139 @@
+//! Groups changes into steps, each of which is one kind of statement for several rows.
+//!
+//! A change may join an earlier step only if nothing in between can depend on it. Tables with
+//! foreign keys or triggers keep their order among each other. Other tables keep their own order,
+//! and where rows are independent only the order of each key. A step never has one key twice.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+
+use super::Binding;
+use crate::record::{Action, Cell, Row, TableName};
+
+/// The number of a table's steps that are tried before a change starts a new one.
+const CANDIDATES: usize = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verb {
+    Insert,
+    Upsert,
+    /// `moves` is true if the key changes.
+    Update {
+        moves: bool,
+        inserts: bool,
+    },
+    Delete,
+    /// Updates one row that equals the old row, in a table without a key.
+    UpdateOne,
+    DeleteOne,
+}
+
+/// Changes of one table that have the same verb and the same columns.
+#[derive(Debug)]
+pub(crate) struct Step<'a> {
+    pub(crate) binding: &'a Binding,
+    pub(crate) verb: Verb,
+    /// The columns that the new rows have.
+    pub(crate) columns: Vec<usize>,
+    /// Each old row and new row. They are the same if the change has only one.
+    pub(crate) rows: Vec<(&'a Row, &'a Row)>,
+}
+
+impl Step<'_> {
+    /// Returns the columns that identify the old row.
+    pub(super) fn matched(&self) -> Vec<usize> {
+        match (self.verb, self.rows.first()) {
+            (Verb::UpdateOne | Verb::DeleteOne, Some((old, _))) => present(old).collect(),
+            _ => self.binding.shape.key.clone(),
+        }
+    }
+
+    /// Returns the columns that an update sets. An identity column rejects even its own value.
+    pub(super) fn assigned(&self) -> Vec<usize> {
+        let moves = matches!(self.verb, Verb::Update { moves: true, .. });
+        let is_assigned = |at: &usize| moves || !self.binding.shape.key.contains(at);
+        self.columns.iter().copied().filter(is_assigned).collect()
+    }
+
+    /// Returns whether a row that this step inserts lacks values.
+    pub(super) fn is_partial(&self) -> bool {
+        let written =
+            (0..self.binding.shape.columns.len()).filter_map(|at| self.binding.column(at));
+        written.count() > self.columns.len()
+    }
+}
+
+fn present(row: &Row) -> impl Iterator<Item = usize> {
+    row.iter().enumerate().filter(|(_, cell)| **cell != Cell::Missing).map(|(at, _)| at)
+}
+
+fn verb_and_rows<'a>(binding: &Binding, action: &'a Action) -> Option<(Verb, &'a Row, &'a Row)> {
+    let has_key = !binding.shape.key.is_empty();
+    Some(match action {
+        Action::Insert(row) => (Verb::Insert, row, row),
+        Action::Upsert(row) if binding.has_unique_key => (Verb::Upsert, row, row),
+        Action::Upsert(row) => (Verb::Update { moves: false, inserts: true }, row, row),
+        Action::Update { before, after, inserts } => {
+            let keyed = Verb::Update { moves: before.is_some(), inserts: *inserts };
+            (if has_key { keyed } else { Verb::UpdateOne }, before.as_ref().unwrap_or(after), after)
+        }
+        Action::Delete(row) => (if has_key { Verb::Delete } else { Verb::DeleteOne }, row, row),
+        _ => return None,
+    })
+}
+
+#[derive(Default)]
+struct TableOrder {
+    shape: Option<u64>,
+    /// The steps of the current shape, ascending.
+    steps: Vec<usize>,
+    /// The last step of each key, by hash. A collision only adds an order that was not needed.
+    keys: HashMap<u64, usize>,
+}
+
+/// Plans the changes of rows. It ignores the actions that concern a whole table.
+pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>) -> Vec<Step<'a>> {
+    let (mut steps, hasher) = (Vec::<Step<'a>>::new(), RandomState::new());
+    let (mut tables, mut last_linked) = (HashMap::<&TableName, TableOrder>::new(), 0);
+    for (binding, action) in changes {
+        let Some((verb, old, new)) = verb_and_rows(binding, action) else { continue };
+        let order = tables.entry(&binding.table.name).or_default();
+        if order.shape.replace(binding.shape.id) != Some(binding.shape.id) {
+            order.steps.clear();
+        }
+        let hash = |row: &Row| {
+            binding.shape.key.iter().fold(0, |hash: u64, at| hasher.hash_one((hash, &row[*at])))
+        };
+        let is_keyed = !binding.shape.key.is_empty() && verb != Verb::Insert;
+        let keys = [is_keyed.then(|| hash(new)), (!std::ptr::eq(old, new)).then(|| hash(old))];
+        let after_keys = keys.iter().flatten().filter_map(|key| order.keys.get(key)).max();
+        let is_independent = binding.has_independent_rows() && verb != Verb::Insert;
+        let earliest = after_keys.map_or(0, |step| step + 1).max(match binding.table.is_linked {
+            true => last_linked,
+            false if is_independent => 0,
+            false => order.steps.last().copied().unwrap_or_default(),
+        });
+        let is_alone = matches!(verb, Verb::UpdateOne | Verb::DeleteOne)
+            || matches!(verb, Verb::Update { moves: true, .. }) && !is_independent;
+        let first = order.steps.partition_point(|step| *step < earliest);
+        let fits = |step: &usize| {
+            let step = &steps[*step];
+            !is_alone && step.verb == verb && present(new).eq(step.columns.iter().copied())
+        };
+        let index =
+            order.steps[first..].iter().copied().take(CANDIDATES).find(fits).unwrap_or(steps.len());
+        if index == steps.len() {
+            steps.push(Step { binding, verb, columns: present(new).collect(), rows: Vec::new() });
+            order.steps.push(index);
+        }
+        steps[index].rows.push((old, new));
+        order.keys.extend(keys.into_iter().flatten().map(|key| (key, index)));
+        if binding.table.is_linked {
+            last_linked = index;
+        }
+    }
+    steps
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! Decides what to send to the target, without I/O. Uses `record` and `types`.
+//!
+//! `table` compares a shape with the target's table, `batch` groups changes into steps, and
+//! `postgres` and `mysql` write the statements of a step. Names and values from records reach a
+//! statement only through the functions of this module, or as parameters.
+
+mod batch;
+mod mysql;
+mod postgres;
+mod snapshot;
+mod table;
+
+pub(crate) use batch::{Step, Verb, steps};
+pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};
+pub(crate) use table::{Binding, Column, Table, alterations, creation};
+
+use crate::record::TableName;
+use crate::types::Engine;
+
+/// The meaning of a statement's row count.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Count {
+    Ignored,
+    /// Each counted row was inserted without some of its values.
+    Incomplete,
+    /// Zero means that the row of a table without a key was not found.
+    Found,
+}
+
+/// A statement, and for PostgreSQL its parameters, which are arrays of text.
+#[derive(Clone, Debug)]
+pub(crate) struct Statement<'a> {
+    pub(crate) sql: String,
+    pub(crate) arrays: Vec<Vec<Option<&'a str>>>,
+    pub(crate) count: Count,
+}
+
+impl From<String> for Statement<'_> {
+    fn from(sql: String) -> Self {
+        Self { sql, arrays: Vec::new(), count: Count::Ignored }
+    }
+}
+
+impl Engine {
+    /// Quotes an identifier.
+    pub(crate) fn quote(self, name: &str) -> String {
+        match self {
+            Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
+            Self::MySql => format!("`{}`", name.replace('`', "``")),
+        }
+    }
+
+    pub(crate) fn qualified(self, name: &TableName) -> String {
+        join(name.schema.iter().chain([&name.table]), ".", |part| self.quote(part))
+    }
+
+    /// Returns the statements of a step. `keys` is set while the table's snapshot is running.
+    pub(crate) fn statements<'a>(
+        self,
+        step: &Step<'a>,
+        keys: Option<&SnapshotKeys>,
+    ) -> Vec<Statement<'a>> {
+        match self {
+            Self::Postgres => postgres::statements(step, keys),
+            Self::MySql => mysql::statements(step, keys),
+        }
+    }
+}
+
+/// Quotes a string. The sessions of both engines are set up to treat a backslash as text.
+pub(crate) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+fn join<T>(
+    items: impl IntoIterator<Item = T>,
+    separator: &str,
+    each: impl FnMut(T) -> String,
+) -> String {
+    items.into_iter().map(each).collect::<Vec<_>>().join(separator)
+}

@@ -1,0 +1,179 @@
+//! Writes a step as MySQL statements with literals. Inserts and deletes have many rows each.
+
+use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
+use crate::record::Row;
+use crate::types::{SqlType, is_number};
+
+/// A statement takes no further rows beyond this size, which is far below `max_allowed_packet`.
+const STATEMENT_BYTES: usize = 256 << 10;
+
+/// Numbers have no quotes, because MySQL compares a number with a string as floating point.
+fn value(step: &Step<'_>, row: &Row, at: usize) -> String {
+    let Some((text, column)) = row[at].text().zip(step.binding.column(at)) else {
+        return "NULL".to_owned();
+    };
+    let is_all = |text: &str, is: fn(&u8) -> bool| text.as_bytes().iter().all(is);
+    match (column.kind, text.strip_prefix("\\x")) {
+        (kind, _) if kind.is_numeric() && is_number(text) => text.to_owned(),
+        (SqlType::Binary(_), Some(hex)) if is_all(hex, u8::is_ascii_hexdigit) => {
+            format!("x'{hex}'")
+        }
+        (SqlType::Bits(_), _) if is_all(text, u8::is_ascii_digit) => format!("b'{text}'"),
+        _ => literal(text),
+    }
+}
+
+fn has_key(step: &Step<'_>, alias: &str, row: &Row) -> String {
+    let equal =
+        |at: &usize| format!("{alias}{} = {}", step.binding.quoted(*at), compared(step, row, *at));
+    format!("({})", join(&step.binding.shape.key, " AND ", equal))
+}
+
+fn compared(step: &Step<'_>, row: &Row, at: usize) -> String {
+    match step.binding.column(at).map(|column| column.kind) {
+        Some(SqlType::Float32) => format!("CAST({} AS FLOAT)", value(step, row, at)),
+        Some(SqlType::Json) => format!("CAST({} AS JSON)", value(step, row, at)),
+        _ => value(step, row, at),
+    }
+}
+
+fn names(step: &Step<'_>) -> String {
+    join(&step.columns, ", ", |at| step.binding.quoted(*at).to_owned())
+}
+
+fn values(step: &Step<'_>, row: &Row) -> String {
+    join(&step.columns, ",", |at| value(step, row, *at))
+}
+
+fn assignments(step: &Step<'_>, row: &Row) -> String {
+    join(step.assigned(), ", ", |at| {
+        format!("{} = {}", step.binding.quoted(at), value(step, row, at))
+    })
+}
+
+/// Returns statements that have one item for each new row between `head` and `tail`.
+fn listing<'a>(
+    step: &Step<'_>,
+    [head, separator, tail]: [&str; 3],
+    item: impl Fn(&Row) -> String,
+) -> Vec<Statement<'a>> {
+    let mut texts: Vec<String> = Vec::new();
+    for (_, row) in &step.rows {
+        let item = item(row);
+        match texts.last_mut().filter(|text| text.len() + item.len() < STATEMENT_BYTES) {
+            Some(text) => text.extend([separator, &item]),
+            None => texts.push([head, &item].concat()),
+        }
+    }
+    texts.into_iter().map(|text| Statement::from(text + tail)).collect()
+}
+
+pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
+    let table = &step.binding.name;
+    let insert = |tail: &str| {
+        let head = format!("INSERT INTO {table} ({}) VALUES ", names(step));
+        listing(step, [&head, ",", tail], |row| format!("({})", values(step, row)))
+    };
+    let by_key =
+        |head: &str, alias| listing(step, [head, " OR ", ""], |row| has_key(step, alias, row));
+    let mut statements = match step.verb {
+        Verb::Insert => insert(""),
+        Verb::Upsert => insert(&on_duplicate(step)),
+        Verb::Update { moves, inserts } => {
+            step.rows.iter().flat_map(|rows| update(step, *rows, moves, inserts)).collect()
+        }
+        Verb::Delete => return by_key(&format!("DELETE FROM {table} WHERE "), ""),
+        Verb::UpdateOne | Verb::DeleteOne => {
+            return step.rows.iter().map(|rows| change_one(step, *rows)).collect();
+        }
+    };
+    if let Some(keys) = keys.filter(|_| !step.binding.shape.key.is_empty()) {
+        let head = format!(
+            "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {} WHERE ",
+            keys.joined()
+        );
+        statements.extend(by_key(&head, "t."));
+    }
+    statements
+}
+
+/// The clause applies to a conflict in any unique index, and under a collation that ignores case.
+/// If the row has another key, a subquery of two rows makes the statement fail instead.
+fn on_duplicate(step: &Step<'_>) -> String {
+    let (key, quoted) = (&step.binding.shape.key, |at: usize| step.binding.quoted(at));
+    let is_same = join(key, " AND ", |at| {
+        format!("CAST({0} AS BINARY) = CAST(VALUES({0}) AS BINARY)", quoted(*at))
+    });
+    let first = key.first().map_or("", |at| quoted(*at));
+    let guard =
+        format!("{first} = IF({is_same}, {first}, (SELECT {first} UNION ALL SELECT {first}))");
+    let set = join(step.assigned(), "", |at| format!(", {0} = VALUES({0})", quoted(at)));
+    format!(" ON DUPLICATE KEY UPDATE {guard}{set}")
+}
+
+fn update<'a>(
+    step: &Step<'_>,
+    (old, new): (&Row, &Row),
+    moves: bool,
+    inserts: bool,
+) -> Vec<Statement<'a>> {
+    let (table, is_new) = (&step.binding.name, has_key(step, "", new));
+    let (mut statements, mut condition) = (Vec::new(), is_new.clone());
+    if moves {
+        // After a replay or a soft delete, another row can have the new key.
+        let [is_new, moved, is_old] =
+            [("t.", new), ("m.", old), ("t.", old)].map(|it| has_key(step, it.0, it.1));
+        statements.push(
+            format!(
+                "DELETE t FROM {table} t, {table} m WHERE {is_new} AND {moved} AND NOT {is_old}"
+            )
+            .into(),
+        );
+        condition = format!("{condition} OR {}", has_key(step, "", old));
+    }
+    let set = assignments(step, new);
+    if !set.is_empty() {
+        statements.push(format!("UPDATE {table} SET {set} WHERE {condition}").into());
+    }
+    if inserts {
+        let sql = format!(
+            "INSERT INTO {table} ({}) SELECT {} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {is_new})",
+            names(step),
+            values(step, new),
+        );
+        let count = if step.is_partial() { Count::Incomplete } else { Count::Ignored };
+        statements.push(Statement { count, ..sql.into() });
+    }
+    statements
+}
+
+fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> Statement<'a> {
+    let equal = |at: usize| {
+        let (name, value) = (step.binding.quoted(at), compared(step, old, at));
+        match step.binding.column(at).filter(|column| matches!(column.kind, SqlType::Text(_))) {
+            // A char column drops trailing spaces.
+            Some(column) if column.declared.starts_with("char") => {
+                format!(
+                    "CAST(CONVERT({name} USING utf8mb4) AS BINARY) <=> CAST(RTRIM({value}) AS BINARY)"
+                )
+            }
+            Some(_) => {
+                format!("CAST(CONVERT({name} USING utf8mb4) AS BINARY) <=> CAST({value} AS BINARY)")
+            }
+            None => format!("{name} <=> {value}"),
+        }
+    };
+    let (table, condition) = (&step.binding.name, join(step.matched(), " AND ", equal));
+    match step.verb {
+        // An update that changes nothing counts no row.
+        Verb::UpdateOne => Statement {
+            count: if old == new { Count::Ignored } else { Count::Found },
+            ..format!("UPDATE {table} SET {} WHERE {condition} LIMIT 1", assignments(step, new))
+                .into()
+        },
+        _ => Statement {
+            count: Count::Found,
+            ..format!("DELETE FROM {table} WHERE {condition} LIMIT 1").into()
+        },
+    }
+}

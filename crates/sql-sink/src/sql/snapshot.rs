@@ -1,0 +1,119 @@
+//! Finds the rows that a snapshot did not mention.
+//!
+//! When a snapshot begins, the hash of each row's key is stored in a table. Every write removes its
+//! hash, and the end of the snapshot deletes the rows whose hashes remain. The target computes each
+//! hash from its own row, so a difference in formatting can only keep a row, never delete one.
+
+use sha2::{Digest as _, Sha256};
+
+use super::{Table, join};
+use crate::record::DELETED;
+use crate::types::Engine;
+
+/// The table of hashes.
+pub(crate) const SNAPSHOT_KEYS: &str = "highwater_snapshot_keys";
+
+/// The SQL for the hashes of one table, which statements call `t`.
+#[derive(Clone, Debug)]
+pub(crate) struct SnapshotKeys {
+    connector_id: i64,
+    pub(crate) table_id: i64,
+    /// The hash of the key of `t`.
+    pub(super) hash: String,
+    table: String,
+}
+
+fn id(name: &str) -> i64 {
+    let digest = Sha256::digest(name);
+    i64::from_be_bytes(std::array::from_fn(|at| digest[at])) & i64::MAX
+}
+
+impl SnapshotKeys {
+    /// Returns `None` for a table without a unique key.
+    pub(crate) fn of(engine: Engine, connector: &str, table: &Table) -> Option<Self> {
+        let name = engine.qualified(&table.name);
+        let columns = |each: fn(String) -> String| {
+            Some(join(table.keys.first()?, ", ", |column| {
+                each(format!("t.{}", engine.quote(column)))
+            }))
+        };
+        let hash = match engine {
+            Engine::Postgres => {
+                format!("sha256(convert_to(ROW({})::text, 'UTF8'))", columns(|it| it)?)
+            }
+            Engine::MySql => {
+                let hex = columns(|it| format!("IFNULL(HEX(CAST({it} AS BINARY)), '-')"))?;
+                format!("UNHEX(SHA2(CONCAT_WS(',', {hex}), 256))")
+            }
+        };
+        let table_id = id(&format!("{connector}\0{name}"));
+        Some(Self { connector_id: id(connector), table_id, hash, table: name })
+    }
+
+    /// Returns the condition that joins the hashes, called `k`, with `t`.
+    pub(super) fn joined(&self) -> String {
+        format!("k.table_id = {} AND k.key_hash = {}", self.table_id, self.hash)
+    }
+
+    pub(crate) fn record(&self) -> String {
+        let Self { connector_id, table_id, hash, table } = self;
+        format!(
+            "INSERT INTO {SNAPSHOT_KEYS} SELECT DISTINCT {connector_id}, {table_id}, {hash} FROM {table} t"
+        )
+    }
+
+    pub(crate) fn discard(&self) -> String {
+        format!("DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {}", self.table_id)
+    }
+
+    pub(crate) fn discard_all(connector: &str) -> String {
+        format!("DELETE FROM {SNAPSHOT_KEYS} WHERE connector_id = {}", id(connector))
+    }
+
+    pub(crate) fn sweep(&self, engine: Engine, is_soft: bool) -> String {
+        let (table, joined) = (&self.table, self.joined());
+        match (engine, is_soft) {
+            (Engine::Postgres, false) => {
+                format!("DELETE FROM {table} t USING {SNAPSHOT_KEYS} k WHERE {joined}")
+            }
+            (Engine::Postgres, true) => format!(
+                "UPDATE {table} t SET {DELETED} = true FROM {SNAPSHOT_KEYS} k WHERE {joined} AND t.{DELETED} IS NOT TRUE"
+            ),
+            (Engine::MySql, false) => {
+                format!("DELETE t FROM {table} t JOIN {SNAPSHOT_KEYS} k ON {joined}")
+            }
+            (Engine::MySql, true) => {
+                format!(
+                    "UPDATE {table} t JOIN {SNAPSHOT_KEYS} k ON {joined} SET t.{DELETED} = true"
+                )
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// Returns the statements that remove all rows of tables, which may refer to each other.
+    ///
+    /// TRUNCATE would commit in MySQL, and in PostgreSQL show an empty table to older transactions.
+    pub(crate) fn clear(self, tables: &[&str], is_soft: bool) -> Vec<String> {
+        let each = |table: &&str| match is_soft {
+            true => format!("UPDATE {table} SET {DELETED} = true WHERE {DELETED} IS NOT TRUE"),
+            false => format!("DELETE FROM {table}"),
+        };
+        match (self, tables) {
+            (Self::Postgres, [_, _, ..]) => {
+                let parts = join(tables.iter().enumerate(), ", ", |(at, it)| {
+                    format!("c{at} AS ({})", each(it))
+                });
+                vec![format!("WITH {parts} SELECT")]
+            }
+            (Self::Postgres, _) => tables.iter().map(each).collect(),
+            (Self::MySql, _) => {
+                let disable =
+                    "SET @checks = @@foreign_key_checks, foreign_key_checks = 0".to_owned();
+                let restore = "SET foreign_key_checks = @checks".to_owned();
+                [disable].into_iter().chain(tables.iter().map(each)).chain([restore]).collect()
+            }
+        }
+    }
+}

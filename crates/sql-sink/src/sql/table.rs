@@ -1,0 +1,240 @@
+//! Compares the shape of records with the target's table, and writes the DDL that closes the gap.
+
+use std::sync::Arc;
+
+use highwater_connector::ConnectorError;
+use highwater_connector::text::row_data;
+
+use super::join;
+use crate::error::{Result, bad_record, code, patch, stop};
+use crate::record::{Cell, Row, Shape, TableName};
+use crate::settings::{Evolution, Settings};
+use crate::types::{ColumnType, Engine, SqlType, Unfit, declare, fit};
+
+/// A column as the target's catalog describes it.
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) kind: SqlType,
+    /// The type with its sizes. For a domain, its base type.
+    pub(crate) declared: String,
+    /// PostgreSQL: the type without its sizes, because a cast to `varchar(5)` truncates. MySQL: the
+    /// rest of the definition, which `MODIFY COLUMN` must repeat.
+    pub(crate) detail: String,
+    pub(crate) is_nullable: bool,
+    pub(crate) is_generated: bool,
+    pub(crate) can_widen: bool,
+}
+
+/// A table as the target's catalog describes it.
+#[derive(Clone, Debug)]
+pub(crate) struct Table {
+    pub(crate) name: TableName,
+    pub(crate) columns: Vec<Column>,
+    /// The columns of each unique index that an upsert can use, the primary key first.
+    pub(crate) keys: Vec<Vec<String>>,
+    /// The number of unique indexes and exclusion constraints of any kind.
+    pub(crate) unique_count: usize,
+    /// Whether foreign keys or triggers relate it to other tables.
+    pub(crate) is_linked: bool,
+}
+
+impl Table {
+    /// MySQL's column names ignore case.
+    fn column(&self, engine: Engine, name: &str) -> Option<&Column> {
+        let folded =
+            || self.columns.iter().find(|it| it.name.to_lowercase() == name.to_lowercase());
+        let exact = self.columns.iter().find(|it| it.name == name);
+        exact.or_else(|| (engine == Engine::MySql).then(folded)?)
+    }
+}
+
+/// A shape whose columns were found in a table.
+#[derive(Debug)]
+pub(crate) struct Binding {
+    pub(crate) shape: Arc<Shape>,
+    pub(crate) table: Arc<Table>,
+    /// The table's name, quoted.
+    pub(crate) name: String,
+    /// The target of each of the shape's columns, with a quoted name. `None` if it is not written.
+    columns: Vec<Option<(String, Column)>>,
+    /// Whether a unique index covers exactly the key.
+    pub(crate) has_unique_key: bool,
+}
+
+impl Binding {
+    pub(crate) fn new(engine: Engine, shape: &Arc<Shape>, table: &Arc<Table>) -> Result<Self> {
+        let mut columns = Vec::new();
+        for (at, wanted) in shape.columns.iter().enumerate() {
+            let (found, is_key) = (table.column(engine, &wanted.name), shape.key.contains(&at));
+            if found.is_none() && (is_key || wanted.column_type.kind != SqlType::Unknown) {
+                let what = format!("table {} has no column {}", table.name, wanted.name);
+                let remedy = format!("add the column, or {}", patch("schema.evolution=basic"));
+                return Err(stop(code::TABLE, what, remedy));
+            }
+            let written = found.filter(|column| is_key || !column.is_generated);
+            columns.push(written.map(|column| (engine.quote(&column.name), column.clone())));
+        }
+        let is_key = |name: &String| {
+            shape.key.iter().any(|at| columns[*at].as_ref().is_some_and(|it| it.1.name == *name))
+        };
+        let has_unique_key =
+            table.keys.iter().any(|key| key.len() == shape.key.len() && key.iter().all(is_key));
+        let (shape, table) = (Arc::clone(shape), Arc::clone(table));
+        Ok(Self { name: engine.qualified(&table.name), shape, table, columns, has_unique_key })
+    }
+
+    /// Returns the quoted name of a column that is written.
+    pub(super) fn quoted(&self, at: usize) -> &str {
+        self.columns[at].as_ref().map_or("", |(quoted, _)| quoted)
+    }
+
+    pub(super) fn column(&self, at: usize) -> Option<&Column> {
+        self.columns[at].as_ref().map(|(_, column)| column)
+    }
+
+    /// Returns whether changes of different keys are independent. A collation can make two texts one key.
+    pub(super) fn has_independent_rows(&self) -> bool {
+        let is_exact = |at: &usize| {
+            let kind = self.column(*at).map(|column| column.kind);
+            matches!(kind, Some(SqlType::Integer(_) | SqlType::Uuid))
+        };
+        let Table { unique_count, is_linked, .. } = *self.table;
+        self.has_unique_key
+            && unique_count == 1
+            && !is_linked
+            && self.shape.key.iter().all(is_exact)
+    }
+
+    /// Converts a row's values for their columns. Of an old row with a key, only the key counts.
+    pub(crate) fn fit(&self, settings: &Settings, row: &mut Row, is_old: bool) -> Result<()> {
+        let Shape { columns, key, .. } = &*self.shape;
+        for (at, (cell, target)) in row.iter_mut().zip(&self.columns).enumerate() {
+            let is_key = key.contains(&at);
+            let Some((_, target)) = target.as_ref().filter(|_| !is_old || is_key || key.is_empty())
+            else {
+                *cell = Cell::Missing;
+                continue;
+            };
+            let unfit = match cell {
+                Cell::Text(text) => {
+                    let kinds = (columns[at].column_type.kind, target.kind);
+                    fit(text, kinds, settings.engine(), settings.truncates_times).err()
+                }
+                _ if is_key => Some(Unfit::Other("a key column needs a value")),
+                // MySQL would replace the NULL in a timestamp or an auto-increment column.
+                Cell::Null if !target.is_nullable && !is_old => Some(Unfit::Other("it is NULL")),
+                _ => None,
+            };
+            if let Some(unfit) = unfit {
+                return Err(unfit_error(target, cell, unfit));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> ConnectorError {
+    let shown = cell
+        .text()
+        .map(|text| row_data(format!("{:?}", text.chars().take(64).collect::<String>())));
+    let value = shown.map_or("a value".to_owned(), |shown| format!("the value {shown}"));
+    let what =
+        |why| format!("{value} does not fit column {} ({}): {why}", column.name, column.declared);
+    match unfit {
+        Unfit::Other(why) => bad_record(what(why)),
+        Unfit::FractionalSeconds => {
+            let mut error = bad_record(what("it has more fractional digits"));
+            error.remedy =
+                format!("allow the sink to cut them off: {}", patch("time.truncate.enabled=true"));
+            error
+        }
+    }
+}
+
+/// Returns a column's definition. Only key columns are NOT NULL, because a later version of the
+/// source table may lack any other.
+fn definition(
+    engine: Engine,
+    collation: &str,
+    shape: &Shape,
+    at: usize,
+    is_new_table: bool,
+) -> String {
+    let (column, is_key) = (&shape.columns[at], shape.key.contains(&at));
+    let declared = declare(engine, &column.column_type, if is_key { shape.key.len() } else { 0 });
+    let is_text = matches!(ColumnType::parse(engine.into(), &declared).kind, SqlType::Text(_));
+    let collation = if is_text { collation } else { "" };
+    let null = if is_key && is_new_table { "NOT NULL" } else { "NULL" };
+    format!("{} {declared}{collation} {null}", engine.quote(&column.name))
+}
+
+/// Returns the statement that creates a table. `collation` is the clause for text columns.
+pub(crate) fn creation(engine: Engine, collation: &str, shape: &Shape) -> String {
+    let is_typed = |at: &usize| shape.columns[*at].column_type.kind != SqlType::Unknown;
+    let typed = (0..shape.columns.len()).filter(is_typed);
+    let mut parts = join(typed, ", ", |at| definition(engine, collation, shape, at, true));
+    if !shape.key.is_empty() {
+        let key = join(&shape.key, ", ", |at| engine.quote(&shape.columns[*at].name));
+        parts += &format!(", PRIMARY KEY ({key})");
+    }
+    let options = if engine == Engine::MySql { " ENGINE=InnoDB" } else { "" };
+    format!("CREATE TABLE IF NOT EXISTS {} ({parts}){options}", engine.qualified(&shape.table))
+}
+
+/// Returns the statement that adds and widens columns, if the table needs that.
+pub(crate) fn alterations(
+    settings: &Settings,
+    collation: &str,
+    shape: &Shape,
+    table: &Table,
+) -> Option<String> {
+    let engine = settings.engine();
+    let widens = settings.evolution == Evolution::Widen && shape.is_complete;
+    let mut clauses = Vec::new();
+    for (at, wanted) in shape.columns.iter().enumerate() {
+        let key_columns = if shape.key.contains(&at) { shape.key.len() } else { 0 };
+        let Some(column) = table.column(engine, &wanted.name) else {
+            if wanted.column_type.kind != SqlType::Unknown {
+                clauses.push(format!(
+                    "ADD COLUMN {}",
+                    definition(engine, collation, shape, at, false)
+                ));
+            }
+            continue;
+        };
+        let is_indexed = table.keys.iter().find(|key| key.contains(&column.name));
+        let key_columns = is_indexed.map_or(key_columns, Vec::len);
+        let wider = wider(engine, column, &wanted.column_type, key_columns).filter(|_| widens);
+        clauses.extend(wider.map(|wider| match (engine, engine.quote(&column.name)) {
+            (Engine::Postgres, name) => format!("ALTER COLUMN {name} TYPE {wider}"),
+            (Engine::MySql, name) => format!("MODIFY COLUMN {name} {wider}{}", column.detail),
+        }));
+    }
+    let is_needed = !clauses.is_empty() && settings.evolution > Evolution::None;
+    is_needed
+        .then(|| format!("ALTER TABLE {} {}", engine.qualified(&table.name), clauses.join(", ")))
+}
+
+/// Returns a type that holds the column's values and the source's, if the column's type does not.
+fn wider(
+    engine: Engine,
+    column: &Column,
+    source: &ColumnType,
+    key_columns: usize,
+) -> Option<String> {
+    let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
+    let holds = |a: SqlType, b| a.union(b) == Some(a);
+    let declared = declare(engine, source, key_columns);
+    let is_enough = holds(column.kind, source.kind) || holds(column.kind, kind_of(&declared));
+    if is_enough || !column.can_widen || matches!(source.kind, SqlType::Unknown | SqlType::Other) {
+        return None;
+    }
+    let union = column.kind.union(kind_of(&declared))?;
+    let is_native = engine == Engine::MySql && kind_of(&declared) == union;
+    let wider = if is_native { declared } else { declare(engine, &union.into(), key_columns) };
+    // MySQL's unsigned types count one more bit, but hold no negative numbers.
+    let loses_sign = wider.contains("unsigned") && !column.declared.contains("unsigned");
+    let wider = if loses_sign { declare(engine, &union.into(), key_columns) } else { wider };
+    holds(kind_of(&wider), column.kind).then_some(wider).filter(|it| kind_of(it) != column.kind)
+}

@@ -1,0 +1,243 @@
+//! The sink's own tables: the checkpoint of each partition, and the source of each table.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::decode::{DedupState, LaneMark};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, TopicPartition};
+
+use super::Target;
+use crate::error::{Result, code, patch, position_lost, retry, stop};
+use crate::record::TableName;
+use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys, Statement, literal};
+use crate::types::Engine;
+
+const OFFSETS: &str = "highwater_offsets";
+const TABLES: &str = "highwater_tables";
+
+/// The columns of the sink's tables. `{text}` is the collation and `{hash}` a type for 32 bytes.
+const OWN_TABLES: [(&str, &str); 3] = [
+    (
+        OFFSETS,
+        "connector varchar(255){text} NOT NULL, topic varchar(249){text} NOT NULL, kafka_partition integer NOT NULL, \
+         topic_id varchar(64), next_offset bigint, last_offset bigint, last_timestamp bigint, generation varchar(16), \
+         lane_marks text{text}, epoch bigint NOT NULL, owner varchar(64) NOT NULL, commits bigint NOT NULL, \
+         PRIMARY KEY (connector, topic, kafka_partition)",
+    ),
+    (
+        TABLES,
+        "connector varchar(255){text} NOT NULL, target_table varchar(300){text} NOT NULL, \
+         source_table text{text} NOT NULL, PRIMARY KEY (connector, target_table)",
+    ),
+    (
+        SNAPSHOT_KEYS,
+        "connector_id bigint NOT NULL, table_id bigint NOT NULL, key_hash {hash} NOT NULL, PRIMARY KEY (table_id, key_hash)",
+    ),
+];
+
+/// The progress of one partition, as it is stored with the rows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Checkpoint {
+    pub(crate) topic_id: Option<String>,
+    /// `None` until the first commit.
+    pub(crate) next_offset: Option<i64>,
+    /// The offset and the timestamp of the last record with a value. They reveal a restored log.
+    pub(crate) last_record: Option<(i64, i64)>,
+    pub(crate) marks: DedupState,
+    /// Grows whenever a task takes the partition, and only that task can store the checkpoint.
+    epoch: i64,
+}
+
+pub(crate) type Checkpoints = BTreeMap<TopicPartition, Checkpoint>;
+
+type StoredMarks = BTreeMap<String, (String, u64, u32)>;
+
+fn or_null(text: Option<impl ToString>) -> String {
+    text.map_or("NULL".to_owned(), |text| literal(&text.to_string()))
+}
+
+impl Target {
+    pub(super) async fn prepare_own_tables(&mut self) -> Result<()> {
+        let (hash, options) = match self.engine() {
+            Engine::Postgres => ("bytea", ""),
+            Engine::MySql => ("binary(32)", " ENGINE=InnoDB"),
+        };
+        for (table, columns) in OWN_TABLES {
+            if self.describe(&TableName { schema: None, table: table.to_owned() }).await?.is_none()
+            {
+                let columns = columns.replace("{text}", self.collation()).replace("{hash}", hash);
+                self.define(&format!("CREATE TABLE IF NOT EXISTS {table} ({columns}){options}"))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn row_of(&self, partition: &TopicPartition) -> String {
+        let (connector, topic) = (literal(&self.connector), literal(&partition.topic));
+        format!(
+            "connector = {connector} AND topic = {topic} AND kafka_partition = {}",
+            partition.partition
+        )
+    }
+
+    /// Inserts a row unless its key exists.
+    async fn insert_once(&mut self, table: &str, columns: &str, values: &str) -> Result<u64> {
+        let otherwise = match self.engine() {
+            Engine::Postgres => "ON CONFLICT DO NOTHING",
+            Engine::MySql => "ON DUPLICATE KEY UPDATE connector = connector",
+        };
+        let connector = literal(&self.connector);
+        self.execute(format!(
+            "INSERT INTO {table} (connector, {columns}) VALUES ({connector}, {values}) {otherwise}"
+        ))
+        .await
+    }
+
+    /// Takes a partition from whichever task had it, and returns its checkpoint.
+    pub(crate) async fn claim(&mut self, partition: &TopicPartition) -> Result<Checkpoint> {
+        let (row, owner) = (self.row_of(partition), literal(&self.owner));
+        // A stalled task would otherwise keep its locks.
+        let sql = format!("SELECT owner FROM {OFFSETS} WHERE {row} AND owner <> {owner}");
+        for previous in self.query(&sql).await?.concat() {
+            self.end_session(&previous).await?;
+        }
+        let values = format!("{}, {}, 0, '', 0", literal(&partition.topic), partition.partition);
+        self.insert_once(OFFSETS, "topic, kafka_partition, epoch, owner, commits", &values).await?;
+        self.execute(format!(
+            "UPDATE {OFFSETS} SET epoch = epoch + 1, owner = {owner} WHERE {row}"
+        ))
+        .await?;
+        let columns =
+            "topic_id, next_offset, last_offset, last_timestamp, generation, lane_marks, epoch";
+        let rows = self
+            .query(&format!("SELECT {columns} FROM {OFFSETS} WHERE {row} AND owner = {owner}"))
+            .await?;
+        let Ok([topic_id, next, last, timestamp, generation, marks, epoch]) =
+            <[String; 7]>::try_from(rows.concat())
+        else {
+            return Err(fenced(partition));
+        };
+        let stored: StoredMarks =
+            serde_json::from_str(if marks.is_empty() { "{}" } else { &marks }).map_err(|_| {
+                position_lost(format!("lane_marks of {partition} in {OFFSETS} is not readable"))
+            })?;
+        let mark =
+            |(lane, (position, index, part))| (lane, LaneMark { position, index, part, shown: 0 });
+        Ok(Checkpoint {
+            topic_id: Some(topic_id).filter(|id| !id.is_empty()),
+            next_offset: next.parse().ok(),
+            last_record: last.parse().ok().zip(timestamp.parse().ok()),
+            marks: DedupState {
+                generation: generation.parse().ok(),
+                lanes: stored.into_iter().map(mark).collect(),
+            },
+            epoch: epoch.parse().unwrap_or_default(),
+        })
+    }
+
+    /// Stores checkpoints and commits the open transaction, unless another task has claimed one.
+    pub(crate) async fn commit(
+        &mut self,
+        checkpoints: &[(&TopicPartition, &Checkpoint)],
+    ) -> Result<()> {
+        let store = |(partition, checkpoint): &(&TopicPartition, &Checkpoint)| {
+            let Checkpoint { topic_id, next_offset, last_record, marks, epoch } = checkpoint;
+            let lanes = marks
+                .lanes
+                .iter()
+                .map(|(lane, it)| (lane.clone(), (it.position.clone(), it.index, it.part)));
+            Statement::from(format!(
+                "UPDATE {OFFSETS} SET topic_id = {}, next_offset = {}, last_offset = {}, last_timestamp = {}, \
+                 generation = {}, lane_marks = {}, commits = commits + 1 WHERE {} AND epoch = {epoch} AND owner = {}",
+                or_null(topic_id.as_ref()),
+                or_null(*next_offset),
+                or_null(last_record.map(|it| it.0)),
+                or_null(last_record.map(|it| it.1)),
+                or_null(marks.generation),
+                or_null(serde_json::to_string(&lanes.collect::<StoredMarks>()).ok()),
+                self.row_of(partition),
+                literal(&self.owner),
+            ))
+        };
+        let statements: Vec<_> = checkpoints.iter().map(store).collect();
+        let counts = self.run(&statements).await?;
+        match checkpoints.iter().zip(counts).find(|(_, count)| *count != 1) {
+            Some(((partition, _), _)) => Err(fenced(partition)),
+            None => self.execute("COMMIT").await.map(drop),
+        }
+    }
+
+    /// Applies an operator's move. Moving back forgets the lane marks, so the records apply again.
+    pub(crate) async fn move_checkpoints(
+        &mut self,
+        wanted: &BTreeMap<TopicPartition, Option<i64>>,
+    ) -> Result<()> {
+        let mut moved = Checkpoints::new();
+        for (partition, offset) in wanted {
+            if offset.is_none() {
+                // This also replaces marks that are not readable.
+                self.execute(format!(
+                    "UPDATE {OFFSETS} SET lane_marks = NULL WHERE {}",
+                    self.row_of(partition)
+                ))
+                .await?;
+            }
+            let old = self.claim(partition).await?;
+            let is_forward = offset.is_some() && *offset >= old.next_offset;
+            let marks = if is_forward { old.marks } else { DedupState::default() };
+            moved.insert(
+                partition.clone(),
+                Checkpoint {
+                    next_offset: *offset,
+                    marks,
+                    epoch: old.epoch,
+                    ..Checkpoint::default()
+                },
+            );
+        }
+        self.execute("BEGIN").await?;
+        // A running snapshot may now miss records, so it must not delete rows.
+        self.execute(SnapshotKeys::discard_all(&self.connector)).await?;
+        self.execute(format!(
+            "DELETE FROM {TABLES} WHERE connector = {}",
+            literal(&self.connector)
+        ))
+        .await?;
+        self.commit(&moved.iter().collect::<Vec<_>>()).await
+    }
+
+    /// Rejects a second source for a table, because a truncate or a snapshot of one source would
+    /// delete the other's rows.
+    pub(crate) async fn reserve(&mut self, table: &TableName, source: &str) -> Result<()> {
+        let name = literal(&table.to_string());
+        self.insert_once(
+            TABLES,
+            "target_table, source_table",
+            &format!("{name}, {}", literal(source)),
+        )
+        .await?;
+        let row = format!("connector = {} AND target_table = {name}", literal(&self.connector));
+        let owners =
+            self.query(&format!("SELECT source_table FROM {TABLES} WHERE {row}")).await?.concat();
+        let Some(other) = owners.iter().find(|other| *other != source) else { return Ok(()) };
+        let what =
+            format!("the source tables {other} and {source} both map to the target table {table}");
+        let remedy = format!(
+            "give them different tables with collection.name.format, or merge them on purpose: {}",
+            patch("truncate.enabled=false snapshot.delete.enabled=false")
+        );
+        Err(stop(code::TABLE, what, remedy))
+    }
+}
+
+fn fenced(partition: &TopicPartition) -> ConnectorError {
+    let mut error = retry(
+        code::FENCED,
+        format!("another task has taken over partition {partition} in the target"),
+    );
+    error.remedy = format!(
+        "if this repeats, make sure that only one server runs {CONNECTOR_NAME}; {}",
+        error.remedy
+    );
+    error
+}

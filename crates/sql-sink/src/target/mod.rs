@@ -1,0 +1,174 @@
+//! The connection to the target, its catalog and the sink's own tables. Uses `sql`.
+
+mod checkpoint;
+mod mysql;
+mod postgres;
+
+use highwater_connector::{ConnectorError, Generation, Retry};
+use highwater_database::Address;
+
+pub(crate) use self::checkpoint::{Checkpoint, Checkpoints};
+use self::mysql::MySql;
+use self::postgres::Postgres;
+use crate::error::{Result, code, patch, retry, stop};
+use crate::record::TableName;
+use crate::settings::Settings;
+use crate::sql::{Statement, Table};
+use crate::types::Engine;
+
+/// The rows of a query as text. NULL is empty.
+type Rows = Vec<Vec<String>>;
+
+enum Session {
+    Postgres(Postgres),
+    MySql(MySql),
+}
+
+/// One connection to the target.
+pub(crate) struct Target {
+    session: Session,
+    connector: String,
+    /// Names this connection in the checkpoints that it owns, so that a successor can end it.
+    owner: String,
+}
+
+impl Target {
+    pub(crate) async fn connect(settings: &Settings) -> Result<Self> {
+        let owner = format!("highwater-sink-{}", Generation::mint());
+        let session = match &settings.address {
+            Address::Postgres(login) => {
+                Session::Postgres(Postgres::connect(login, settings, &owner).await?)
+            }
+            Address::MySql(login, database) => {
+                Session::MySql(MySql::connect(login, database, settings, &owner).await?)
+            }
+        };
+        let mut target = Self { session, connector: settings.connector.clone(), owner };
+        target.prepare_own_tables().await?;
+        Ok(target)
+    }
+
+    const fn engine(&self) -> Engine {
+        match self.session {
+            Session::Postgres(_) => Engine::Postgres,
+            Session::MySql(_) => Engine::MySql,
+        }
+    }
+
+    /// Returns the clause that makes a new text column compare its values exactly.
+    pub(crate) const fn collation(&self) -> &'static str {
+        match &self.session {
+            Session::Postgres(_) => "",
+            Session::MySql(session) => session.collation(),
+        }
+    }
+
+    /// Runs statements in order, and returns their row counts.
+    pub(crate) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
+        match &mut self.session {
+            Session::Postgres(session) => session.run(statements).await,
+            Session::MySql(session) => session.run(statements).await,
+        }
+    }
+
+    pub(crate) async fn execute(&mut self, sql: impl Into<String>) -> Result<u64> {
+        Ok(self.run(&[sql.into().into()]).await?.into_iter().sum())
+    }
+
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<Rows> {
+        match &mut self.session {
+            Session::Postgres(session) => session.query(sql).await,
+            Session::MySql(session) => session.query(sql).await,
+        }
+    }
+
+    /// Runs DDL. Its errors concern the table and not a record, and another task may run the same.
+    pub(crate) async fn define(&mut self, sql: &str) -> Result<()> {
+        tracing::info!(connector = self.connector, sql, "changing a definition in the target");
+        let Err(error) = self.execute(sql).await else { return Ok(()) };
+        let is_race = ["already exists", "Duplicate column", "duplicate key"]
+            .iter()
+            .any(|it| error.what.contains(it));
+        let what = format!("{}; the statement was {sql}", error.what);
+        Err(match error.retry {
+            Retry::Backoff => error,
+            Retry::Never if is_race => retry(code::INTERRUPTED, what),
+            Retry::Never => {
+                stop(code::TABLE, what, "grant the right to do that, or make the change yourself")
+                    .fixed_by([sql.to_owned()])
+            }
+        })
+    }
+
+    /// Creates a schema, or in MySQL a database, unless it exists. `IF NOT EXISTS` needs the privilege too.
+    pub(crate) async fn ensure_schema(&mut self, schema: &str) -> Result<()> {
+        let (view, column) = match self.engine() {
+            Engine::Postgres => ("pg_catalog.pg_namespace", "nspname"),
+            Engine::MySql => ("information_schema.schemata", "schema_name"),
+        };
+        let sql = format!("SELECT 1 FROM {view} WHERE {column} = {}", crate::sql::literal(schema));
+        if self.query(&sql).await?.is_empty() {
+            self.define(&format!("CREATE SCHEMA IF NOT EXISTS {}", self.engine().quote(schema)))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the table does not exist. A table without transactions is an error.
+    pub(crate) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
+        match &mut self.session {
+            Session::Postgres(session) => session.describe(name).await,
+            Session::MySql(session) => session.describe(name).await,
+        }
+    }
+
+    async fn end_session(&mut self, owner: &str) -> Result<()> {
+        let ended = match &mut self.session {
+            Session::Postgres(session) => session.end_session(owner).await,
+            Session::MySql(session) => session.end_session(owner).await,
+        };
+        // Another user's session cannot be ended. The epoch still fences it.
+        ended.or_else(|error| if error.retry == Retry::Never { Ok(()) } else { Err(error) })
+    }
+}
+
+/// Rewords an error of the shared connection code, which speaks of a source's keys.
+fn not_connected(error: ConnectorError) -> ConnectorError {
+    let reworded = |text: &str| {
+        text.replace("database.ssl.truststore", "ssl-ca")
+            .replace("database.ssl.mode", "ssl-mode")
+            .replace("database.ssl", "ssl")
+            .replace("database.hostname", "the host")
+    };
+    match error.retry {
+        Retry::Backoff => {
+            retry(code::CONNECTION, format!("the target is unavailable: {}", error.what))
+        }
+        Retry::Never if error.code.contains("TLS") => stop(
+            code::LOGIN,
+            reworded(&error.what),
+            format!("{} (in connection.url)", reworded(&error.remedy)),
+        ),
+        Retry::Never => login_refused(error.what),
+    }
+}
+
+fn login_refused(what: String) -> ConnectorError {
+    let remedy = format!(
+        "check connection.url, connection.username and connection.password; {}",
+        patch("connection.password=PASSWORD")
+    );
+    stop(code::LOGIN, what, remedy)
+}
+
+fn foreign_key_error(what: String) -> ConnectorError {
+    let remedy = format!(
+        "a snapshot reads tables in any order, so drop the foreign key until it ends, or run {}",
+        patch("foreign.key.checks=false")
+    );
+    ConnectorError { remedy, ..crate::error::bad_record(what) }
+}
+
+fn statement_error(what: String) -> ConnectorError {
+    stop(code::TABLE, what, "fix the table or grant the missing privilege in the target")
+}

@@ -1,0 +1,187 @@
+//! A session in MySQL or MariaDB.
+
+use std::time::Duration;
+
+use highwater_connector::ConnectorError;
+use highwater_connector::text::row_data;
+use highwater_database::mysql::{ClientError, Connection, Flavor, Login};
+
+use super::{Rows, foreign_key_error, login_refused, not_connected, statement_error};
+use crate::error::{Result, bad_record, code, retry, stop};
+use crate::record::TableName;
+use crate::settings::Settings;
+use crate::sql::{Column, Statement, Table, literal};
+use crate::types::{ColumnType, Engine, Origin};
+
+/// Strict mode turns truncation into an error. Zero dates and zero keys stay as the source has them.
+const SESSION: &str = "SET character_set_results = utf8mb4, sql_safe_updates = 0, sql_mode = \
+    'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO,NO_BACKSLASH_ESCAPES,NO_ENGINE_SUBSTITUTION'";
+
+/// Altering or clearing a large table takes long. TCP keepalive finds a server that is gone.
+const ANSWER_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// Errors that a value or a constraint causes. 1242 is the guard of an upsert, 1644 a trigger's SIGNAL.
+const BAD_VALUE: [u16; 19] = [
+    1048, 1062, 1118, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644, 3140,
+    3141, 3819, 4025,
+];
+
+pub(super) struct MySql {
+    connection: Connection,
+    max_packet: usize,
+}
+
+impl MySql {
+    pub(super) async fn connect(
+        login: &Login,
+        database: &str,
+        settings: &Settings,
+        owner: &str,
+    ) -> Result<Self> {
+        let mut connection = login.connect().await.map_err(not_connected)?;
+        let used = connection.execute(&format!("USE {}", Engine::MySql.quote(database))).await;
+        used.map_err(classified).map_err(|error| match error.code {
+            code::TABLE => login_refused(error.what),
+            _ => error,
+        })?;
+        let checks = u8::from(settings.checks_foreign_keys);
+        connection
+            .execute(&format!("{SESSION}, foreign_key_checks = {checks}"))
+            .await
+            .map_err(classified)?;
+        let sql = format!("SELECT @@max_allowed_packet, GET_LOCK({}, 0)", literal(owner));
+        let max_packet = connection.row(&sql).await.map_err(classified)?.number(0);
+        connection.timeout = ANSWER_TIMEOUT;
+        Ok(Self { connection, max_packet })
+    }
+
+    pub(super) const fn collation(&self) -> &'static str {
+        match self.connection.flavor {
+            Flavor::MySql => " CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_bin",
+            Flavor::MariaDb => " CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin",
+        }
+    }
+
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {
+        let rows = self.connection.query(sql).await.map_err(classified)?;
+        Ok(rows
+            .into_iter()
+            .map(|row| row.0.into_iter().map(Option::unwrap_or_default).collect())
+            .collect())
+    }
+
+    pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
+        let mut counts = Vec::with_capacity(statements.len());
+        for Statement { sql, .. } in statements {
+            // The server would close the connection, and the task would retry for ever.
+            if sql.len() + 1 >= self.max_packet {
+                let what = format!(
+                    "its statement has {} bytes, but max_allowed_packet is {}",
+                    sql.len(),
+                    self.max_packet
+                );
+                return Err(bad_record(what)
+                    .fixed_by(["SET GLOBAL max_allowed_packet = 1073741824".to_owned()]));
+            }
+            counts.push(self.connection.execute(sql).await.map_err(classified)?);
+        }
+        Ok(counts)
+    }
+
+    pub(super) async fn end_session(&mut self, owner: &str) -> Result<()> {
+        let sql = format!("SELECT IS_USED_LOCK({})", literal(owner));
+        match self.connection.row(&sql).await.map_err(classified)?.number::<u64>(0) {
+            0 => Ok(()),
+            id => self.query(&format!("KILL {id}")).await.map(drop),
+        }
+    }
+
+    pub(super) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
+        let quoted = Engine::MySql.qualified(name);
+        let created = match self.connection.row(&format!("SHOW CREATE TABLE {quoted}")).await {
+            Err(error) if error.is_missing() => return Ok(None),
+            other => other.map_err(classified)?,
+        };
+        let (schema, table) =
+            (name.schema.as_deref().map_or("DATABASE()".to_owned(), literal), literal(&name.table));
+        let own = format!("table_schema = {schema} AND table_name = {table}");
+        let facts = format!(
+            "SELECT e.transactions, t.engine, EXISTS (SELECT 1 FROM information_schema.referential_constraints
+                 WHERE constraint_schema = {schema} AND {table} IN (table_name, referenced_table_name))
+               OR EXISTS (SELECT 1 FROM information_schema.triggers
+                 WHERE event_object_schema = {schema} AND event_object_table = {table})
+             FROM information_schema.tables t LEFT JOIN information_schema.engines e ON e.engine = t.engine WHERE {own}"
+        );
+        let facts = self.connection.row(&facts).await.map_err(classified)?;
+        if facts.text(0) != "YES" {
+            let kind = Some(facts.text(1)).filter(|it| !it.is_empty()).unwrap_or("a view");
+            let what = format!(
+                "table {name} ({kind}) has no transactions, so it cannot commit with the checkpoint"
+            );
+            let error = stop(code::TABLE, what, "convert it to an InnoDB table");
+            return Err(error.fixed_by([format!("ALTER TABLE {quoted} ENGINE=InnoDB")]));
+        }
+        let column = |row: Vec<String>| {
+            let [name, declared, nullable, expression] = row.try_into().ok()?;
+            let start = format!("  {} {declared}", Engine::MySql.quote(&name));
+            let detail = created.text(1).lines().find_map(|line| line.strip_prefix(&start));
+            let is_generated = !expression.is_empty();
+            // SHOW CREATE TABLE escapes with backslashes, which this session reads as text.
+            let can_widen = !is_generated && detail.is_some_and(|detail| !detail.contains('\\'));
+            let detail = detail.unwrap_or_default().trim_end_matches(',').to_owned();
+            let kind = ColumnType::parse(Origin::MySql, &declared).kind;
+            Some(Column {
+                name,
+                kind,
+                declared,
+                detail,
+                is_nullable: nullable == "YES",
+                is_generated,
+                can_widen,
+            })
+        };
+        let sql = "SELECT column_name, column_type, is_nullable, generation_expression FROM information_schema.columns";
+        let columns = self.query(&format!("{sql} WHERE {own} ORDER BY ordinal_position")).await?;
+        let columns = columns.into_iter().filter_map(column).collect();
+        let sql = format!(
+            "SELECT index_name, column_name FROM information_schema.statistics WHERE {own} AND non_unique = 0
+             ORDER BY index_name <> 'PRIMARY', index_name, seq_in_index"
+        );
+        let parts = self.query(&sql).await?;
+        let indexes = parts.chunk_by(|a, b| a.first() == b.first());
+        let mut keys: Vec<Vec<_>> =
+            indexes.map(|it| it.iter().filter_map(|row| row.last().cloned()).collect()).collect();
+        let unique_count = keys.len();
+        // A part that is an expression has no column name.
+        keys.retain(|key| key.iter().all(|column| !column.is_empty()));
+        Ok(Some(Table {
+            name: name.clone(),
+            columns,
+            keys,
+            unique_count,
+            is_linked: facts.text(2) == "1",
+        }))
+    }
+}
+
+fn classified(error: ClientError) -> ConnectorError {
+    let is_transient = error.is_transient();
+    let (number, message) = match error {
+        ClientError::Server(number, message) => (number, message),
+        ClientError::Broken(error) => return not_connected(error),
+    };
+    let what = |message| format!("the target reported error {number}: {message}");
+    match number {
+        1242 => bad_record(
+            "another row has the same value in a unique index, or a key that its collation treats as equal",
+        ),
+        1216 | 1217 | 1451 | 1452 => foreign_key_error(what(message)),
+        _ if BAD_VALUE.contains(&number) => bad_record(what(row_data(message))),
+        1205 | 1213 | 1412 => retry(code::INTERRUPTED, what(message)),
+        // The table is full, or the server is read-only during a failover.
+        1114 | 1290 | 1792 | 1836 => retry(code::CONNECTION, what(message)),
+        _ if is_transient => retry(code::CONNECTION, what(message)),
+        1064 => statement_error(what(row_data(message))),
+        _ => statement_error(what(message)),
+    }
+}

@@ -1,0 +1,231 @@
+//! A session in PostgreSQL.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::maybe_done;
+use highwater_connector::ConnectorError;
+use highwater_connector::text::row_data;
+use highwater_database::postgres::{Login, LoginError};
+use tokio::task::JoinHandle;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+use super::{Rows, foreign_key_error, login_refused, not_connected, statement_error};
+use crate::error::{Result, bad_record, code, retry, stop};
+use crate::record::TableName;
+use crate::settings::Settings;
+use crate::sql::{Column, Statement, Table, literal};
+use crate::types::{ColumnType, Engine, Origin};
+
+/// The most prepared statements that a session keeps.
+const MAX_PREPARED: usize = 1_000;
+
+/// The most statements that are sent before their answers are read.
+const PIPELINE: usize = 500;
+
+/// A prepared statement keeps its plan while its table grows, so plans must not rely on a table
+/// being small. A lock wait ends after a minute, so that the status can report it.
+const SESSION: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
+    SET extra_float_digits = 3; SET bytea_output = hex; SET standard_conforming_strings = on;
+    SET array_nulls = on; SET default_transaction_isolation = 'read committed'; SET jit = off;
+    SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off;
+    SET statement_timeout = 0; SET lock_timeout = '60s'; SET idle_in_transaction_session_timeout = 0;
+    SET row_security = off;
+    SELECT set_config('lc_monetary', 'C', false) WHERE scale(1::money::numeric) = 2";
+
+pub(super) struct Postgres {
+    client: Client,
+    socket: JoinHandle<()>,
+    prepared: HashMap<String, tokio_postgres::Statement>,
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        self.socket.abort();
+    }
+}
+
+impl Postgres {
+    pub(super) async fn connect(login: &Login, settings: &Settings, owner: &str) -> Result<Self> {
+        let late = |limit: Duration| {
+            retry(
+                code::CONNECTION,
+                format!("the login to {login:?} took more than {} s", limit.as_secs()),
+            )
+        };
+        let limit = login.connect_timeout;
+        let opened =
+            tokio::time::timeout(limit, login.connect(&[])).await.map_err(|_| late(limit))?;
+        let (client, socket) = opened.map_err(|error| match error {
+            LoginError::Transport(error) => not_connected(error),
+            LoginError::Server(error) => match classified(&error) {
+                other if other.code == code::TABLE || other.what.ends_with("password missing") => {
+                    login_refused(other.what)
+                }
+                other => other,
+            },
+        })?;
+        let socket = tokio::spawn(socket.map(drop));
+        let mut session = Self { client, socket, prepared: HashMap::new() };
+        let mut setup = format!("{SESSION}; SET application_name = {}", literal(owner));
+        if let Some(schemas) = &settings.schema {
+            setup += &format!("; SELECT set_config('search_path', {}, false)", literal(schemas));
+        }
+        if !settings.checks_foreign_keys {
+            setup += "; SET session_replication_role = replica";
+        }
+        session.query(&setup).await?;
+        Ok(session)
+    }
+
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {
+        let messages = self.client.simple_query(sql).await.map_err(|error| classified(&error))?;
+        let row = |message| match message {
+            SimpleQueryMessage::Row(row) => {
+                Some((0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned()).collect())
+            }
+            _ => None,
+        };
+        Ok(messages.into_iter().filter_map(row).collect())
+    }
+
+    pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
+        let mut counts = Vec::with_capacity(statements.len());
+        for statements in statements.chunks(PIPELINE) {
+            if self.prepared.len() > MAX_PREPARED {
+                self.prepared.clear();
+            }
+            for Statement { sql, .. } in statements.iter().filter(|it| !it.arrays.is_empty()) {
+                if !self.prepared.contains_key(sql) {
+                    let prepared =
+                        self.client.prepare(sql).await.map_err(|error| classified(&error))?;
+                    self.prepared.insert(sql.clone(), prepared);
+                }
+            }
+            // The first poll sends a statement, so they reach the server in this order.
+            let mut sent = Vec::new();
+            for statement in statements {
+                let mut answer = Box::pin(maybe_done(self.execute(statement)));
+                let _ = futures_util::poll!(&mut answer);
+                sent.push(answer);
+            }
+            for mut answer in sent {
+                (&mut answer).await;
+                let count = answer.as_mut().take_output().unwrap_or(Ok(0));
+                counts.push(count.map_err(|error| classified(&error))?);
+            }
+        }
+        Ok(counts)
+    }
+
+    async fn execute(&self, statement: &Statement<'_>) -> Result<u64, tokio_postgres::Error> {
+        if let Some(prepared) = self.prepared.get(&statement.sql) {
+            let arrays = statement.arrays.iter().map(|array| array as &(dyn ToSql + Sync));
+            return self.client.execute(prepared, &arrays.collect::<Vec<_>>()).await;
+        }
+        match self.client.simple_query(&statement.sql).await?.last() {
+            Some(SimpleQueryMessage::CommandComplete(count)) => Ok(*count),
+            _ => Ok(0),
+        }
+    }
+
+    pub(super) async fn end_session(&mut self, owner: &str) -> Result<()> {
+        let sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name =";
+        self.query(&format!("{sql} {}", literal(owner))).await.map(drop)
+    }
+
+    pub(super) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
+        let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(name)));
+        let Some([kind, persistence, linked]) =
+            first(self.query(&TABLE.replace("$1", &oid)).await?)
+        else {
+            return Ok(None);
+        };
+        if !matches!(&*kind, "r" | "p") || persistence != "p" {
+            let what = format!(
+                "{name} is a view, a foreign table or an unlogged table, so it cannot commit with the checkpoint"
+            );
+            let error = stop(code::TABLE, what, "replace it with an ordinary table");
+            let fix = format!("ALTER TABLE {} SET LOGGED", Engine::Postgres.qualified(name));
+            return Err(if persistence == "u" { error.fixed_by([fix]) } else { error });
+        }
+        let column = |row: Vec<String>| {
+            let [name, declared, detail, nullable, generated, plain] = row.try_into().ok()?;
+            let kind = ColumnType::parse(Origin::Postgres, &declared).kind;
+            let [is_nullable, is_generated, can_widen] =
+                [nullable, generated, plain].map(|it| it == "t");
+            Some(Column { name, kind, declared, detail, is_nullable, is_generated, can_widen })
+        };
+        let columns = self
+            .query(&COLUMNS.replace("$1", &oid))
+            .await?
+            .into_iter()
+            .filter_map(column)
+            .collect();
+        let indexes = self.query(&KEYS.replace("$1", &oid)).await?;
+        let keys =
+            indexes.iter().filter_map(|row| serde_json::from_str(row.first()?).ok()).collect();
+        Ok(Some(Table {
+            name: name.clone(),
+            columns,
+            keys,
+            unique_count: indexes.len(),
+            is_linked: linked == "t",
+        }))
+    }
+}
+
+fn first<const N: usize>(rows: Rows) -> Option<[String; N]> {
+    rows.into_iter().next()?.try_into().ok()
+}
+
+/// Foreign keys are implemented by triggers on both of their tables.
+const TABLE: &str = "SELECT relkind, relpersistence, relhastriggers OR relhasrules
+    FROM pg_catalog.pg_class WHERE oid = $1";
+
+/// A domain is replaced by its base type.
+const COLUMNS: &str = "WITH RECURSIVE typed AS (
+        SELECT attnum, atttypid AS type, atttypmod AS modifier FROM pg_catalog.pg_attribute
+        WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
+        UNION ALL SELECT attnum, typbasetype, typtypmod FROM typed JOIN pg_catalog.pg_type t ON t.oid = type
+        WHERE typtype = 'd')
+    SELECT attname, format_type(type, modifier), format_type(type, -1), NOT attnotnull, attgenerated <> '',
+        atttypid = type AND attgenerated = ''
+    FROM typed JOIN pg_catalog.pg_type t ON t.oid = type AND typtype <> 'd'
+    JOIN pg_catalog.pg_attribute a ON attrelid = $1 AND a.attnum = typed.attnum ORDER BY a.attnum";
+
+/// The columns are NULL for an index that ON CONFLICT cannot use.
+const KEYS: &str = "SELECT CASE WHEN indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL
+        THEN (SELECT json_agg(attname ORDER BY attname) FROM pg_catalog.pg_attribute
+              WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])) END
+    FROM pg_catalog.pg_index WHERE indrelid = $1 AND (indisunique OR indisexclusion)
+    ORDER BY indisprimary DESC, indexrelid";
+
+/// The classes are those of the manual's appendix A.
+fn classified(error: &tokio_postgres::Error) -> ConnectorError {
+    let Some(answer) = error.as_db_error() else {
+        let cause = std::error::Error::source(error).map(|cause| format!(": {cause}"));
+        return retry(
+            code::CONNECTION,
+            format!("the target is unavailable: {error}{}", cause.unwrap_or_default()),
+        );
+    };
+    let state = answer.code().code();
+    let what = |message| format!("the target reported SQLSTATE {state}: {message}");
+    let (plain, hidden) = (what(answer.message().to_owned()), what(row_data(answer.message())));
+    match (state, state.get(..2).unwrap_or_default()) {
+        ("23503", _) => foreign_key_error(plain),
+        (_, "23" | "21" | "44") | ("54000", _) => bad_record(plain),
+        // Data exceptions and triggers quote values.
+        (_, "22" | "P0") => bad_record(hidden),
+        // The input functions of tsvector and others report a syntax error.
+        ("42601", _) if answer.position().is_none() => bad_record(hidden),
+        ("55P03", _) | (_, "40") => retry(code::INTERRUPTED, plain),
+        ("25006" | "25P03" | "25P04", _) | (_, "08" | "53" | "57" | "58") => {
+            retry(code::CONNECTION, plain)
+        }
+        _ => statement_error(plain),
+    }
+}

@@ -1,0 +1,78 @@
+//! Chooses the type of a new column. `docs/reference/sql-sink.md` has the same mapping as a table.
+
+use super::{ColumnType, Engine, SqlType as T};
+
+/// The longest `varchar` or `varbinary` in MySQL. Longer ones would soon exceed its row size.
+const MYSQL_INLINE: u32 = 255;
+
+/// The characters of utf8mb4 that fit into an InnoDB index.
+const MYSQL_INDEX: u32 = 768;
+
+/// Returns the declaration. `key_columns` is the size of the key that the column is in, or 0.
+pub(crate) fn declare(engine: Engine, column: &ColumnType, key_columns: usize) -> String {
+    let native = column.native.as_ref().filter(|(own, _)| *own == engine).map(|(_, name)| name);
+    let is_large = matches!(column.kind, T::Binary(None | Some(256..)) | T::Json);
+    match (engine, native) {
+        (Engine::Postgres, Some(native)) => native.clone(),
+        (Engine::Postgres, None) => postgres(column.kind),
+        (Engine::MySql, Some(native)) if key_columns == 0 || !is_large => native.clone(),
+        (Engine::MySql, _) if key_columns == 0 => mysql(column.kind, None),
+        (Engine::MySql, _) => {
+            let share = MYSQL_INDEX / u32::try_from(key_columns).unwrap_or(MYSQL_INDEX);
+            mysql(column.kind, Some(share))
+        }
+    }
+}
+
+fn postgres(kind: T) -> String {
+    match kind {
+        T::Boolean => "boolean".into(),
+        T::Integer(..=16) => "smallint".into(),
+        T::Integer(..=32) => "integer".into(),
+        T::Integer(_) => "bigint".into(),
+        T::Decimal(Some((all @ 1..=1000, scale))) => format!("numeric({all},{scale})"),
+        T::Decimal(_) => "numeric".into(),
+        T::Float32 => "real".into(),
+        T::Float64 => "double precision".into(),
+        T::Date => "date".into(),
+        T::Time(digits) => format!("time({})", digits.min(6)),
+        T::Timestamp(digits) => format!("timestamp({})", digits.min(6)),
+        T::ZonedTimestamp(digits) => format!("timestamp({}) with time zone", digits.min(6)),
+        T::Interval => "interval".into(),
+        T::Text(Some(length @ 1..65_535)) => format!("varchar({length})"),
+        T::Binary(_) => "bytea".into(),
+        T::Uuid => "uuid".into(),
+        T::Json => "jsonb".into(),
+        T::Bits(length @ 1..) => format!("bit({length})"),
+        _ => "text".into(),
+    }
+}
+
+/// `key_length` is the longest text that the column may have as part of a key.
+fn mysql(kind: T, key_length: Option<u32>) -> String {
+    let sized = |length: Option<u32>, short: &str, long: &str| match (key_length, length) {
+        (Some(most), _) => format!("{short}({})", length.unwrap_or(most).clamp(1, most.max(1))),
+        (None, Some(length @ 1..=MYSQL_INLINE)) => format!("{short}({length})"),
+        (None, _) => long.to_owned(),
+    };
+    match kind {
+        T::Boolean => "tinyint(1)".into(),
+        T::Integer(..=16) => "smallint".into(),
+        T::Integer(..=32) => "int".into(),
+        T::Integer(_) => "bigint".into(),
+        T::Decimal(Some((all @ 1..=65, scale @ ..=30))) => format!("decimal({all},{scale})"),
+        T::Decimal(_) => "decimal(65,30)".into(),
+        T::Float32 => "float".into(),
+        T::Float64 => "double".into(),
+        T::Date => "date".into(),
+        T::Time(digits) => format!("time({})", digits.min(6)),
+        // MySQL's timestamp ends in 2038.
+        T::Timestamp(digits) | T::ZonedTimestamp(digits) => format!("datetime({})", digits.min(6)),
+        T::Text(length) => sized(length, "varchar", "longtext"),
+        T::Binary(length) => sized(length, "varbinary", "longblob"),
+        T::Uuid => "char(36)".into(),
+        T::Json if key_length.is_none() => "json".into(),
+        T::Bits(length @ 1..=64) => format!("bit({length})"),
+        _ => sized(None, "varchar", "longtext"),
+    }
+}

@@ -1,0 +1,167 @@
+//! Checks a value against its column. Both databases round numbers and times without an error,
+//! so the sink must find those cases itself.
+
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+use serde_json::Value;
+
+use super::{Engine, SqlType as T};
+
+/// The reason that a value does not fit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Unfit {
+    /// `time.truncate.enabled` would accept it.
+    FractionalSeconds,
+    Other(&'static str),
+}
+
+const ROUNDED: Unfit = Unfit::Other("it would be rounded");
+const INVALID: Unfit = Unfit::Other("it is not a value of that type");
+
+/// Converts a value of type `source` to the text that a column of type `target` takes.
+pub(crate) fn fit(
+    text: &mut String,
+    (source, target): (T, T),
+    engine: Engine,
+    truncates_times: bool,
+) -> Result<(), Unfit> {
+    if source == T::Boolean && (target.is_numeric() || matches!(target, T::Bits(_))) {
+        *text = if text == "true" { "1" } else { "0" }.to_owned();
+    }
+    let is_mysql = engine == Engine::MySql;
+    let check = |holds: bool, unfit| if holds { Ok(()) } else { Err(unfit) };
+    match target {
+        _ if is_mysql && target.is_numeric() && !is_number(text) => Err(INVALID),
+        T::Integer(_) | T::Decimal(_) if matches!(source, T::Integer(_)) => Ok(()),
+        T::Integer(_) => check(scale(text) == 0, ROUNDED),
+        T::Decimal(Some((_, most))) => check(scale(text) <= i64::from(most), ROUNDED),
+        T::Float32 if source != target => check(survives::<f32>(text), ROUNDED),
+        T::Float64 if !matches!(source, T::Float32 | T::Float64) => {
+            check(survives::<f64>(text), ROUNDED)
+        }
+        T::Text(Some(most)) if text.len() > most as usize => {
+            check(text.chars().count() <= most as usize, Unfit::Other("it is too long"))
+        }
+        T::Binary(_) => {
+            if !text.starts_with("\\x") {
+                *text = format!("\\x{}", base16ct::lower::encode_string(text.as_bytes()));
+            }
+            let digits = text.strip_prefix("\\x").filter(|it| it.len().is_multiple_of(2));
+            check(digits.is_some_and(|it| it.bytes().all(|it| it.is_ascii_hexdigit())), INVALID)
+        }
+        T::Bits(_) if is_mysql => {
+            check(text.bytes().all(|bit| matches!(bit, b'0' | b'1')), INVALID)
+        }
+        T::Json if is_mysql => {
+            let document = serde_json::from_str(text).map_err(|_| INVALID)?;
+            check(keeps_numbers(&document), Unfit::Other("a number in it would be rounded"))
+        }
+        T::Date | T::Time(_) | T::Timestamp(_) | T::ZonedTimestamp(_) => {
+            fit_time(text, target, is_mysql, truncates_times)
+        }
+        T::Interval => fit_fraction(text, 6, truncates_times),
+        _ => Ok(()),
+    }
+}
+
+fn fit_time(text: &mut String, target: T, is_mysql: bool, truncates: bool) -> Result<(), Unfit> {
+    // PostgreSQL ignores the offset for a type without a zone, and MariaDB accepts none.
+    let keeps_offset = !is_mysql && matches!(target, T::ZonedTimestamp(_));
+    if !keeps_offset && let Some(utc) = in_utc(text) {
+        *text = utc;
+    }
+    if is_mysql && !text.bytes().all(|byte| byte.is_ascii_digit() || b"-:. T".contains(&byte)) {
+        return Err(INVALID);
+    }
+    let has_date = text.get(1..).is_some_and(|rest| rest.matches('-').count() >= 2);
+    match target {
+        T::Time(_) if has_date => Err(Unfit::Other("its date would be lost")),
+        T::Time(digits) | T::Timestamp(digits) | T::ZonedTimestamp(digits) => {
+            fit_fraction(text, digits as usize, truncates)
+        }
+        _ => match text.split_once([' ', 'T']) {
+            Some((_, time)) if time.contains(|digit| ('1'..='9').contains(&digit)) => {
+                Err(Unfit::Other("its time would be lost"))
+            }
+            _ => Ok(()),
+        },
+    }
+}
+
+fn fit_fraction(text: &mut String, most: usize, truncates: bool) -> Result<(), Unfit> {
+    let Some(point) = text.find('.') else { return Ok(()) };
+    let digits = text[point + 1..].bytes().take_while(u8::is_ascii_digit).count();
+    if digits > most {
+        let excess = point + 1 + most..point + 1 + digits;
+        if !truncates && text[excess.clone()].bytes().any(|digit| digit != b'0') {
+            return Err(Unfit::FractionalSeconds);
+        }
+        text.replace_range(if most == 0 { point..excess.end } else { excess }, "");
+    }
+    Ok(())
+}
+
+/// Converts a time with an offset to one without. Returns `None` if it has no offset.
+fn in_utc(text: &str) -> Option<String> {
+    let (time, era) = text.strip_suffix(" BC").map_or((text, ""), |time| (time, " BC"));
+    let clock = time.find(':')?;
+    let (local, offset) = time.split_at(clock + time[clock..].find(['+', '-', 'Z'])?);
+    let parts = offset[1..].split(':').filter(|part| !part.is_empty()).zip([3600, 60, 1]);
+    let seconds = parts.map(|(part, unit)| Some(i64::from(part.parse::<u8>().ok()?) * unit));
+    let seconds = seconds.sum::<Option<i64>>()? * if offset.starts_with('-') { 1 } else { -1 };
+    if seconds == 0 {
+        return Some(local.replace('T', " ") + era);
+    }
+    let utc =
+        local.parse::<DateTime>().ok()?.checked_add(SignedDuration::from_secs(seconds)).ok()?;
+    Some(format!("{} {}{era}", utc.date(), utc.time()))
+}
+
+/// Returns true for a finite decimal number, which is safe to put into a statement without quotes.
+pub(crate) fn is_number(text: &str) -> bool {
+    significant(text).is_some()
+}
+
+/// Returns the digits before and after the point without outer zeros, and the power of ten of the
+/// last of those digits.
+fn significant(text: &str) -> Option<([&str; 2], i64)> {
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let (digits, exponent) = match unsigned.split_once(['e', 'E']) {
+        Some((digits, exponent)) => (digits, i64::from(exponent.parse::<i32>().ok()?)),
+        None => (unsigned, 0),
+    };
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
+    if !is_digits(whole) || !is_digits(fraction) || whole.len() + fraction.len() == 0 {
+        return None;
+    }
+    let (whole, fraction) = (whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+    let kept = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };
+    let power = exponent + (whole.len() - kept.len()) as i64 - fraction.len() as i64;
+    let fraction = if kept.is_empty() { fraction.trim_start_matches('0') } else { fraction };
+    Some(([kept, fraction], if kept.is_empty() && fraction.is_empty() { 0 } else { power }))
+}
+
+/// Returns the fractional digits that a number needs. The target judges text that is no number.
+fn scale(text: &str) -> i64 {
+    significant(text).map_or(0, |(_, power)| (-power).max(0))
+}
+
+/// Returns whether the number reads back the same from a floating-point column.
+fn survives<F: std::str::FromStr + std::fmt::LowerExp>(text: &str) -> bool {
+    let Some((digits, power)) = significant(text) else { return true };
+    let stored = text.parse::<F>().map(|float| format!("{float:e}")).unwrap_or_default();
+    significant(&stored).is_some_and(|read| (read.0.concat(), read.1) == (digits.concat(), power))
+}
+
+/// MySQL stores the numbers of a JSON document as 64-bit integers or as doubles.
+fn keeps_numbers(document: &Value) -> bool {
+    match document {
+        Value::Number(number) => {
+            number.is_i64() || number.is_u64() || survives::<f64>(number.as_str())
+        }
+        Value::Array(items) => items.iter().all(keeps_numbers),
+        Value::Object(members) => members.values().all(keeps_numbers),
+        _ => true,
+    }
+}

@@ -1,0 +1,90 @@
+//! Column types without a dialect: how each database's types map to them, how a target declares
+//! them, and whether a value fits. Uses no other folder.
+
+mod declare;
+mod fit;
+mod parse;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use declare::declare;
+pub(crate) use fit::{Unfit, fit, is_number};
+pub(crate) use parse::{ColumnType, Origin};
+
+/// The kind of target. MariaDB counts as MySQL.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Engine {
+    Postgres,
+    MySql,
+}
+
+/// The set of values that a column can hold. Values are text in PostgreSQL's input syntax.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SqlType {
+    /// `true` or `false`.
+    Boolean,
+    /// A signed integer of this many bits.
+    Integer(u32),
+    /// The precision and the scale, if they are limited.
+    Decimal(Option<(u32, u32)>),
+    Float32,
+    Float64,
+    Date,
+    /// The number of fractional digits, as for the timestamps.
+    Time(u32),
+    Timestamp(u32),
+    ZonedTimestamp(u32),
+    Interval,
+    /// The most characters, if they are limited.
+    Text(Option<u32>),
+    /// `\x00ff`, and the most bytes if they are limited.
+    Binary(Option<u32>),
+    Uuid,
+    Json,
+    /// Exactly this many bits: `0101`.
+    Bits(u32),
+    /// Any other type. Its values are the source's text, and only the target can check them.
+    Other,
+    /// The record has no schema, and its value does not reveal the type.
+    Unknown,
+}
+
+impl SqlType {
+    /// Returns the narrowest type that holds the values of both, if they are of one family.
+    pub(crate) fn union(self, other: Self) -> Option<Self> {
+        use SqlType as T;
+        let longer = |a: Option<u32>, b: Option<u32>| a.zip(b).map(|(a, b)| a.max(b));
+        Some(match (self, other) {
+            _ if self == other => self,
+            (T::Integer(a), T::Integer(b)) => T::Integer(a.max(b)),
+            (T::Integer(_), T::Boolean) | (T::Timestamp(_), T::Date) => self,
+            (T::Date, T::Timestamp(_)) => other,
+            (T::Integer(_) | T::Decimal(_), T::Integer(_) | T::Decimal(_)) => {
+                T::Decimal(self.digits().zip(other.digits()).map(|(a, b)| {
+                    let scale = a.1.max(b.1);
+                    (a.0.max(b.0) + scale, scale)
+                }))
+            }
+            (T::Float32 | T::Float64, T::Float32 | T::Float64) => T::Float64,
+            (T::Time(a), T::Time(b)) => T::Time(a.max(b)),
+            (T::Timestamp(a), T::Timestamp(b)) => T::Timestamp(a.max(b)),
+            (T::ZonedTimestamp(a), T::ZonedTimestamp(b)) => T::ZonedTimestamp(a.max(b)),
+            (T::Text(a), T::Text(b)) => T::Text(longer(a, b)),
+            (T::Binary(a), T::Binary(b)) => T::Binary(longer(a, b)),
+            _ => return None,
+        })
+    }
+
+    /// Returns the most digits before and after the decimal point.
+    fn digits(self) -> Option<(u32, u32)> {
+        match self {
+            Self::Integer(bits) => Some(((1_u128 << (bits.clamp(2, 64) - 1)).ilog10() + 1, 0)),
+            Self::Decimal(size) => size.map(|(all, scale)| (all.saturating_sub(scale), scale)),
+            _ => None,
+        }
+    }
+
+    pub(crate) const fn is_numeric(self) -> bool {
+        matches!(self, Self::Integer(_) | Self::Decimal(_) | Self::Float32 | Self::Float64)
+    }
+}

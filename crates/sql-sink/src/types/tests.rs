@@ -1,0 +1,125 @@
+use proptest::prelude::*;
+
+use super::SqlType as T;
+use super::*;
+
+fn mapped(origin: Origin, declared: &str) -> [String; 2] {
+    let column = ColumnType::parse(origin, declared);
+    [Engine::Postgres, Engine::MySql].map(|engine| declare(engine, &column, 0))
+}
+
+#[test]
+fn types_map_to_both_targets() {
+    for (origin, declared, expected) in [
+        (Origin::Postgres, "character varying(50)", ["character varying(50)", "varchar(50)"]),
+        (
+            Origin::Postgres,
+            "timestamp(3) with time zone",
+            ["timestamp(3) with time zone", "datetime(3)"],
+        ),
+        (Origin::Postgres, "numeric", ["numeric", "decimal(65,30)"]),
+        (Origin::Postgres, "numeric(3,-2)", ["numeric(3,-2)", "decimal(5,0)"]),
+        (Origin::Postgres, "integer[]", ["integer[]", "longtext"]),
+        (Origin::Postgres, "public.mood", ["text", "longtext"]),
+        (Origin::MySql, "bigint(20) unsigned", ["numeric(20,0)", "bigint(20) unsigned"]),
+        (Origin::MySql, "int unsigned", ["bigint", "int unsigned"]),
+        (Origin::MySql, "enum('a)','b')", ["text", "longtext"]),
+        (Origin::MySql, "mediumtext", ["text", "longtext"]),
+        (Origin::Oracle, "NUMBER(10)", ["bigint", "bigint"]),
+        (Origin::Oracle, "NUMBER(*,0)", ["numeric", "decimal(65,30)"]),
+        (Origin::Oracle, "VARCHAR2(30 CHAR)", ["varchar(30)", "varchar(30)"]),
+        (
+            Origin::Oracle,
+            "TIMESTAMP(9) WITH TIME ZONE",
+            ["timestamp(6) with time zone", "datetime(6)"],
+        ),
+        (Origin::SqlServer, "nvarchar(max)", ["text", "longtext"]),
+        (Origin::SqlServer, "money", ["numeric(19,4)", "decimal(19,4)"]),
+    ] {
+        assert_eq!(mapped(origin, declared), expected, "{declared}");
+    }
+}
+
+#[test]
+fn a_union_holds_both_types() {
+    assert_eq!(T::Integer(32).union(T::Decimal(Some((6, 2)))), Some(T::Decimal(Some((12, 2)))));
+    assert_eq!(T::Text(Some(5)).union(T::Text(None)), Some(T::Text(None)));
+    assert_eq!(T::Integer(64).union(T::Integer(16)), Some(T::Integer(64)));
+    assert_eq!(T::Integer(64).union(T::Float64), None);
+}
+
+fn fitted(text: &str, source: T, target: T, engine: Engine) -> Option<String> {
+    let mut text = text.to_owned();
+    fit(&mut text, (source, target), engine, false).ok().map(|()| text)
+}
+
+#[test]
+fn a_value_is_never_rounded_or_cut() {
+    let (any, zoned) = (T::Decimal(None), T::ZonedTimestamp(9));
+    for (text, source, target, expected) in [
+        ("1.50", any, T::Decimal(Some((5, 1))), Some("1.50")),
+        ("1.55", any, T::Decimal(Some((5, 1))), None),
+        ("1e-7", T::Float64, T::Decimal(Some((9, 6))), None),
+        ("2.5", any, T::Integer(32), None),
+        ("0.1", any, T::Float32, Some("0.1")),
+        ("16777217", T::Integer(32), T::Float32, None),
+        ("9007199254740993", T::Integer(64), T::Float64, None),
+        ("äöü", T::Text(None), T::Text(Some(3)), Some("äöü")),
+        ("abc  ", T::Text(None), T::Text(Some(3)), None),
+        ("true", T::Boolean, T::Integer(8), Some("1")),
+        ("2024-01-01 00:00:00", T::Timestamp(0), T::Date, Some("2024-01-01 00:00:00")),
+        ("2024-01-01 00:00:01", T::Timestamp(0), T::Date, None),
+        ("2024-01-01 00:00:01", T::Timestamp(0), T::Time(6), None),
+        (
+            "2024-01-01 01:00:00.5000000+05:30",
+            zoned,
+            T::Timestamp(1),
+            Some("2023-12-31 19:30:00.5"),
+        ),
+        ("2024-01-01T01:00:00.1234567Z", zoned, T::Timestamp(6), None),
+        ("-838:59:59.00", T::Interval, T::Time(0), Some("-838:59:59")),
+    ] {
+        for engine in [Engine::Postgres, Engine::MySql] {
+            assert_eq!(fitted(text, source, target, engine).as_deref(), expected, "{text}");
+        }
+    }
+}
+
+#[test]
+fn mysql_rejects_what_it_would_misread() {
+    for (text, kind) in [
+        ("NaN", T::Float64),
+        ("1 OR 1", T::Integer(32)),
+        ("0044-03-15 BC", T::Date),
+        (r"\x0'", T::Binary(None)),
+        ("[0.12345678901234567890123]", T::Json),
+    ] {
+        assert_eq!(fitted(text, kind, kind, Engine::MySql), None, "{text}");
+    }
+}
+
+proptest! {
+    #![proptest_config(highwater_testkit::config(2_000))]
+
+    #[test]
+    fn a_declaration_never_contains_foreign_text(
+        declared in r"(int|numeric|bit|interval|time|varchar|text|[ (),'`;*/\[\]-]|[0-9]{1,11}|é|drop| unsigned){1,8}",
+    ) {
+        for origin in [Origin::Postgres, Origin::MySql, Origin::Oracle, Origin::SqlServer] {
+            for text in mapped(origin, &declared) {
+                let is_foreign = ["drop", "'", "`", ";", "*", "--"].iter().any(|it| text.contains(it));
+                prop_assert!(!is_foreign, "{text}");
+                prop_assert_eq!(text.matches('(').count(), text.matches(')').count());
+            }
+        }
+    }
+
+    #[test]
+    fn no_value_panics(text in r"([0-9]{1,4}|[-+:.eTZ é]| BC|\\x){0,12}") {
+        for target in [T::Integer(8), T::Float32, T::Date, T::Time(0), T::Timestamp(2), T::Binary(None)] {
+            if let Some(number) = fitted(&text, T::Unknown, target, Engine::MySql).filter(|_| target.is_numeric()) {
+                prop_assert!(number.parse::<f64>().is_ok());
+            }
+        }
+    }
+}

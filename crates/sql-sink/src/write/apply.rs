@@ -1,0 +1,367 @@
+//! Applies entries inside the open transaction, and finds the record that the target rejects.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use highwater_connector::text::row_data;
+use highwater_connector::{
+    ConnectorError, NEW_KEY_HEADER, OLD_KEY_HEADER, Retry, SinkContext, SinkRecord, TopicPartition,
+};
+
+use super::Entry;
+use super::progress::Counts;
+use super::tables::Tables;
+use crate::error::{Result, code, unreadable};
+use crate::record::{Action, Cell, Change};
+use crate::settings::{Evolution, Settings, WriteMode};
+use crate::sql::{Binding, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, steps};
+use crate::target::{Checkpoint, Target};
+use crate::types::Engine;
+
+pub(super) struct Applier {
+    settings: Arc<Settings>,
+    context: Arc<dyn SinkContext>,
+    pub(super) target: Target,
+    pub(super) tables: Tables,
+    /// Whether each table's snapshot has stored keys. A rollback forgets it.
+    snapshots: HashMap<i64, bool>,
+    /// The counts of the open transaction.
+    counts: Counts,
+    is_committed: bool,
+    has_reports: bool,
+}
+
+fn action(entry: &Entry) -> Option<(&Binding, &Action)> {
+    Some((entry.binding.as_deref()?, &entry.change.as_ref()?.action))
+}
+
+/// The kinds of entry that are applied together.
+#[derive(PartialEq, Eq)]
+enum Kind {
+    Rows,
+    Truncates,
+    Alone,
+}
+
+fn kind(entry: &Entry) -> Kind {
+    match entry.change.as_ref().map(|change| &change.action) {
+        _ if entry.problem.is_some() || entry.follows_skip => Kind::Alone,
+        Some(Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap) => Kind::Alone,
+        Some(Action::Truncate) => Kind::Truncates,
+        _ => Kind::Rows,
+    }
+}
+
+impl Applier {
+    pub(super) fn new(
+        settings: Arc<Settings>,
+        context: Arc<dyn SinkContext>,
+        target: Target,
+    ) -> Self {
+        let (tables, snapshots, counts) = Default::default();
+        Self {
+            settings,
+            context,
+            target,
+            tables,
+            snapshots,
+            counts,
+            is_committed: true,
+            has_reports: false,
+        }
+    }
+
+    /// Binds each change to its table and converts its values. It runs before a transaction begins,
+    /// unless `is_open`. A problem stays with its entry, so that earlier entries still apply.
+    pub(super) async fn prepare(&mut self, batch: &mut [Entry], is_open: bool) -> Result<()> {
+        join_key_changes(batch);
+        let mut last: Option<Arc<Binding>> = None;
+        for entry in batch {
+            let Some(Change { shape, action }) = &mut entry.change else { continue };
+            if last.as_ref().is_none_or(|binding| binding.shape.id != shape.id) {
+                // An empty table is created when its snapshot ends.
+                let creates = match action {
+                    Action::SnapshotEnd => self.settings.evolution > Evolution::None,
+                    Action::Delete(_) | Action::Truncate | Action::SnapshotBegin | Action::Gap => {
+                        false
+                    }
+                    _ => true,
+                };
+                let session = (&*self.settings, &mut self.target);
+                last = match self
+                    .tables
+                    .bind(session, shape, creates && shape.is_complete, is_open)
+                    .await
+                {
+                    Err(error) if error.retry == Retry::Never => {
+                        entry.problem = Some(Box::new(error));
+                        return Ok(());
+                    }
+                    bound => bound?,
+                };
+            }
+            entry.problem =
+                last.as_ref().and_then(|it| fit(&self.settings, it, action).err().map(Box::new));
+            entry.binding.clone_from(&last);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn begin(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.is_committed, false) {
+            self.snapshots.clear();
+        }
+        self.counts = Counts::default();
+        let begin = match self.settings.engine() {
+            Engine::Postgres => "BEGIN; SET CONSTRAINTS ALL DEFERRED",
+            Engine::MySql => "BEGIN",
+        };
+        self.target.execute(begin).await.map(drop)
+    }
+
+    pub(super) async fn commit(
+        &mut self,
+        checkpoints: &[(&TopicPartition, &Checkpoint)],
+    ) -> Result<Counts> {
+        if std::mem::take(&mut self.has_reports) {
+            self.context.flush_reports().await?;
+        }
+        self.target.commit(checkpoints).await?;
+        (self.is_committed, self.tables.may_be_outdated) = (true, true);
+        Ok(self.counts)
+    }
+
+    /// Returns the index of the entry at which it stopped, with the error.
+    pub(super) async fn apply(&mut self, batch: &[Entry]) -> Result<(), (usize, ConnectorError)> {
+        let groups = batch.chunk_by(|a, b| kind(a) == kind(b) && kind(a) != Kind::Alone);
+        let ends =
+            groups.scan(0, |end, group| Some(std::mem::replace(end, *end + group.len())..*end));
+        let mut ranges: Vec<_> = ends.collect();
+        ranges.reverse();
+        while let Some(range) = ranges.pop() {
+            let (start, entries) = (range.start, &batch[range.clone()]);
+            match self.attempt(entries).await {
+                Ok(()) => {}
+                // Halving ends at single statements in the source's order, which always are valid.
+                Err(error) if error.code == code::RECORD && entries.len() > 1 => {
+                    let middle = start + entries.len() / 2;
+                    ranges.extend([middle..range.end, start..middle]);
+                }
+                Err(error) if error.code == code::RECORD => {
+                    self.reject(&entries[0], error).await.map_err(|error| (start, error))?;
+                }
+                Err(error) => return Err((start, error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies entries of one kind. After an error of a record, the transaction is as it was before.
+    async fn attempt(&mut self, entries: &[Entry]) -> Result<()> {
+        let Some(first) = entries.first() else { return Ok(()) };
+        if first.follows_skip {
+            self.void_snapshots(None).await?;
+        }
+        if let Some(problem) = &first.problem {
+            return Err((**problem).clone());
+        }
+        let mut statements = vec![Statement::from("SAVEPOINT batch".to_owned())];
+        let mut counts = Counts::default();
+        match first.change.as_ref().map(|change| &change.action) {
+            Some(Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap) => {
+                return self.mark(first).await;
+            }
+            Some(Action::Truncate) => {
+                let tables: Vec<_> =
+                    entries.iter().filter_map(action).map(|it| it.0.name.as_str()).collect();
+                statements.extend(self.clear(&tables).into_iter().map(Statement::from));
+            }
+            _ => {
+                for step in steps(entries.iter().filter_map(action)) {
+                    let keys = self.running_snapshot(step.binding).await?;
+                    statements.extend(self.settings.engine().statements(&step, keys.as_ref()));
+                    counts.rows += step.rows.len() as u64;
+                }
+            }
+        }
+        if statements.len() == 1 {
+            return Ok(());
+        }
+        statements.push("RELEASE SAVEPOINT batch".to_owned().into());
+        let changed = match self.target.run(&statements).await {
+            Err(error) if error.code == code::RECORD => {
+                let undo = ["ROLLBACK TO SAVEPOINT batch", "RELEASE SAVEPOINT batch"];
+                return self
+                    .target
+                    .run(&undo.map(|sql| sql.to_owned().into()))
+                    .await
+                    .and(Err(error));
+            }
+            changed => changed?,
+        };
+        for (statement, rows) in statements.iter().zip(changed) {
+            counts.incomplete += if statement.count == Count::Incomplete { rows } else { 0 };
+            counts.not_found += u64::from(statement.count == Count::Found && rows == 0);
+        }
+        self.counts += counts;
+        Ok(())
+    }
+
+    fn clear(&self, tables: &[&str]) -> Vec<String> {
+        self.settings.engine().clear(tables, self.settings.write_mode == WriteMode::SoftDelete)
+    }
+
+    fn sweeps(&self) -> bool {
+        self.settings.sweeps && self.settings.write_mode != WriteMode::History
+    }
+
+    fn snapshot_keys(&self, binding: &Binding) -> Option<SnapshotKeys> {
+        SnapshotKeys::of(self.settings.engine(), &self.settings.connector, &binding.table)
+    }
+
+    /// Returns the table's stored keys, if it has any.
+    async fn running_snapshot(&mut self, binding: &Binding) -> Result<Option<SnapshotKeys>> {
+        let Some(keys) = self.snapshot_keys(binding) else { return Ok(None) };
+        if !self.snapshots.contains_key(&keys.table_id) {
+            let sql =
+                format!("SELECT 1 FROM {SNAPSHOT_KEYS} WHERE table_id = {} LIMIT 1", keys.table_id);
+            let is_running = !self.target.query(&sql).await?.is_empty();
+            self.snapshots.insert(keys.table_id, is_running);
+        }
+        Ok(Some(keys).filter(|keys| self.snapshots.get(&keys.table_id) == Some(&true)))
+    }
+
+    /// Applies a snapshot mark or a gap.
+    async fn mark(&mut self, entry: &Entry) -> Result<()> {
+        if let Some(Change { shape, action: Action::Gap }) = &entry.change {
+            self.counts.gaps += 1;
+            tracing::warn!(table = %shape.table, offset = entry.record.offset, "the source skipped a change, so the copy may differ");
+        }
+        let Some((binding, action)) = action(entry) else { return Ok(()) };
+        let (running, sweeps) = (self.running_snapshot(binding).await?, self.sweeps());
+        if let Some(keys) = &running {
+            if *action == Action::SnapshotEnd && sweeps {
+                let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
+                self.counts.swept += self
+                    .target
+                    .execute(keys.sweep(self.settings.engine(), is_soft))
+                    .await
+                    .map_err(untolerated)?;
+            }
+            self.void_snapshots(Some(keys)).await?;
+        }
+        if *action == Action::SnapshotBegin && sweeps {
+            let has_no_key = binding.shape.is_complete && binding.shape.key.is_empty();
+            let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
+                // Without a key, the snapshot's rows would be added to the old ones.
+                let clear: Vec<_> =
+                    self.clear(&[&binding.name]).into_iter().map(Statement::from).collect();
+                return self.target.run(&clear).await.map(drop).map_err(untolerated);
+            };
+            let has_rows = self.target.execute(keys.record()).await? > 0;
+            self.snapshots.insert(keys.table_id, has_rows);
+        }
+        Ok(())
+    }
+
+    /// Keeps the snapshot of one table, or of all, from deleting rows.
+    async fn void_snapshots(&mut self, keys: Option<&SnapshotKeys>) -> Result<()> {
+        let Some(keys) = keys else {
+            self.snapshots.clear();
+            return self
+                .target
+                .execute(SnapshotKeys::discard_all(&self.settings.connector))
+                .await
+                .map(drop);
+        };
+        self.snapshots.insert(keys.table_id, false);
+        self.target.execute(keys.discard()).await.map(drop)
+    }
+
+    /// Applies `errors.tolerance` to a record that cannot be written.
+    async fn reject(&mut self, entry: &Entry, mut error: ConnectorError) -> Result<()> {
+        let subject = entry.change.as_ref().map(|Change { shape, action }| {
+            let key = action.row().map(|row| shape.key_text(row)).filter(|key| !key.is_empty());
+            format!(
+                " for table {}{}",
+                shape.table,
+                key.map(|key| format!(", key {},", row_data(key))).unwrap_or_default()
+            )
+        });
+        let (offset, from) = (entry.record.offset, &entry.record.from);
+        error.what = format!(
+            "the record at offset {offset} of {from}{} cannot be written: {}",
+            subject.unwrap_or_default(),
+            error.what
+        );
+        self.context.report(&SinkRecord::raw(entry.record.clone()), error).await?;
+        self.has_reports = true;
+        match entry.binding.as_deref() {
+            Some(binding) => match self.running_snapshot(binding).await? {
+                Some(keys) => self.void_snapshots(Some(&keys)).await,
+                None => Ok(()),
+            },
+            None => self.void_snapshots(None).await,
+        }
+    }
+}
+
+/// An error in deleting a table's rows concerns no single record, so it cannot be skipped.
+fn untolerated(error: ConnectorError) -> ConnectorError {
+    ConnectorError {
+        code: if error.code == code::RECORD { code::TABLE } else { error.code },
+        ..error
+    }
+}
+
+fn fit(settings: &Settings, binding: &Binding, action: &mut Action) -> Result<()> {
+    let (old, new) = match action {
+        Action::Insert(new) | Action::Upsert(new) => (None, Some(new)),
+        Action::Update { before, after, .. } => (before.as_mut(), Some(after)),
+        Action::Delete(old) => (Some(old), None),
+        _ => return Ok(()),
+    };
+    for (row, is_old) in [(old, true), (new, false)] {
+        let Some(row) = row else { continue };
+        binding.fit(settings, row, is_old)?;
+        if row.iter().all(|cell| *cell == Cell::Missing) {
+            return Err(unreadable("it has neither a key nor a value of any column"));
+        }
+    }
+    Ok(())
+}
+
+/// On a per-table topic a key change is a delete and a create. If the create lacks an unchanged
+/// value, the two become one update, so that the value survives.
+fn join_key_changes(batch: &mut [Entry]) {
+    let has_header = |entry: &Entry, name| entry.record.headers.iter().any(|it| it.0 == name);
+    for at in 0..batch.len() {
+        let (earlier, [entry, ..]) = batch.split_at_mut(at) else { continue };
+        let is_create = has_header(entry, OLD_KEY_HEADER);
+        let Some(Change { shape, action: Action::Upsert(after) }) =
+            entry.change.as_mut().filter(|_| is_create)
+        else {
+            continue;
+        };
+        let previous = earlier.iter_mut().rev().take(2).find(|it| it.change.is_some());
+        let Some(delete) =
+            previous.filter(|it| has_header(it, NEW_KEY_HEADER) && after.contains(&Cell::Missing))
+        else {
+            continue;
+        };
+        let Some(Change { shape: old, action: Action::Delete(row) }) = &delete.change else {
+            continue;
+        };
+        if old.table == shape.table && old.key == shape.key {
+            let mut before = vec![Cell::Missing; after.len()];
+            shape.key.iter().for_each(|at| before[*at] = row[*at].clone());
+            let action = Action::Update {
+                before: Some(before),
+                after: std::mem::take(after),
+                inserts: true,
+            };
+            (entry.change, delete.change) =
+                (Some(Change { shape: Arc::clone(shape), action }), None);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The state that the writer reports to its task.
+
+use highwater_connector::{ConnectorError, Fact, SinkOffsets};
+
+/// Counts since the task started.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) rows: u64,
+    /// Rows that an update inserted without the values that it did not have.
+    pub(super) incomplete: u64,
+    /// Changes of a table without a key that matched no row.
+    pub(super) not_found: u64,
+    pub(super) swept: u64,
+    pub(super) gaps: u64,
+}
+
+impl std::ops::AddAssign for Counts {
+    fn add_assign(&mut self, other: Self) {
+        self.rows += other.rows;
+        self.incomplete += other.incomplete;
+        self.not_found += other.not_found;
+        self.swept += other.swept;
+        self.gaps += other.gaps;
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Progress {
+    pub(super) committed: SinkOffsets,
+    pub(super) counts: Counts,
+    pub(super) transactions: u64,
+    /// The entries that the writer has finished with, or holds until their transaction is complete.
+    pub(super) handled: u64,
+    /// Whether the writer has part of a source transaction, and waits for the rest.
+    pub(super) is_waiting: bool,
+    pub(super) failure: Option<ConnectorError>,
+}
+
+impl Progress {
+    pub(super) fn facts(&self, duplicates: u64) -> Vec<Fact> {
+        let Counts { rows, incomplete, not_found, swept, gaps } = self.counts;
+        let usual = [
+            ("rows_written", rows),
+            ("transactions", self.transactions),
+            ("duplicates_suppressed", duplicates),
+        ];
+        let rare = [
+            ("rows_deleted_by_snapshots", swept),
+            ("rows_incomplete", incomplete),
+            ("rows_not_found", not_found),
+            ("gaps", gaps),
+        ];
+        let all = usual.into_iter().chain(rare.into_iter().filter(|(_, count)| *count > 0));
+        all.map(|(name, count)| (name, count.to_string())).collect()
+    }
+}

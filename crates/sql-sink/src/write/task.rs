@@ -1,0 +1,308 @@
+//! The task that the worker calls: it claims partitions, decodes records and queues them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_cdc::decode::hw_header;
+use highwater_connector::{
+    Fact, LogRecord, SinkContext, SinkOffsets, SinkRecord, SinkTask, SinkTrouble, TopicPartition,
+};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::Entry;
+use super::partition::PartitionState;
+use super::progress::Progress;
+use super::writer::{BATCH_BYTES, Parcel, Writer};
+use crate::error::{Result, code, retry};
+use crate::record::{Decoded, Decoder};
+use crate::settings::Settings;
+use crate::target::{Checkpoints, Target};
+
+/// The time that a call waits for the writer, so that the worker keeps polling its group.
+const PUT_TIMEOUT: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The queue counts each record with at least this size, which bounds the number of small ones.
+const MIN_RECORD_BYTES: usize = 256;
+
+/// A writer and the state of its partitions.
+struct Run {
+    queue: mpsc::UnboundedSender<Parcel>,
+    /// The free bytes of the queue.
+    room: Arc<Semaphore>,
+    queued: u64,
+    writer: JoinHandle<()>,
+    partitions: BTreeMap<TopicPartition, PartitionState>,
+    /// The partitions that are inside a source transaction. Nothing commits while there is one.
+    open: usize,
+}
+
+impl Drop for Run {
+    /// The target rolls back what was not committed when the connection closes.
+    fn drop(&mut self) {
+        self.writer.abort();
+    }
+}
+
+pub(crate) struct SqlSinkTask {
+    settings: Arc<Settings>,
+    context: Option<Arc<dyn SinkContext>>,
+    /// A connection that no writer has yet.
+    target: Option<Target>,
+    run: Option<Run>,
+    progress: watch::Sender<Progress>,
+    decoder: Decoder,
+    duplicates: u64,
+}
+
+impl SqlSinkTask {
+    pub(crate) fn new(settings: Settings) -> Self {
+        let (settings, progress) = (Arc::new(settings), watch::Sender::default());
+        Self {
+            settings,
+            context: None,
+            target: None,
+            run: None,
+            progress,
+            decoder: Decoder::default(),
+            duplicates: 0,
+        }
+    }
+
+    /// Claims a partition, and makes the worker read from its checkpoint.
+    async fn resume(
+        &self,
+        context: &dyn SinkContext,
+        target: &mut Target,
+        partitions: &SinkOffsets,
+    ) -> Result<Checkpoints> {
+        let mut checkpoints = Checkpoints::new();
+        for partition in partitions.keys() {
+            let mut checkpoint = target.claim(partition).await?;
+            let topic_id = context.topic_id(&partition.topic).await?;
+            let is_recreated = checkpoint.topic_id.is_some() && checkpoint.topic_id != topic_id;
+            if is_recreated {
+                tracing::warn!(%partition, "the topic was recreated; the sink reads it from its beginning");
+                (checkpoint.next_offset, checkpoint.last_record) = (None, None);
+            }
+            checkpoint.topic_id = topic_id;
+            let start = checkpoint.last_record.map(|(offset, _)| offset).or(checkpoint.next_offset);
+            if start.is_some() || is_recreated || !self.settings.trusts_group {
+                context.rewind(partition, start.unwrap_or(0));
+            }
+            checkpoints.insert(partition.clone(), checkpoint);
+        }
+        Ok(checkpoints)
+    }
+
+    /// Appends the entries of a record.
+    async fn admit(
+        &mut self,
+        context: &dyn SinkContext,
+        record: &SinkRecord,
+        entries: &mut Vec<Entry>,
+    ) -> Result<()> {
+        let original = &record.original;
+        let run = self
+            .run
+            .as_mut()
+            .and_then(|run| Some((run.partitions.get_mut(&original.from)?, &mut run.open)));
+        let Some((state, open)) = run else {
+            return Err(retry(
+                code::INTERRUPTED,
+                format!("partition {} is not open", original.from),
+            ));
+        };
+        let hw = hw_header(&original.headers);
+        let is_applied = state.is_applied(original)?;
+        let is_repeat = !is_applied && hw.as_ref().is_some_and(|hw| state.is_repeat(hw));
+        if !is_applied && hw.as_ref().is_some_and(|hw| state.starts_generation(hw)) {
+            // Table versions can start again.
+            self.decoder = Decoder::default();
+        }
+        // Even a record that was applied tells the decoder the table of the next tombstone.
+        let is_echo = original.value.is_none()
+            && state.deleted_key.is_some()
+            && state.deleted_key == original.key;
+        let decoded = match is_echo {
+            true => Ok(Decoded::default()),
+            false => self.decoder.decode((&self.settings, context), record, hw.as_ref()).await,
+        };
+        let (decoded, problem) = match decoded {
+            Ok(decoded) => (decoded, None),
+            Err(error) if error.code == code::RECORD => {
+                (Decoded { is_trail: state.is_open, ..Decoded::default() }, Some(Box::new(error)))
+            }
+            Err(error) => return Err(error),
+        };
+        state.deleted_key = original.key.clone().filter(|_| decoded.is_delete);
+        if is_applied {
+            return Ok(());
+        }
+        let mut entry = Entry::of(original.clone());
+        if is_repeat {
+            self.duplicates += 1;
+        } else {
+            *open -= usize::from(state.is_open);
+            if hw.as_ref().is_some_and(|hw| state.advance(hw, decoded.is_trail)) && *open == 0 {
+                entries.push(Entry::boundary(original.from.clone(), original.offset));
+            }
+            *open += usize::from(state.is_open);
+            entry = Entry { hw, change: decoded.change, problem, ..entry };
+        }
+        let skipped = state.skipped.len();
+        state.skipped.retain(|offset| *offset > original.offset);
+        state.next_offset = Some(original.offset + 1);
+        entries.push(Entry {
+            is_boundary: *open == 0,
+            follows_skip: state.skipped.len() < skipped,
+            ..entry
+        });
+        Ok(())
+    }
+}
+
+impl Run {
+    fn send(&mut self, parcel: Parcel) {
+        self.queued += parcel.entries.len() as u64;
+        // A writer that has ended has reported its failure.
+        let _ = self.queue.send(parcel);
+    }
+}
+
+#[async_trait]
+impl SinkTask for SqlSinkTask {
+    async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<()> {
+        self.context = Some(context);
+        self.target = Some(Target::connect(&self.settings).await?);
+        Ok(())
+    }
+
+    async fn open(&mut self, partitions: &SinkOffsets) -> Result<()> {
+        let Some(context) = self.context.clone().filter(|_| !partitions.is_empty()) else {
+            return Ok(());
+        };
+        // The group revokes all partitions before it assigns any.
+        self.run = None;
+        let mut target = match self.target.take() {
+            Some(target) => target,
+            None => Target::connect(&self.settings).await?,
+        };
+        let checkpoints = self.resume(&*context, &mut target, partitions).await?;
+        let states =
+            checkpoints.iter().map(|(at, it)| (at.clone(), PartitionState::new(it))).collect();
+        let committed =
+            checkpoints.iter().filter_map(|(at, it)| Some((at.clone(), it.next_offset?))).collect();
+        self.progress
+            .send_modify(|progress| (progress.committed, progress.handled) = (committed, 0));
+        let (queue, parcels) = mpsc::unbounded_channel();
+        let writer = Writer::new(
+            Arc::clone(&self.settings),
+            context,
+            target,
+            checkpoints,
+            self.progress.clone(),
+        );
+        let (writer, room) =
+            (tokio::spawn(writer.run(parcels)), Arc::new(Semaphore::new(BATCH_BYTES)));
+        self.run = Some(Run { queue, room, queued: 0, writer, partitions: states, open: 0 });
+        Ok(())
+    }
+
+    fn reads_raw(&self, record: &LogRecord) -> bool {
+        Decoder::reads_raw(record)
+    }
+
+    fn moved(&mut self, partition: &TopicPartition, from: i64, to: i64) -> Result<()> {
+        let state = self.run.as_ref().and_then(|run| run.partitions.get(partition));
+        state.map_or(Ok(()), |state| state.check_move(partition, from, to))
+    }
+
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<usize> {
+        let (Some(run), Some(context)) = (&self.run, self.context.clone()) else { return Ok(0) };
+        let size = |it: &SinkRecord| {
+            it.original.value.as_ref().map_or(0, |it| it.len()).max(MIN_RECORD_BYTES)
+        };
+        let (mut count, mut bytes) = (0, 0);
+        while let Some(record) = records.get(count).filter(|_| bytes < BATCH_BYTES / 4) {
+            (count, bytes) = (count + 1, bytes + size(record));
+        }
+        let room = Arc::clone(&run.room).acquire_many_owned(bytes.min(BATCH_BYTES) as u32);
+        let Ok(Ok(room)) = timeout(PUT_TIMEOUT, room).await else { return Ok(0) };
+        let (mut entries, mut accepted) = (Vec::with_capacity(count), Ok(count));
+        for (at, record) in records[..count].iter().enumerate() {
+            if let Err(error) = self.admit(&*context, record, &mut entries).await {
+                accepted = if at == 0 { Err(error) } else { Ok(at) };
+                break;
+            }
+        }
+        if let Some(run) = &mut self.run {
+            run.send(Parcel { entries, _room: Some(room) });
+        }
+        accepted
+    }
+
+    async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets> {
+        let Some(run) = &mut self.run else { return Ok(SinkOffsets::new()) };
+        // The checkpoint passes markers too, or their deletion by retention would look like a loss.
+        let mut entries = Vec::new();
+        for (partition, state) in &mut run.partitions {
+            let passed = accepted
+                .get(partition)
+                .filter(|it| state.next_offset.is_some_and(|next| **it > next));
+            if let Some(offset) = passed.filter(|_| run.open == 0 && state.skipped.is_empty()) {
+                state.next_offset = Some(*offset);
+                entries.push(Entry::boundary(partition.clone(), *offset));
+            }
+        }
+        run.send(Parcel { entries, _room: None });
+        let progress = self.progress.borrow();
+        let durable = |(at, offset): (&TopicPartition, &i64)| {
+            Some((at.clone(), *offset.min(progress.committed.get(at)?)))
+        };
+        Ok(accepted.iter().filter_map(durable).collect())
+    }
+
+    fn trouble(&self) -> Option<SinkTrouble> {
+        let ended = self.run.as_ref().filter(|run| run.writer.is_finished());
+        let ended = ended.map(|_| retry(code::INTERRUPTED, "the writer ended unexpectedly"));
+        self.progress.borrow().failure.clone().or(ended).map(SinkTrouble::Failed)
+    }
+
+    async fn drain(&mut self, _partitions: &[TopicPartition]) {
+        let (queued, mut progress) =
+            (self.run.as_ref().map_or(0, |run| run.queued), self.progress.subscribe());
+        let is_done =
+            |progress: &Progress| progress.handled >= queued || progress.failure.is_some();
+        let _ = timeout(DRAIN_TIMEOUT, progress.wait_for(is_done)).await;
+    }
+
+    async fn close(&mut self, _partitions: &[TopicPartition]) {
+        self.run = None;
+    }
+
+    async fn stop(&mut self) {
+        (self.run, self.target) = (None, None);
+    }
+
+    fn activity(&self) -> String {
+        let (progress, queued) =
+            (self.progress.borrow(), self.run.as_ref().map_or(0, |run| run.queued));
+        let written = format!("{} rows written", progress.counts.rows);
+        match queued.saturating_sub(progress.handled) {
+            0 if progress.is_waiting => {
+                format!("Waiting for the rest of a source transaction; {written}")
+            }
+            0 => format!("The target has all records that were read; {written}"),
+            _ => format!("Writing to the target; {written}"),
+        }
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.progress.borrow().facts(self.duplicates)
+    }
+}

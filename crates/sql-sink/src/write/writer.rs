@@ -1,0 +1,187 @@
+//! Runs the target transactions. Each holds whole source transactions and their checkpoints.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_connector::{SinkContext, TopicPartition};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+
+use super::Entry;
+use super::apply::Applier;
+use super::progress::Progress;
+use crate::error::{Result, code, retry};
+use crate::settings::Settings;
+use crate::target::{Checkpoints, Target};
+
+/// The bytes of records in one batch, and in the queue.
+pub(super) const BATCH_BYTES: usize = 4 << 20;
+
+/// The longest time that a target transaction keeps its locks while no record arrives.
+const OPEN_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// The attempts at a transaction that meets deadlocks, before the task restarts with a backoff.
+const ATTEMPTS: u32 = 3;
+
+/// Entries, and their share of the queue.
+pub(super) struct Parcel {
+    pub(super) entries: Vec<Entry>,
+    pub(super) _room: Option<OwnedSemaphorePermit>,
+}
+
+pub(super) struct Writer {
+    applier: Applier,
+    batch_size: usize,
+    checkpoints: Checkpoints,
+    /// The partitions whose checkpoints have changed since the last commit.
+    changed: BTreeSet<TopicPartition>,
+    /// Whether a target transaction holds the first part of a large source transaction.
+    is_open: bool,
+    progress: watch::Sender<Progress>,
+}
+
+impl Writer {
+    pub(super) fn new(
+        settings: Arc<Settings>,
+        context: Arc<dyn SinkContext>,
+        target: Target,
+        checkpoints: Checkpoints,
+        progress: watch::Sender<Progress>,
+    ) -> Self {
+        let batch_size = settings.batch_size;
+        let applier = Applier::new(settings, context, target);
+        Self {
+            applier,
+            batch_size,
+            checkpoints,
+            changed: BTreeSet::new(),
+            is_open: false,
+            progress,
+        }
+    }
+
+    pub(super) async fn run(mut self, parcels: mpsc::UnboundedReceiver<Parcel>) {
+        let Err(mut error) = self.write_all(parcels).await else { return };
+        // Someone may have changed a table since it was described. A new run describes it again.
+        if error.code == code::TABLE && self.applier.tables.may_be_outdated {
+            error = retry(code::INTERRUPTED, error.what);
+        }
+        self.progress.send_modify(|progress| progress.failure = Some(error));
+    }
+
+    async fn write_all(&mut self, mut parcels: mpsc::UnboundedReceiver<Parcel>) -> Result<()> {
+        let (mut pending, mut received) = (Vec::new(), 0);
+        loop {
+            let count = self.next_batch(&pending);
+            if count > 0 {
+                self.write(pending.drain(..count).collect()).await?;
+            } else {
+                let is_waiting = self.is_open || !pending.is_empty();
+                self.progress
+                    .send_modify(|it| (it.handled, it.is_waiting) = (received, is_waiting));
+                let Some(parcel) = self.receive(&mut parcels).await? else { return Ok(()) };
+                received += parcel.entries.len() as u64;
+                pending.extend(parcel.entries);
+            }
+            let mut bytes: usize = pending.iter().map(Entry::bytes).sum();
+            while pending.len() < self.batch_size
+                && bytes < BATCH_BYTES
+                && let Ok(parcel) = parcels.try_recv()
+            {
+                received += parcel.entries.len() as u64;
+                bytes += parcel.entries.iter().map(Entry::bytes).sum::<usize>();
+                pending.extend(parcel.entries);
+            }
+        }
+    }
+
+    async fn receive(
+        &self,
+        parcels: &mut mpsc::UnboundedReceiver<Parcel>,
+    ) -> Result<Option<Parcel>> {
+        if !self.is_open {
+            return Ok(parcels.recv().await);
+        }
+        let what = "the rest of a source transaction did not arrive within 5 minutes, so it was rolled back";
+        tokio::time::timeout(OPEN_TIMEOUT, parcels.recv())
+            .await
+            .map_err(|_| retry(code::INTERRUPTED, what))
+    }
+
+    /// Returns the number of entries to write now. The start of a source transaction waits in memory
+    /// until it is complete or fills a batch.
+    fn next_batch(&self, pending: &[Entry]) -> usize {
+        let batch = &pending[..pending.len().min(self.batch_size)];
+        let end = match self.is_open {
+            true => batch.iter().position(|entry| entry.is_boundary),
+            false => batch.iter().rposition(|entry| entry.is_boundary),
+        };
+        let is_full = || {
+            batch.len() == self.batch_size
+                || batch.iter().map(Entry::bytes).sum::<usize>() >= BATCH_BYTES
+        };
+        end.map_or_else(|| if is_full() { batch.len() } else { 0 }, |end| end + 1)
+    }
+
+    async fn write(&mut self, mut batch: Vec<Entry>) -> Result<()> {
+        self.applier.prepare(&mut batch, self.is_open).await?;
+        let (mut attempt, mut stopped) = (1, None);
+        loop {
+            if !self.is_open {
+                self.applier.begin().await?;
+            }
+            let Err((at, error)) = self.applier.apply(&batch).await else { break };
+            if self.is_open || error.code == code::CONNECTION || stopped.is_some() {
+                return Err(error);
+            }
+            self.applier.target.execute("ROLLBACK").await?;
+            if error.code == code::INTERRUPTED && attempt < ATTEMPTS {
+                tracing::warn!(%error, attempt, "retrying a transaction in the target");
+                attempt += 1;
+                continue;
+            }
+            // The transactions before the one that stops the task still commit.
+            let Some(end) = batch[..at].iter().rposition(|entry| entry.is_boundary) else {
+                return Err(error);
+            };
+            batch.truncate(end + 1);
+            stopped = Some(error);
+        }
+        self.advance(&batch);
+        self.is_open = batch.last().is_some_and(|entry| !entry.is_boundary);
+        if !self.is_open {
+            self.commit().await?;
+        }
+        stopped.map_or(Ok(()), Err)
+    }
+
+    fn advance(&mut self, batch: &[Entry]) {
+        for entries in batch.chunk_by(|a, b| a.record.from == b.record.from) {
+            let partition = &entries[0].record.from;
+            let Some(checkpoint) = self.checkpoints.get_mut(partition) else { continue };
+            for Entry { record, hw, .. } in entries {
+                checkpoint.next_offset = Some(record.offset + 1);
+                if record.value.is_some() {
+                    checkpoint.last_record = Some((record.offset, record.timestamp));
+                }
+                hw.iter().for_each(|hw| checkpoint.marks.advance(hw));
+            }
+            self.changed.insert(partition.clone());
+        }
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        let changed = std::mem::take(&mut self.changed);
+        let stored: Vec<_> =
+            self.checkpoints.iter().filter(|(at, _)| changed.contains(at)).collect();
+        let counts = self.applier.commit(&stored).await?;
+        self.progress.send_modify(|progress| {
+            progress.counts += counts;
+            progress.transactions += 1;
+            progress.committed.extend(
+                stored.iter().filter_map(|(at, it)| Some(((*at).clone(), it.next_offset?))),
+            );
+        });
+        Ok(())
+    }
+}
