@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_protocol::{
-    DeleteGroupsRequest, DescribeGroupsRequest, DescribedGroup, DescribedGroupMember, ErrorCode,
+    DeleteGroupsRequest, LeaveGroupRequest, MemberIdentity, DescribeGroupsRequest, DescribedGroup, DescribedGroupMember, ErrorCode,
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, TopicPartition,
 };
 
+use crate::network::CLIENT_ID;
 use crate::admin::silent;
 use crate::consumer::subscription::partitions;
 use crate::group::membership::Identity;
@@ -104,6 +105,23 @@ impl Admin {
     pub async fn delete_group(&self, group: &str) -> Result<bool, KafkaError> {
         let coordinator = self.coordinator(group);
         coordinator.persist(|| delete(&coordinator, group)).await
+    }
+
+    /// Removes the dynamic members that Highwater's own client created, without waiting for their
+    /// sessions to expire. The caller must know that their process has ended.
+    ///
+    /// # Errors
+    /// When the cluster refuses or cannot be asked.
+    pub async fn remove_own_members(&self, group: &str) -> Result<(), KafkaError> {
+        let members = self.describe_group(group).await?.into_iter().flat_map(|it| it.members);
+        for own in members.filter(|it| it.client_id == CLIENT_ID && it.instance_id.is_none()) {
+            let (group_id, member_id) = (group.to_owned(), own.member_id);
+            let member = MemberIdentity { member_id: member_id.clone(), ..Default::default() };
+            let request = LeaveGroupRequest { group_id, member_id, members: vec![member] };
+            let coordinator = self.coordinator(group);
+            coordinator.persist(|| coordinator.ask(&request)).await?;
+        }
+        Ok(())
     }
 
     fn coordinator(&self, group: &str) -> Coordinator {

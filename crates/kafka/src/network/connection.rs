@@ -272,7 +272,7 @@ impl Connection {
     ) -> (Outgoing, oneshot::Receiver<Bytes>) {
         let correlation_id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let mut frame = BytesMut::new();
-        frame::encode_request(&mut frame, version, correlation_id, Some("highwater"), request);
+        frame::encode_request(&mut frame, version, correlation_id, Some(super::CLIENT_ID), request);
         let (answer, answered) = oneshot::channel();
         let asked = Asked { correlation_id, answer };
         (Outgoing { frame: frame.freeze(), asked }, answered)

@@ -8,3 +8,6 @@ pub(super) mod lease;
 mod pool;
 mod sasl;
 pub(super) mod tls;
+
+/// The client id of every request.
+pub(crate) const CLIENT_ID: &str = "highwater";

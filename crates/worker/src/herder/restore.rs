@@ -59,6 +59,7 @@ pub(crate) async fn restore(
         worker: config.clone(),
         cluster: cluster.clone(),
         fences: Fences::new(topic, group, seen, assignment.subscribe()),
+        cleared_groups: Default::default(),
         lost_offsets,
         retention_probe: RetentionProbe::new(config),
         meters: MeterRegistry::default(),

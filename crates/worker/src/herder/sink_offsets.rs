@@ -134,6 +134,7 @@ impl Herder {
     /// While a group has members, they alone may store its offsets. One that was killed is a member
     /// until its session has ended, and a static one that has stopped as well.
     async fn check_group(&self, pipeline: &SinkPipeline) -> Result<(), Refusal> {
+        self.shared.remove_dead_members(&pipeline.sink.consumer.group).await;
         let described = self.shared.cluster.admin.describe_group(&pipeline.sink.consumer.group);
         let described = described.await.map_err(Refusal::Unread)?;
         let members = described.map(|group| group.members).unwrap_or_default();

@@ -1,5 +1,6 @@
 //! The state that all tasks of a worker share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub(crate) struct Shared {
     pub(crate) worker: WorkerConfig,
     pub(crate) retention_probe: RetentionProbe,
     pub(crate) fences: Fences,
+    /// The groups in which [`Self::remove_dead_members`] has run.
+    pub(crate) cleared_groups: tokio::sync::Mutex<BTreeSet<String>>,
     /// The topic of offsets was made anew at this start, beside connectors that were there.
     pub(crate) lost_offsets: bool,
     pub(crate) meters: MeterRegistry,
@@ -44,6 +47,18 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Removes the members that a crash of this server left in a sink's group, which would delay
+    /// the sink for a whole session. With several servers they may be alive, so they stay.
+    pub(crate) async fn remove_dead_members(&self, group: &str) {
+        let mut cleared = self.cleared_groups.lock().await;
+        if self.worker.sharing.is_none()
+            && cleared.insert(group.to_owned())
+            && let Err(error) = self.cluster.admin.remove_own_members(group).await
+        {
+            tracing::warn!(%error, group, "earlier members stay in the group until their sessions expire");
+        }
+    }
+
     /// Fences who ran the tasks of a source before.
     pub(crate) async fn pass_fence(self: &Arc<Self>, name: &str) -> Result<(), ConnectorError> {
         let (shared, connector) = (Arc::clone(self), name.to_owned());
