@@ -1,0 +1,251 @@
+"""The SQL sink against real servers. `Behaviour` runs once for each kind of target."""
+
+import json
+import signal
+
+from sink_test import SinkTest
+
+# isort: split
+from registry import Registry
+
+BIG = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 500) i)"
+TOLERANT = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead-letters"}
+PER_TABLE = {"topic.routing": "table", "debezium.defaults": "true"}
+
+
+def envelope(op, row, table="t"):
+    """Returns a record in Debezium's format, with its schema."""
+    columns = [{"field": "id", "type": "int32"}, {"field": "note", "type": "string", "optional": True}]
+    image = {"type": "struct", "fields": columns, "optional": True}
+    source = {"field": "source", "type": "struct", "fields": [{"field": "table", "type": "string"}]}
+    fields = [image | {"field": "before"}, image | {"field": "after"}, source, {"field": "op", "type": "string"}]
+    before, after = (row, None) if op == "d" else (None, row)
+    payload = {"before": before, "after": after, "source": {"table": table}, "op": op}
+    return {"schema": {"type": "struct", "fields": fields}, "payload": payload}
+
+
+def key(number):
+    return {"schema": {"type": "struct", "fields": [{"field": "id", "type": "int32"}]}, "payload": {"id": number}}
+
+
+class Behaviour:
+    def test_operations(self):
+        self.source(f"""
+            CREATE TABLE docs (a text, b int, body text, n int, PRIMARY KEY (a, b));
+            INSERT INTO docs VALUES ('x', 1, {BIG}, 0), ('X', 1, 'upper', 0), ('x ', 1, 'padded', 0);
+            CREATE TABLE bag (v text, f real, j json); ALTER TABLE bag REPLICA IDENTITY FULL;
+            INSERT INTO bag VALUES ('a', 0.1, '[1]'), ('a', 0.1, '[1]'), ('A', NULL, NULL), ('a', NULL, NULL);
+            CREATE TABLE emptied (id int PRIMARY KEY); INSERT INTO emptied VALUES (1), (2);
+            CREATE TABLE empty (id int PRIMARY KEY)""")
+        self.replicate()
+        self.source("""
+            UPDATE docs SET n = 1; UPDATE docs SET b = 2 WHERE a = 'x'; DELETE FROM docs WHERE a = 'X';
+            INSERT INTO docs VALUES ('x', 1, '__debezium_unavailable_value', 5);
+            DELETE FROM bag WHERE ctid = '(0,1)'; UPDATE bag SET v = 'b' WHERE v = 'a' AND f IS NULL;
+            BEGIN; TRUNCATE emptied; INSERT INTO emptied VALUES (3); COMMIT""")
+        self.settle()
+        self.shows("SELECT a, b, length(body), n FROM docs", "x|2|16000|1", "x |1|6|1", "x|1|28|5")
+        self.shows("SELECT v, f, j FROM bag", "a|0.1|[1]", "A||", "b||")
+        self.shows("SELECT * FROM emptied UNION ALL SELECT * FROM \"empty\"", "3")
+
+    def test_names_and_values_stay_text(self):
+        table, column = '"a""; DROP TABLE t; `--"', '"x\'`\\?$1 %s"'
+        self.source(f"CREATE TABLE {table} ({column} text PRIMARY KEY, \"select\" text)")
+        self.replicate()
+        self.source(f"""INSERT INTO {table} VALUES ('\\''); --', '😀\\'), ('gone', '');
+            UPDATE {table} SET {column} = {column} || '\"'; DELETE FROM {table} WHERE "select" = ''""")
+        self.shows(f"SELECT * FROM {table}", "\\'); --\"|😀\\")
+
+    def test_schema_evolution(self):
+        self.source("CREATE TABLE e (id smallint PRIMARY KEY, s varchar(3), d numeric(4,1), old int)")
+        self.target("CREATE TABLE e (id smallint PRIMARY KEY, s varchar(3) NOT NULL DEFAULT 'x', d numeric(9,1))")
+        self.replicate({"batch.size": "5"})
+        self.source("""
+            BEGIN; INSERT INTO e SELECT i, 'abc', 1.5, 7 FROM generate_series(1, 20) i;
+            ALTER TABLE e ALTER s TYPE varchar(9), ADD added date, DROP old;
+            INSERT INTO e VALUES (21, 'abcdefghi', 2.5, '2024-02-29'); COMMIT;
+            ALTER TABLE e ALTER id TYPE bigint, ALTER d TYPE numeric(6,3);
+            INSERT INTO e VALUES (1099511627776, '', 0.125, NULL)""")
+        self.shows("SELECT id, s, d, added FROM e WHERE id > 20", "21|abcdefghi|2.500|2024-02-29", "1099511627776||0.125|")
+        self.shows("SELECT count(*), sum(old) FROM e", "22|140")
+        self.target("INSERT INTO e (id, d) VALUES (0, 12345678.5)")
+        self.shows("SELECT s FROM e WHERE id = 0", "x")
+
+    def test_snapshot_deletes_stale_rows(self):
+        self.target("CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'old'), (90, 'stale')")
+        self.source("CREATE TABLE bag (v int); ALTER TABLE bag REPLICA IDENTITY FULL; INSERT INTO bag VALUES (1), (1)")
+        self.replicate({"batch.size": "1"})
+        self.shows("SELECT * FROM t", "1|first")
+        self.target("INSERT INTO t VALUES (91, 'stale')")
+        self.highwater("snapshot", f"{self.name}-source", "public.bag", "public.t")
+        self.shows("SELECT * FROM t", "1|first")
+        self.settle()
+        self.shows("SELECT * FROM bag", "1", "1")
+        self.shows("SELECT count(*) FROM highwater_snapshot_keys", "0")
+
+    def test_bad_values_are_dead_letters(self):
+        self.source("""CREATE TABLE v (id int PRIMARY KEY, s text, d numeric, u int);
+            INSERT INTO v VALUES (1, 'ok', 1.5, 1), (2, 'too long', 1, 2), (3, 'ok', 1.55, 3), (4, 'ok', 1e9, 4),
+                (5, 'ok', 1, 1), (6, 'ok', 2, 6)""")
+        self.target("""CREATE TABLE v (id int PRIMARY KEY, s varchar(2), d numeric(3,1), u int UNIQUE);
+            INSERT INTO v VALUES (2, 'up', 0, 2)""")
+        self.replicate(TOLERANT | {"schema.evolution": "basic"})
+        self.settle()
+        # Row 2 stays, because its snapshot was not applied whole.
+        self.shows("SELECT * FROM v", "1|ok|1.5|1", "2|up|0.0|2", "6|ok|2.0|6")
+        letters = self.highwater("topic", "read", "dead-letters")
+        self.assertEqual([number for number in range(1, 7) if f'"after":{{"id":{number},"s"' in letters], [2, 3, 4, 5])
+
+    def test_a_failed_transaction_is_invisible(self):
+        self.target("CREATE TABLE t (id int PRIMARY KEY, note varchar(5))")
+        self.capture()
+        self.source("INSERT INTO t VALUES (2, 'whole'); INSERT INTO t VALUES (3, 'half'), (4, 'too long')")
+        self.wait("the changes are in the log", lambda: "too long" in self.highwater("topic", "read", self.name))
+        self.create({"schema.evolution": "none"})
+        self.fails("SQL_SINK_RECORD")
+        self.assertEqual(self.target("SELECT note FROM t ORDER BY id").split(), ["first", "whole"])
+        self.assertRegex(self.seen[0]["what"], "key .*id=4.* column note")
+
+    def test_soft_delete(self):
+        self.replicate({"write.mode": "soft_delete"})
+        self.source("INSERT INTO t VALUES (2, 'b'), (3, 'c'); DELETE FROM t WHERE id < 3; INSERT INTO t VALUES (2, 'again')")
+        query = "SELECT id, note, CASE WHEN __deleted THEN 'deleted' ELSE 'live' END FROM t"
+        self.shows(query, "1|first|deleted", "2|again|live", "3|c|live")
+        self.source("UPDATE t SET id = 1 WHERE id = 3; TRUNCATE t")
+        self.shows(query, "1|c|deleted", "2|again|deleted")
+
+    def test_history_has_each_change_once(self):
+        self.replicate({"write.mode": "history"})
+        self.source("UPDATE t SET id = 2; DELETE FROM t; TRUNCATE t")
+        rows = ["r|1|first|", "u|2|first|id=1", "d|2||", "t|||"]
+        self.shows("SELECT __op, id, note, __old_key FROM t", *rows)
+        # The group's offsets are gone, and the log repeats a record as it does after a crash of the source.
+        self.stop()
+        self.shell(f"kcat -C -b {self.server.kafka} -t {self.name} -o -2 -c 1 -e -J > {self.folder}/repeat.json")
+        repeat = json.loads((self.folder / "repeat.json").read_text())
+        self.send(json.loads(repeat["payload"]), header=f"hw={repeat['headers'][1]}")
+        self.resume({"consumer.override.group.id": f"{self.name}-new"})
+        self.source("INSERT INTO t VALUES (5, 'last')")
+        self.shows("SELECT __op, id, note, __old_key FROM t", *rows, "c|5|last|")
+        self.wait("the repeat is counted", lambda: self.fact("duplicates_suppressed") == "1")
+
+    def test_foreign_keys_hold(self):
+        tables = """CREATE TABLE parent (id int PRIMARY KEY);
+            CREATE TABLE child (id int PRIMARY KEY, parent int, FOREIGN KEY (parent) REFERENCES parent (id))"""
+        self.source(tables)
+        self.target(tables)
+        self.capture()
+        steps = "INSERT INTO parent VALUES ({0}); UPDATE child SET parent = {0}; INSERT INTO child VALUES ({0}, {0});"
+        self.source("".join((steps + "DELETE FROM parent WHERE id < {0};").format(number) for number in range(20)))
+        self.create()
+        self.shows("SELECT parent, count(*) FROM child GROUP BY parent", "19|20")
+        self.source("TRUNCATE parent, child")
+        self.shows("SELECT count(*) FROM parent", "0")
+
+    def test_a_replaced_task_is_fenced(self):
+        self.replicate({"write.mode": "history"})
+        self.settle()
+        # A successor has claimed the partition, and applied the next record.
+        self.target("UPDATE highwater_offsets SET epoch = epoch + 1, next_offset = next_offset + 1")
+        self.insert("applied by the successor")
+        self.settle()
+        self.shows("SELECT count(*) FROM t WHERE note = 'applied by the successor'", "0")
+
+    def test_debezium_records(self):
+        self.highwater("topic", "create", self.name)
+        settings = {"insert.mode": "upsert", "primary.key.mode": "record_key", "delete.enabled": "true"}
+        settings |= {"schema.evolution": "basic", "table.name.format": "${source.table}"}
+        self.create(settings | {"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector"})
+        for op, number, note in [("r", 1, "a"), ("c", 2, "b"), ("u", 1, "__debezium_unavailable_value"), ("d", 2, None)]:
+            self.send(envelope(op, {"id": number, "note": note}), key(number))
+        self.send(None, key(2))
+        self.send(envelope("c", {"id": 3, "note": "c"}), key(3))
+        self.shows("SELECT * FROM t", "1|a", "3|c")
+        self.send(None, key(3))
+        self.shows("SELECT * FROM t", "1|a")
+
+    def test_flat_records_without_schemas(self):
+        self.highwater("topic", "create", self.name)
+        plain = {f"{side}.converter": "org.apache.kafka.connect.json.JsonConverter" for side in ("key", "value")}
+        plain |= {f"{side}.converter.schemas.enable": "false" for side in ("key", "value")}
+        self.create(plain | {"primary.key.fields": "id", "collection.name.format": "flat"})
+        for number, row in [(1, {"a": None}), (2, {"a": "x", "b": True}), (3, {"a": "y"}), (2, None)]:
+            self.send(row, number)
+        self.shows("SELECT id, a FROM flat", "1|", "3|y")
+
+    def test_avro_on_per_table_topics(self):
+        registry = Registry()
+        registry.start()
+        self.addCleanup(registry.stop)
+        self.source(f"""CREATE TABLE k (id int PRIMARY KEY, body text, d numeric(5,2), at timestamp, must int NOT NULL);
+            INSERT INTO k VALUES (1, {BIG}, -0.05, '2024-02-29 01:02:03.000004', 7), (3, '', NULL, NULL, 0)""")
+        self.capture(PER_TABLE | registry.converter("highwater"))
+        self.source("UPDATE k SET id = 2, must = 8 WHERE id = 1; DELETE FROM k WHERE id = 3; UPDATE k SET must = 9")
+        count = f"kcat -C -b {self.server.kafka} -t {self.name}.public.k -e -f x"
+        self.wait("the changes are in the log", lambda: len(self.shell(count)) == 8)
+        self.create({"topics": f"{self.name}.public.k"} | registry.converter("highwater"))
+        self.shows("SELECT id, length(body), d, at, must FROM k", "2|16000|-0.05|2024-02-29 01:02:03.000004|9")
+
+
+class Postgres(Behaviour, SinkTest):
+    def test_types_are_kept(self):
+        values = {
+            "numeric": "'NaN'", "numeric(3,-2)": "12300", "float8": "'-Infinity'", "real": "1e-40", "money": "-1234.5",
+            "date": "'0044-03-15 BC'", "timestamptz(3)": "'infinity'", "timetz": "'24:00+05:30'", "char(4)": "'a'",
+            "interval": "'-1 year 2 days -00:00:00.000001'", "bytea": r"'\x00ff'", "bit(3)": "'101'", "varbit": "'1'",
+            "int[]": "'[0:1][1:1]={{1},{NULL}}'", "json": """'{"a": 1,  "a": 1e999}'""", "inet": "'::1/64'",
+            "tstzrange": "'[2024-01-01,)'", "point": "'(1,2)'", "xml": "'<a/>'", "uuid": "gen_random_uuid()",
+            "varchar(2)[]": "'{a,\"\"}'", "boolean": "true", "mood": "'ok'", "positive": "7",
+        }  # fmt: skip
+        columns = ", ".join(f"c{at} {kind}" for at, kind in enumerate(values))
+        insert = f"INSERT INTO typed VALUES ({', '.join(values.values())})"
+        self.source(f"""CREATE TYPE mood AS ENUM ('ok'); CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+            CREATE TABLE typed ({columns}); ALTER TABLE typed REPLICA IDENTITY FULL; {insert}""")
+        self.replicate()
+        self.source(f"{insert}; {insert}; DELETE FROM typed WHERE ctid = '(0,2)'; UPDATE typed SET c23 = 8")
+        self.shows("SELECT * FROM typed", *self.source("SET TimeZone = UTC; SELECT * FROM typed").splitlines())
+
+    def test_kill_resumes_from_the_target(self):
+        self.replicate({"write.mode": "history", "offset.flush.interval.ms": "600000"})
+        self.settle()
+        self.server.child.send_signal(signal.SIGKILL)
+        self.server.child.wait()
+        self.server.start()
+        self.settle()
+        self.shows("SELECT count(*), count(DISTINCT id) FROM t", "3|3")
+
+    def test_a_deadlock_is_retried(self):
+        self.replicate()
+        self.settle()
+        self.target("""CREATE SEQUENCE attempts; CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                IF nextval('attempts') < 5 THEN RAISE deadlock_detected; END IF; RETURN NEW; END $$;
+            CREATE TRIGGER fail BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fail()""")
+        self.settle()
+
+
+class MySql(Behaviour, SinkTest):
+    is_mysql = True
+
+    def test_postgres_types(self):
+        self.source(r"""
+            CREATE TABLE typed (id bytea PRIMARY KEY, b bool, n numeric, z timestamptz, u uuid, bits bit(3), a int[]);
+            INSERT INTO typed VALUES ('\x00ff', true, 9007199254740993.5, '2100-01-01 00:30:00.5+01',
+                '00000000-0000-0000-0000-000000000001', '101', '{1,2}')""")
+        self.replicate()
+        row = "00FF|1|9007199254740993.5|2099-12-31 23:30:00.500000|00000000-0000-0000-0000-000000000001|5|{1,2}"
+        self.shows("SELECT hex(id), b, CAST(n AS DECIMAL(20,1)), z, u, bits + 0, a FROM typed", row)
+
+    def test_mysql_source(self):
+        columns = "id bigint unsigned, y year, t time(2), z datetime, e enum('a'), p point, bits bit(9), f float, b binary(2)"
+        values = "18446744073709551615, 2024, '-838:59:58.5', '0000-00-00', 'a', POINT(1, 2), 257, 0.1, 'a'"
+        self.mysql.run(f"CREATE DATABASE {self.name}")
+        insert = f"SET sql_mode = ''; INSERT INTO m VALUES ({values}), ({values})"
+        self.mysql.run(f"CREATE TABLE m ({columns}); {insert}", self.name)
+        config = {"connector.class": "mysql", "topic.prefix": self.name, "database.include.list": self.name}
+        self.server.rest("PUT", f"/connectors/{self.name}-source/config", config | self.mysql.login())
+        self.addCleanup(self.highwater, "connector", "delete", f"{self.name}-source")
+        self.create()
+        self.shows("SELECT count(*) FROM m", "2")
+        self.mysql.run("SET sql_mode = ''; UPDATE m SET y = 1999 LIMIT 1", self.name)
+        query = "SELECT id, y, t, z, e, ST_AsText(p), bits + 0, f, hex(b) FROM m"
+        self.shows(query, *self.mysql.run(query, self.name).replace("\t", "|").splitlines())
