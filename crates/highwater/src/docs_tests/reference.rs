@@ -227,6 +227,8 @@ fn the_configuration_reference_says_what_the_code_says() {
     let sink = highwater_file::FileSinkConnector::new(allowed);
     let fresh = with_section(&fresh, "file source keys", &table(source.config().keys()));
     let fresh = with_section(&fresh, "file sink keys", &table(sink.config().keys()));
+    let http = highwater_http_sink::HttpSink::new(Default::default());
+    let fresh = with_section(&fresh, "http sink keys", &table(http.config().keys()));
     let fresh = with_section(&fresh, "topic keys", &topic_table());
     holds(&page(), &fresh);
 }

@@ -297,7 +297,7 @@ async fn start_worker(
     if settings.apache.is_some() {
         settings.sharing.check_files()?;
     }
-    let started = Worker::start(config, plugins(settings.allowed_paths())).await;
+    let started = Worker::start(config, plugins::configured(plugins, settings)).await;
     started.map_err(|error| match &error {
         WorkerError::Log { source, .. } => lasting(source)
             .unwrap_or_else(|| CliError::new(Exit::Failed, "WORKER_START", error.to_string())),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use highwater_connector::AllowedPaths;
 use highwater_file::{FileSinkConnector, FileSourceConnector};
+use highwater_http_sink::HttpSink;
 use highwater_mysql::MySqlConnector;
 use highwater_oracle::OracleConnector;
 use highwater_oracle_driver::Driver;
@@ -11,6 +12,8 @@ use highwater_postgres::PostgresConnector;
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource};
 use highwater_sql_sink::SqlSinkConnector;
 use highwater_worker::Plugin;
+
+use crate::settings::Settings;
 
 /// The connectors of a server, given where files may lie.
 pub type Plugins = fn(AllowedPaths) -> Vec<Plugin>;
@@ -29,4 +32,11 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
         Plugin::Source(Arc::new(FileSourceConnector::new(allowed.clone()))),
         Plugin::Sink(Arc::new(FileSinkConnector::new(allowed))),
     ]
+}
+
+/// Returns `plugins` and the HTTP sink, which needs a setting that [`Plugins`] does not receive.
+pub(crate) fn configured(plugins: Plugins, settings: &Settings) -> Vec<Plugin> {
+    let mut all = plugins(settings.allowed_paths());
+    all.push(Plugin::Sink(Arc::new(HttpSink::new(settings.allowed_urls.clone()))));
+    all
 }

@@ -36,6 +36,10 @@ pub(crate) struct ServerFlags {
     /// Origin whose browser pages may open streams, such as https://app.example.com. Repeatable.
     #[arg(long, value_name = "ORIGIN")]
     pub(crate) allow_origin: Vec<String>,
+    /// URL that HTTP sinks may post to, including the paths below it. Repeatable. Replaces
+    /// worker.allowed_urls.
+    #[arg(long, value_name = "URL")]
+    pub(crate) allow_url: Vec<String>,
     /// Users file, as written by `highwater user`. When set, clients must authenticate.
     #[arg(long, env = "HIGHWATER_USERS_FILE")]
     pub(crate) users_file: Option<PathBuf>,
@@ -108,6 +112,7 @@ impl ServerFlags {
             ("kafka.advertise", self.kafka_advertise.clone()),
             ("http.advertise", self.http_advertise.clone()),
             ("http.allowed_origins", Some(self.allow_origin.join(",")).filter(|it| !it.is_empty())),
+            ("worker.allowed_urls", Some(self.allow_url.join(",")).filter(|it| !it.is_empty())),
             ("insecure_listen", self.insecure_listen.then(|| "true".to_owned())),
             ("worker.debezium_defaults", self.debezium_defaults.then(|| "true".to_owned())),
             ("logging.format", format.map(|format| format.get_name().to_owned())),

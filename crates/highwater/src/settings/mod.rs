@@ -20,6 +20,7 @@ use highwater_broker::CoordinatorConfig;
 use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, files,
 };
+use highwater_http_sink::{ALLOWED_URLS, AllowedUrls};
 use highwater_kafka::Bootstrap;
 use highwater_log::{ArchiveConfig, CompactionConfig};
 use highwater_worker::{ExactlyOnceSupport, WorkerConfig};
@@ -61,6 +62,7 @@ pub(crate) struct Settings {
     pub(crate) offset_flush_interval: Duration,
     /// Folders below which connectors may open files.
     pub(crate) allowed_paths: Vec<PathBuf>,
+    pub(crate) allowed_urls: AllowedUrls,
     pub(crate) exactly_once: ExactlyOnceSupport,
     /// Name of the group of workers.
     pub(crate) worker_group: String,
@@ -131,6 +133,7 @@ impl Settings {
             ("storage topics", self.sharing.topics().join(", ")),
             ("connectors folder", folder(self.worker.connectors_dir())),
             ("allowed paths", below(&self.allowed_paths)),
+            ("allowed URLs", self.allowed_urls.to_string()),
             ("exactly-once sources", self.exactly_once.name().to_owned()),
             ("stream linger", format!("{:?}", self.stream_linger)),
             ("shutdown timeout", format!("{:?}", self.shutdown_timeout)),
@@ -172,6 +175,7 @@ const PRODUCER_EXPIRATION: &str = "How long a partition retains the state of an 
 /// Key of the folders below which connectors may open files (rule A4).
 pub(crate) const ALLOWED_PATHS: &str = "worker.allowed_paths";
 const ALLOWED_PATHS_TEXT: &str = "Folders that file connectors may read and write, and that references such as ${file:PATH:KEY} may point into, after symbolic links are resolved. Anyone who can create connectors gets the server user's access to these folders, so never list a folder that contains the server's data, configuration or keys. Empty: connectors cannot open any file.";
+const ALLOWED_URLS_TEXT: &str = "URLs that HTTP sinks may post to, such as https://app.example.com/hooks. An entry allows the URLs with its scheme, host and port whose path begins with its path segments. Anyone who can create connectors can send requests to them from this server. Empty: none.";
 const MILLIS: KeyType = KeyType::Int { min: 1, max: i64::MAX };
 const CONNECTIONS: KeyType = KeyType::Int { min: 1, max: 1_000_000 };
 
@@ -278,6 +282,7 @@ fn keys_of_parts() -> Vec<ConfigKey> {
             "Maximum time between an acknowledgement and the offset record that covers it, in milliseconds.",
         ),
         key(ALLOWED_PATHS, KeyType::List, Some(""), Medium, ALLOWED_PATHS_TEXT),
+        key(ALLOWED_URLS, KeyType::List, Some(""), Medium, ALLOWED_URLS_TEXT),
         key(
             "worker.exactly_once_source_support",
             KeyType::Choice(&ExactlyOnceSupport::NAMES),
@@ -416,6 +421,7 @@ fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Sett
         coordinators: coordinator::config(&config).map_err(one)?,
         offset_flush_interval: config.millis("worker.offset_flush_interval_ms"),
         allowed_paths: allowed_paths(&config).map_err(one)?,
+        allowed_urls: AllowedUrls::parse(config.list(ALLOWED_URLS)).map_err(one)?,
         exactly_once: ExactlyOnceSupport::from_name(
             config.text("worker.exactly_once_source_support"),
         )

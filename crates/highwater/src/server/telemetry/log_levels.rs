@@ -22,6 +22,7 @@ const CRATES: &[&str] = &[
     "highwater_coordinator",
     "highwater_data",
     "highwater_file",
+    "highwater_http_sink",
     "highwater_kafka",
     "highwater_log",
     "highwater_mysql",

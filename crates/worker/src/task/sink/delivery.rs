@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::{ConnectorError, LogRecord, Retry, SinkRecord, TopicPartition};
+use highwater_connector::{
+    ConnectorError, LogRecord, Retry, SinkRecord, SinkTrouble, TopicPartition,
+};
 use highwater_kafka::ReadRecord;
 use highwater_net::Backoff;
 use highwater_transforms::Record;
@@ -185,7 +187,10 @@ impl RunningSink {
             self.context.meter.refuses();
         }
         self.batch.wait(FULL_BACKOFF.delay_at(attempt));
-        self.trouble = (count == 0).then(|| takes_nothing("the sink is full"));
+        self.trouble = (count == 0).then(|| match self.task.trouble() {
+            Some(SinkTrouble::Stalled(cause)) => takes_nothing(&cause.what),
+            _ => takes_nothing("the sink is full"),
+        });
     }
 
     fn refused(&mut self, error: ConnectorError) -> Result<(), ConnectorError> {

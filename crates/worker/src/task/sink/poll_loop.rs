@@ -118,10 +118,18 @@ impl RunningSink {
     /// The sink's own trouble, once it ends the task.
     fn failure(&mut self) -> Option<ConnectorError> {
         let since = self.stalled_since.take();
-        let error = match self.task.trouble()? {
-            SinkTrouble::Failed(error) => return Some(error),
-            SinkTrouble::Stalled(error) => error,
+        let error = match self.task.trouble() {
+            Some(SinkTrouble::Failed(error)) => return Some(error),
+            Some(SinkTrouble::Stalled(error)) => error,
+            None => {
+                if since.is_some() {
+                    self.context.meter.refused_since.set(None);
+                }
+                return None;
+            }
         };
+        // A stalled sink is blocked even if its queue had room for all records.
+        self.context.meter.refuses();
         let stalled_for = self.stalled_since.insert(since.unwrap_or_else(Instant::now)).elapsed();
         if let Verdict::Again(_) =
             self.context.tolerance.judge(Stage::TaskPut, &error, 1, stalled_for, 0.0)

@@ -1,0 +1,115 @@
+//! The operator's list of URLs that the sink may post to.
+
+use std::fmt;
+
+use highwater_connector::Problem;
+use highwater_connector::text::shell_word;
+use percent_encoding::percent_decode_str;
+use reqwest::Url;
+
+/// The server setting that holds the list.
+pub const ALLOWED_URLS: &str = "worker.allowed_urls";
+
+/// URL prefixes that are compared by scheme, host, port and whole path segments. The default allows
+/// nothing.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AllowedUrls(Vec<Url>);
+
+impl AllowedUrls {
+    /// Parses the entries of [`ALLOWED_URLS`].
+    ///
+    /// # Errors
+    /// If an entry is not an HTTP URL, or has a part that is not compared.
+    pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, Problem> {
+        let entry = |(number, text): (usize, &str)| {
+            let problem = |why: &str| Problem::new(ALLOWED_URLS, format!("entry {number} {why}"));
+            let url = http_url(text).map_err(problem)?;
+            if has_login(&url) || url.query().or(url.fragment()).is_some() || text.contains('*') {
+                return Err(problem("must not have a user, password, query, fragment or wildcard"));
+            }
+            Ok(url)
+        };
+        (1..).zip(entries).map(entry).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Returns the reason and the remedy if the URL is not allowed. The message names only the
+    /// origin, because many services put a token into the path.
+    pub(crate) fn check(&self, url: &Url) -> Result<(), String> {
+        if self.0.iter().any(|prefix| covers(prefix, url)) {
+            return Ok(());
+        }
+        let origin = shell_word(&url.origin().ascii_serialization());
+        Err(format!(
+            "is not under any URL in the server setting {ALLOWED_URLS}; add it there, or start the \
+             server with --allow-url {origin}"
+        ))
+    }
+}
+
+impl fmt::Display for AllowedUrls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let urls: Vec<_> = self.0.iter().map(Url::as_str).collect();
+        if urls.is_empty() { f.write_str("none") } else { f.write_str(&urls.join(", ")) }
+    }
+}
+
+/// Parses a URL, which resolves its `.` and `..` segments. The error never quotes the text.
+pub(crate) fn http_url(text: &str) -> Result<Url, &'static str> {
+    let url = Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.ok_or("must be a URL that begins with https:// or http://")
+}
+
+pub(crate) fn has_login(url: &Url) -> bool {
+    !url.username().is_empty() || url.password().is_some()
+}
+
+fn covers(prefix: &Url, url: &Url) -> bool {
+    let folder = prefix.path().trim_end_matches('/');
+    // Some servers decode `..%2F`, or drop the parameter of `..;`, before they resolve the path.
+    let stays_below = |rest: &str| {
+        let rest = percent_decode_str(rest).decode_utf8_lossy();
+        folder.is_empty() || !rest.split(['/', '\\', ';']).any(|segment| segment == "..")
+    };
+    let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/') && stays_below(rest);
+    prefix.origin() == url.origin() && url.path().strip_prefix(folder).is_some_and(is_below)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_compared_by_their_parts() {
+        let allowed =
+            AllowedUrls::parse(["https://app.example/hooks/", "http://[::1]:81"]).unwrap();
+        for (url, expected) in [
+            ("https://app.example/hooks", true),
+            ("HTTPS://user:word@APP.example:443/hooks/a?b=/../c", true),
+            ("http://[0::1]:81/any/path", true),
+            ("http://app.example/hooks", false),
+            ("https://app.example:444/hooks", false),
+            ("https://app.example.other.example/hooks", false),
+            ("https://app.example@other.example/hooks", false),
+            ("https://app.example/", false),
+            ("https://app.example/hooks2", false),
+            ("https://app.example/hooks/../a", false),
+            ("https://app.example/hooks/%2e%2E/a", false),
+            ("https://app.example/hooks/..%2Fa", false),
+            ("https://app.example/hooks/..%5ca", false),
+            ("https://app.example/hooks/..;/a", false),
+        ] {
+            let url = http_url(url).unwrap();
+            assert_eq!(allowed.check(&url).is_ok(), expected, "{url}");
+            assert!(AllowedUrls::default().check(&url).is_err());
+        }
+    }
+
+    #[test]
+    fn an_entry_has_only_parts_that_are_compared() {
+        for entry in ["*", "a.example", "ftp://a", "http://*.a", "http://u:s3cret@a", "http://a/?b"]
+        {
+            let message = AllowedUrls::parse(["http://a", entry]).unwrap_err().message;
+            assert!(message.starts_with("entry 2 ") && !message.contains("s3cret"), "{message}");
+        }
+    }
+}

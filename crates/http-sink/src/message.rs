@@ -1,0 +1,184 @@
+//! Turns a record into JSON, with its idempotency key and the key that orders it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use base64::Engine as _;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use highwater_cdc::decode::{ChangeEvent, Operation, hw_header};
+use highwater_connector::{DataError, Hw, LogRecord, SchemaAndValue, SinkRecord, Value, text};
+use highwater_data::JsonConverter;
+use ring::digest;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Map, json};
+
+use crate::settings::Body;
+
+/// A record that is ready to be sent.
+#[derive(Debug)]
+pub(crate) struct Message {
+    /// The idempotency key.
+    pub(crate) id: String,
+    /// A hash of the table and key. Messages with the same hash stay in order. `None` keeps the
+    /// message in order with all others of its partition.
+    pub(crate) order_key: Option<u64>,
+    pub(crate) json: Bytes,
+    /// The record for a dead letter.
+    pub(crate) record: LogRecord,
+}
+
+impl Message {
+    /// Builds the message of a record: from its stored bytes if it is raw, or else from its values.
+    pub(crate) fn new(
+        (record, is_raw): (&SinkRecord, bool),
+        topic_id: &str,
+        body: Body,
+        converter: &JsonConverter,
+    ) -> Result<Self, DataError> {
+        let original = &record.original;
+        let stored = [&original.key, &original.value].map(|it| payload(it.as_deref()?));
+        let part = |stored: Option<&str>, converted: &SchemaAndValue| -> Result<_, DataError> {
+            let json = match stored.filter(|_| is_raw) {
+                Some(stored) => Some(Bytes::copy_from_slice(stored.as_bytes())),
+                None => converter.from_connect(converted.schema.as_ref(), &converted.value)?,
+            };
+            Ok(json.unwrap_or(Bytes::from_static(b"null")))
+        };
+        let hw = hw_header(&original.headers);
+        let id = record_id(original, hw.as_ref(), topic_id);
+        let mut json = part(stored[1], &record.value)?;
+        if body != Body::Value {
+            let LogRecord { from, offset, timestamp, .. } = original;
+            let (topic, partition) = (json!(*record.topic), from.partition);
+            let headers = headers(record, is_raw)?;
+            // Offsets are strings, because JavaScript rounds large numbers (rule U1).
+            let head = format!(
+                r#"{{"id":"{id}","topic":{topic},"partition":{partition},"offset":"{offset}","timestamp":{timestamp},"headers":{headers},"key":"#
+            );
+            let key = part(stored[0], &record.key)?;
+            json = [head.as_bytes(), &key, br#","value":"#, &json, b"}"].concat().into();
+        }
+        let order_key = order_key(original, hw.as_ref(), stored);
+        Ok(Self { id, order_key, json, record: detached(original) })
+    }
+
+    /// Returns the bytes that the message holds in memory, apart from a fixed overhead.
+    pub(crate) fn size(&self) -> usize {
+        let LogRecord { key, value, headers, .. } = &self.record;
+        let parts = key.iter().chain(value).chain(headers.iter().map(|(_, value)| value));
+        self.json.len() + parts.map(Bytes::len).sum::<usize>()
+    }
+}
+
+/// Returns true if the key and the value are JSON objects or null, and so need no converter.
+pub(crate) fn is_json(record: &LogRecord) -> bool {
+    record.key.iter().chain(&record.value).all(|bytes| payload(bytes).is_some())
+}
+
+/// Returns a JSON object, or its payload if Connect's converter wrapped it with a schema.
+fn payload(bytes: &[u8]) -> Option<&str> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct WithSchema<'a> {
+        #[serde(borrow, rename = "schema")]
+        _schema: &'a RawValue,
+        #[serde(borrow)]
+        payload: &'a RawValue,
+    }
+    let text = str::from_utf8(bytes).ok().filter(|text| text.trim_start().starts_with('{'))?;
+    let wrapped = serde_json::from_str::<WithSchema<'_>>(text).map(|it| it.payload);
+    wrapped.or_else(|_| serde_json::from_str(text)).ok().map(RawValue::get)
+}
+
+/// Returns the headers as text. Of several with one name, the last is kept.
+fn headers(record: &SinkRecord, is_raw: bool) -> Result<serde_json::Value, DataError> {
+    let mut headers = Map::new();
+    if is_raw {
+        for (name, bytes) in &record.original.headers {
+            let text = str::from_utf8(bytes).map(Cow::from);
+            let text = text.unwrap_or_else(|_| BASE64_STANDARD.encode(bytes).into());
+            headers.insert(name.clone(), text.into());
+        }
+    }
+    for header in &record.headers {
+        let text = match &header.value.value {
+            Value::Null => None,
+            value => Some(text::of(value)?),
+        };
+        headers.insert(header.name.to_string(), text.into());
+    }
+    Ok(headers.into())
+}
+
+/// Copies a record, so that it does not keep the whole fetch response in memory.
+fn detached(record: &LogRecord) -> LogRecord {
+    let mut record = record.clone();
+    let headers = record.headers.iter_mut().map(|(_, value)| value);
+    for bytes in record.key.iter_mut().chain(&mut record.value).chain(headers) {
+        *bytes = Bytes::copy_from_slice(bytes);
+    }
+    record
+}
+
+/// Returns a record's idempotency key. Receivers store it, so it must not change between releases.
+fn record_id(record: &LogRecord, hw: Option<&Hw>, topic_id: &str) -> String {
+    let LogRecord { from, offset, timestamp, key, .. } = record;
+    // Snapshot rows and marks have no stable identity: a restarted snapshot can give the same one to
+    // another row, and its rows must arrive again after its `snapshot_begin` (rules P5 and R2).
+    match hw.filter(|hw| hw.lane.is_some() || hw.repeats_from_us.is_some()) {
+        Some(hw) => {
+            let (lane, identity) = (hw.lane.as_deref().unwrap_or_default(), hw.record_id_text());
+            let [topic, lane, identity] = [&*from.topic, lane, &identity].map(str::as_bytes);
+            hashed("msg", [topic, lane, identity, key.as_deref().unwrap_or_default()])
+        }
+        // The timestamp tells records apart that reuse an offset after a restore of the log.
+        None => {
+            let place = format!("{from}/{topic_id}/{offset}/{timestamp}");
+            hashed("msg", [place.as_bytes()])
+        }
+    }
+}
+
+/// Hashes the parts into text that is safe in a header and has no dot, as signatures require.
+pub(crate) fn hashed<'a>(prefix: &str, parts: impl IntoIterator<Item = &'a [u8]>) -> String {
+    let mut context = digest::Context::new(&digest::SHA256);
+    for part in parts {
+        context.update(&(part.len() as u64).to_be_bytes());
+        context.update(part);
+    }
+    format!("{prefix}_{}", BASE64_URL_SAFE_NO_PAD.encode(&context.finish().as_ref()[..18]))
+}
+
+fn order_key(record: &LogRecord, hw: Option<&Hw>, [key, value]: [Option<&str>; 2]) -> Option<u64> {
+    let mut hasher = DefaultHasher::new();
+    record.key.as_ref()?.hash(&mut hasher);
+    // Only database changes have a table version.
+    if hw.is_some_and(|hw| hw.table_version.is_some()) {
+        let (key, value) = (key?, value?.as_bytes());
+        let change = ChangeEvent::decode(record.offset, None, Some(value), &record.headers).ok()?;
+        concerns_one_key(&change, key).then_some(())?;
+        change.qualified_table().hash(&mut hasher);
+    }
+    Some(hasher.finish())
+}
+
+/// Returns true if the change certainly affects no row but the one with this key.
+fn concerns_one_key(change: &ChangeEvent<'_>, key: &str) -> bool {
+    let columns = serde_json::from_str::<BTreeMap<String, &RawValue>>;
+    match (change.operation, change.envelope.before) {
+        (Operation::Update, Some(before)) => {
+            let (Ok(key), Ok(before)) = (columns(key), columns(before.get())) else { return false };
+            key.iter().all(|(name, new)| before.get(name).is_some_and(|old| old.get() == new.get()))
+        }
+        (Operation::Update | Operation::Insert | Operation::Delete | Operation::SnapshotRow, _) => {
+            change.other_key.is_none()
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,99 @@
+//! Decides what a response means.
+
+use std::ops::RangeInclusive;
+use std::time::{Duration, SystemTime};
+
+use highwater_net::http::header::{DATE, HeaderMap, RETRY_AFTER};
+
+/// The longest `Retry-After` that is honoured.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+
+/// The consequence of a status.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Delivered,
+    /// The same request may succeed later.
+    Retry,
+    /// The receiver does not accept a record in the request.
+    Rejected,
+    /// The receiver would answer every request like this, so the task stops.
+    Refused,
+}
+
+/// A set of HTTP statuses.
+pub(crate) struct Statuses(Vec<RangeInclusive<u16>>);
+
+impl Statuses {
+    /// Reads items such as `429` and `500-599`.
+    pub(crate) fn parse(items: &[&str]) -> Result<Self, &'static str> {
+        let range = |item: &&str| {
+            let (first, last) = item.split_once('-').unwrap_or((item, item));
+            let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+            (300 <= first && first <= last && last <= 599).then_some(first..=last)
+        };
+        let ranges = items.iter().map(range).collect::<Option<_>>();
+        ranges.map(Self).ok_or("must list statuses from 300 to 599, such as 429,500-599")
+    }
+
+    fn contains(&self, status: u16) -> bool {
+        self.0.iter().any(|range| range.contains(&status))
+    }
+}
+
+/// The statuses that do not stop the task.
+pub(crate) struct StatusRules {
+    pub(crate) retried: Statuses,
+    pub(crate) rejected: Statuses,
+}
+
+impl StatusRules {
+    pub(crate) fn verdict(&self, status: u16) -> Verdict {
+        match status {
+            200..=299 => Verdict::Delivered,
+            _ if self.rejected.contains(status) => Verdict::Rejected,
+            _ if self.retried.contains(status) => Verdict::Retry,
+            _ => Verdict::Refused,
+        }
+    }
+}
+
+/// Reads `Retry-After` (RFC 9110, section 10.2.3). A date is compared with the response's `Date` if
+/// there is one, because the receiver's clock may differ from `now`.
+pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
+    let date = |name| httpdate::parse_http_date(text(name)?).ok();
+    let value = text(RETRY_AFTER).filter(|value| !value.is_empty())?;
+    let wait = if value.bytes().all(|byte| byte.is_ascii_digit()) {
+        Duration::from_secs(value.parse().unwrap_or(u64::MAX))
+    } else {
+        date(RETRY_AFTER)?.duration_since(date(DATE).unwrap_or(now)).ok()?
+    };
+    Some(wait.min(MAX_RETRY_AFTER))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_and_has_a_cap() {
+        let now = httpdate::parse_http_date("Thu, 01 Jan 2026 00:00:00 GMT").unwrap();
+        let (earlier, later) = ("Thu, 01 Jan 2026 00:01:30 GMT", "Thu, 01 Jan 2026 00:02:00 GMT");
+        for (value, date, seconds) in [
+            ("7", "", Some(7)),
+            ("3601", "", Some(3600)),
+            ("99999999999999999999999", "", Some(3600)),
+            (later, "", Some(120)),
+            (later, earlier, Some(30)),
+            (earlier, later, None),
+            ("Fri, 31 Dec 9999 23:59:59 GMT", "", Some(3600)),
+            ("-1", "", None),
+            ("", "", None),
+        ] {
+            let headers = [(RETRY_AFTER, value), (DATE, date)];
+            let headers = headers.into_iter().map(|(name, it)| (name, it.parse().unwrap()));
+            let wait = retry_after(&headers.collect(), now);
+            assert_eq!(wait, seconds.map(Duration::from_secs), "{value}");
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! The sink's configuration keys and their validation. No message quotes a URL or a header value.
+
+use std::time::Duration;
+
+use highwater_connector::Importance::{High, Low, Medium};
+use highwater_connector::KeyType::{Choice, Int, List, Password, String as Text};
+use highwater_connector::{Config, ConfigKey, Problem, keys};
+use highwater_net::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
+use highwater_net::tls::{ClientConfig, ClientTls, Pem, PemPlace, Verification, rustls};
+use highwater_net::{Backoff, Jitter};
+use reqwest::Url;
+
+use crate::allowed_urls::{AllowedUrls, has_login, http_url};
+use crate::queue::Limits;
+use crate::response::{StatusRules, Statuses};
+use crate::signature::Signer;
+
+pub(crate) const URL: &str = "http.url";
+pub(crate) const SECRETS: &str = "http.signing.secrets";
+const HEADERS: &str = "http.headers.";
+const BODY: &str = "http.body";
+const BATCH_RECORDS: &str = "http.batch.max.records";
+const BATCH_BYTES: &str = "http.batch.max.bytes";
+const REQUESTS: &str = "http.max.concurrent.requests";
+const TIMEOUT: &str = "http.request.timeout.ms";
+const FIRST_BACKOFF: &str = "http.retry.initial.backoff.ms";
+const MAX_BACKOFF: &str = "http.retry.max.backoff.ms";
+pub(crate) const RETRIED: &str = "http.retry.statuses";
+const REJECTED: &str = "http.reject.statuses";
+pub(crate) const MAX_REJECTIONS: &str = "http.max.consecutive.rejections";
+const TLS_CA: &str = "http.tls.ca";
+const TLS_CERTIFICATE: &str = "http.tls.certificate";
+const TLS_KEY: &str = "http.tls.key";
+
+pub(crate) const KEYS: &[ConfigKey] = &keys! {
+    /// URL that receives the POST requests. It must be under the server's `worker.allowed_urls`. A
+    /// user and password in it are sent as basic authentication.
+    URL: Text, None, High;
+    /// Up to 4 Standard Webhooks secrets (`whsec_…`), separated by commas or white space. Each one
+    /// signs every request. Empty: requests are not signed.
+    SECRETS: Password, Some(""), High;
+    /// Value of an extra request header, such as `http.headers.Authorization`.
+    "http.headers.<name>": Password, None, Medium;
+    /// `record` sends a JSON object with the record's id, location, key, value and headers. `value`
+    /// sends only the value, and cannot be used with batches.
+    BODY: Choice(&["record", "value"]), Some("record"), Medium;
+    /// Maximum number of records in a request. Above 1, every body is a JSON array.
+    BATCH_RECORDS: Int { min: 1, max: 10_000 }, Some("1"), Medium;
+    /// Maximum size of a batch's body, in bytes. A larger record is sent alone.
+    BATCH_BYTES: Int { min: 1, max: 16 << 20 }, Some("1048576"), Low;
+    /// Maximum number of concurrent requests of one task, including those that wait for a retry.
+    /// With 1, records arrive in partition order.
+    REQUESTS: Int { min: 1, max: 64 }, Some("8"), Medium;
+    /// Timeout from the start of a request, including the connection, to the response's headers.
+    TIMEOUT: Int { min: 1, max: 600_000 }, Some("30000"), Low;
+    /// Longest delay before the first retry. It doubles with each further retry.
+    FIRST_BACKOFF: Int { min: 1, max: 3_600_000 }, Some("500"), Low;
+    /// Upper limit of the delay between retries, unless `Retry-After` asks for more.
+    MAX_BACKOFF: Int { min: 1, max: 3_600_000 }, Some("60000"), Low;
+    /// Statuses after which a request is retried, until `errors.retry.timeout`.
+    RETRIED: List, Some("408,409,425,429,500-599"), Low;
+    /// Statuses that mark a record as bad, so that `errors.tolerance` applies. This list takes
+    /// precedence over `http.retry.statuses`. A failure in neither list stops the task.
+    REJECTED: List, Some("400,413,422"), Low;
+    /// With `errors.tolerance=all`, the number of rejected records that are skipped without a
+    /// delivery between them. The next rejection stops the task. -1: no limit.
+    MAX_REJECTIONS: Int { min: -1, max: i64::MAX }, Some("20"), Low;
+    /// Trusted certificate authorities as PEM text, usually `${file:PATH}`. Empty: the system's.
+    TLS_CA: Text, Some(""), Low;
+    /// Client certificate chain for mutual TLS, as PEM text.
+    TLS_CERTIFICATE: Text, Some(""), Low;
+    /// Unencrypted private key of the client certificate, as PEM text.
+    TLS_KEY: Password, Some(""), Low;
+};
+
+/// Headers that the sink sets, or that would change the target or the framing of a request.
+const RESERVED_HEADERS: [&str; 14] = [
+    "connection",
+    "content-encoding",
+    "content-length",
+    "expect",
+    "host",
+    "idempotency-key",
+    "keep-alive",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    "webhook-id",
+    "webhook-signature",
+    "webhook-timestamp",
+];
+
+/// The form of a request's body.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Body {
+    Value,
+    Record,
+    Batch,
+}
+
+/// A validated configuration. It has no `Debug`, because it holds secrets.
+pub(crate) struct Settings {
+    pub(crate) url: Url,
+    /// The scheme, host and port: the only parts of the URL that are shown.
+    pub(crate) origin: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) signer: Signer,
+    pub(crate) tls: ClientConfig,
+    pub(crate) body: Body,
+    pub(crate) limits: Limits,
+    pub(crate) timeout: Duration,
+    pub(crate) backoff: Backoff,
+    pub(crate) statuses: StatusRules,
+    pub(crate) max_rejections: u64,
+}
+
+impl Settings {
+    pub(crate) fn read(config: &Config, allowed: &AllowedUrls) -> Result<Self, Problem> {
+        let url = http_url(config.text(URL)).map_err(|why| Problem::new(URL, why))?;
+        allowed.check(&url).map_err(|why| Problem::new(URL, why))?;
+        let count = |key| usize::try_from(config.int(key)).unwrap_or(1);
+        let statuses = |key| Statuses::parse(&config.list(key)).map_err(|it| Problem::new(key, it));
+        let body = match (config.text(BODY), count(BATCH_RECORDS)) {
+            ("value", 1) => Body::Value,
+            ("value", _) => {
+                let why = "must be record for batches, because each record needs its id";
+                return Err(Problem::new(BODY, why));
+            }
+            (_, 1) => Body::Record,
+            _ => Body::Batch,
+        };
+        Ok(Self {
+            origin: url.origin().ascii_serialization(),
+            headers: headers(config, &url)?,
+            signer: Signer::parse(config.text(SECRETS)).map_err(|it| Problem::new(SECRETS, it))?,
+            tls: tls(config, &url)?,
+            url,
+            body,
+            limits: Limits {
+                requests: count(REQUESTS),
+                batch_records: count(BATCH_RECORDS),
+                batch_bytes: count(BATCH_BYTES),
+            },
+            timeout: config.millis(TIMEOUT),
+            backoff: Backoff::new(config.millis(FIRST_BACKOFF), config.millis(MAX_BACKOFF))
+                .with_jitter(Jitter::Half),
+            statuses: StatusRules { retried: statuses(RETRIED)?, rejected: statuses(REJECTED)? },
+            max_rejections: config.int(MAX_REJECTIONS).try_into().unwrap_or(u64::MAX),
+        })
+    }
+}
+
+fn headers(config: &Config, url: &Url) -> Result<HeaderMap, Problem> {
+    let (given, mut headers) = (config.below(HEADERS), HeaderMap::new());
+    for key in given.keys() {
+        let problem = |why: &str| Problem::new(&format!("{HEADERS}{key}"), why);
+        let name = HeaderName::try_from(key).map_err(|_| problem("is not a valid header name"))?;
+        if RESERVED_HEADERS.contains(&name.as_str()) {
+            return Err(problem("is a header that the sink controls; remove it"));
+        }
+        if name == AUTHORIZATION && has_login(url) {
+            return Err(problem("cannot be combined with a user or password in http.url"));
+        }
+        // A secret from a file often ends with a line break.
+        let mut value = HeaderValue::try_from(given.text(key).trim())
+            .map_err(|_| problem("must not contain line breaks or other control characters"))?;
+        value.set_sensitive(true);
+        if headers.len() == 100 || headers.insert(name, value).is_some() {
+            return Err(problem("repeats another header, or exceeds the limit of 100 headers"));
+        }
+    }
+    Ok(headers)
+}
+
+fn tls(config: &Config, url: &Url) -> Result<ClientConfig, Problem> {
+    let pem = |setting| Some(Pem { setting, place: PemPlace::Text(config.given(setting)?.into()) });
+    let keys = [TLS_CA, TLS_CERTIFICATE, TLS_KEY];
+    let first_given = keys.into_iter().find(|key| config.given(key).is_some());
+    if url.scheme() == "http" {
+        if let Some(key) = first_given {
+            return Err(Problem::new(key, "has no effect unless http.url begins with https://"));
+        }
+        // A system without a trust store can still use plain HTTP.
+        let trust_none = Verification::Full(rustls::RootCertStore::empty());
+        return highwater_net::tls::client_config(trust_none, None)
+            .map_err(|error| Problem::new(URL, format!("cannot be used: {error}")));
+    }
+    let identity = match (pem(TLS_CERTIFICATE), pem(TLS_KEY)) {
+        (Some(_), None) => return Err(Problem::new(TLS_KEY, "is required with a certificate")),
+        (None, Some(_)) => return Err(Problem::new(TLS_CERTIFICATE, "is required with a key")),
+        (certificate, key) => certificate.zip(key),
+    };
+    ClientTls { authorities: pem(TLS_CA), identity, verify_host: true }.config().map_err(|why| {
+        let why = why.replace("ssl.truststore.location", TLS_CA);
+        let named = keys.into_iter().find_map(|key| Some((key, why.strip_prefix(key)?.trim())));
+        let (key, why) = named.unwrap_or((TLS_CA, &why));
+        Problem::new(key, why)
+    })
+}
