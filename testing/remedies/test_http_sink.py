@@ -77,9 +77,10 @@ class Sink(HttpSinkTest):
         self.addCleanup(self.serve)
         self.serve("worker.allowed_urls = []")
         self.insert("held")
-        self.fails("CONFIG_INVALID")
+        error = self.wait("it fails", lambda: self.rest("GET", "/status")["connector"]["highwater"].get("error"))
+        self.assertEqual(error["code"], "CONFIG_INVALID")
         self.assertNotIn("held", self.delivered())
-        flag = re.findall(r"--allow-url [^\s;]+", self.seen[-1]["what"])[0].split()
+        flag = re.findall(r"--allow-url [^\s;]+", error["what"])[0].split()
         with mock.patch.object(self.server.home, "flags", return_value=self.server.home.flags() + flag):
             self.serve("worker.allowed_urls = []")
         self.expect("held")

@@ -11,7 +11,7 @@ use crate::secrets::{MASK, is_reference};
 
 /// Parts of key names that are taken for passwords where the key is not known: that of a class which is
 /// not here, or a mistyped one.
-const SUSPECT: [&str; 8] = [
+const SUSPECT: [&str; 10] = [
     "password",
     "passphrase",
     "secret",
@@ -20,6 +20,8 @@ const SUSPECT: [&str; 8] = [
     "private.key",
     "jaas.config",
     "user.info",
+    "http.headers.",
+    "http.tls.key",
 ];
 
 /// Whether the value of `key` must never be shown.
@@ -165,6 +167,8 @@ mod tests {
             "value.converter.basic.auth.user.info",
             "value.converter.schema.registry.ssl.keystore.password",
             "transforms.a.vault.token",
+            "http.headers.Authorization",
+            "http.tls.key",
         ] {
             assert_eq!(masked(None, &properties(&[(key, "s3cret")]))[key], MASK, "{key}");
         }
