@@ -11,15 +11,15 @@ import sys
 from links import DOCS, REPOSITORY, files_below, read
 
 PAGE = os.path.join("explanation", "guarantees.md")
-PROOF = re.compile(r"`([\w/.-]+\.rs)::(\w+)`")
+PROOF = re.compile(r"`([\w/.-]+\.(?:rs|py))::(\w+)`")
 RULE = re.compile(r"\b[PLRSAUT]\d\b")
 TEST = r"#\[(?:tokio::)?test[^\n]*\](?:\s*#\[[^\n]*\])*\s*(?:async )?fn {}\("
 PROPERTY = r"proptest! \{{.*?^\s+fn {}\("
 
 
 def is_test(text, name):
-    """Whether a Rust file has a test of this name."""
-    return any(re.search(form.format(name), text, re.S | re.M) for form in (TEST, PROPERTY))
+    """Whether a Rust or Python file has a test of this name."""
+    return any(re.search(form.format(name), text, re.S | re.M) for form in (TEST, PROPERTY, r"^ +def (?=test_){}\("))
 
 
 def missing(page, text, files):

@@ -60,7 +60,7 @@ class MySql(SinkTest):
     def test_table_without_transactions(self) -> None:
         self.target("CREATE TABLE t (id int PRIMARY KEY, note text) ENGINE=MyISAM")
         self.replicate()
-        self.recover("SQL_SINK_TABLE", "convert", lambda: self.administer(self.seen[0]["sql"]))
+        self.recover("SQL_SINK_TABLE", "convert")
 
     def test_snapshot_breaks_a_foreign_key(self) -> None:
         self.target("CREATE TABLE u (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES u (id))")

@@ -128,6 +128,6 @@ class SinkTest(PipelineTest):
 
     def send(self, value: object, key: object = None, header: str = "") -> None:
         """Writes a record with a JSON value to the test's topic. None is a tombstone."""
-        line = "\x01".join("" if part is None else json.dumps(part) for part in (key, value))
+        line = "\x01".join("" if part is None else json.dumps(part, separators=(",", ":")) for part in (key, value))
         headers = f"-H '{header}'" if header else ""
-        self.shell(f"kcat -P -b {self.server.kafka} -t {self.name} -Z -K '\x01' {headers}", text=line + "\n")
+        self.shell(f"kcat -P -b {self.server.kafka} -t {self.topic} -Z -K '\x01' {headers}", text=line + "\n")

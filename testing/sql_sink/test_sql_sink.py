@@ -115,17 +115,25 @@ class Behaviour:
         self.shows(query, "1|c|deleted", "2|again|deleted")
 
     def test_history_has_each_change_once(self):
-        self.replicate({"write.mode": "history"})
-        self.source("UPDATE t SET id = 2; DELETE FROM t; TRUNCATE t")
+        self.capture()
+        self.source("UPDATE t SET id = 2; DELETE FROM t; TRUNCATE t; INSERT INTO t VALUES (5, 'last')")
+        self.wait("the changes are in the log", lambda: '"note":"last"' in self.highwater("topic", "read", self.name))
+        trail = [json.loads(line) for line in self.shell(f"kcat -C -b {self.server.kafka} -t {self.name} -eJ").splitlines()]
+
+        def forward(records):
+            for record in records:
+                self.send(json.loads(record["payload"]), header=f"hw={record['headers'][1]}")
+
+        self.topic = f"{self.name}-forwarded"
+        self.highwater("topic", "create", self.topic)
+        forward(trail[:-1])
+        self.create({"write.mode": "history", "topics": self.topic})
         rows = ["r|1|first|", "u|2|first|id=1", "d|2||", "t|||"]
         self.shows("SELECT __op, id, note, __old_key FROM t", *rows)
-        # The group's offsets are gone, and the log repeats a record as it does after a crash of the source.
+        # The group's offsets are gone, and the source repeats a record as it does after a crash.
         self.stop()
-        self.shell(f"kcat -C -b {self.server.kafka} -t {self.name} -o -2 -c 1 -e -J > {self.folder}/repeat.json")
-        repeat = json.loads((self.folder / "repeat.json").read_text())
-        self.send(json.loads(repeat["payload"]), header=f"hw={repeat['headers'][1]}")
+        forward(trail[-2:])
         self.resume({"consumer.override.group.id": f"{self.name}-new"})
-        self.source("INSERT INTO t VALUES (5, 'last')")
         self.shows("SELECT __op, id, note, __old_key FROM t", *rows, "c|5|last|")
         self.wait("the repeat is counted", lambda: self.fact("duplicates_suppressed") == "1")
 

@@ -79,7 +79,9 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         """Returns a schema by its id, or its references, of which there are none."""
         found = re.match(rf"{APICURIO_PATH}/ids/\w+/(\d+)/?(references)?", self.path)
-        if not found or not 0 < int(found[1]) <= len(self.server.schemas):
+        if confluent := re.fullmatch(r"/schemas/ids/(\d+)", self.path):
+            self.answer(200, {"schema": self.server.schemas[int(confluent[1]) - 1]})
+        elif not found or not 0 < int(found[1]) <= len(self.server.schemas):
             self.not_found()
         else:
             self.answer(200, [] if found[2] else json.loads(self.server.schemas[int(found[1]) - 1]))

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_protocol::{
-    DeleteGroupsRequest, LeaveGroupRequest, MemberIdentity, DescribeGroupsRequest, DescribedGroup, DescribedGroupMember, ErrorCode,
-    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, TopicPartition,
+    DeleteGroupsRequest, DescribeGroupsRequest, DescribedGroup, DescribedGroupMember, ErrorCode,
+    LeaveGroupRequest, MemberIdentity, OffsetDeleteRequest, OffsetDeleteRequestPartition,
+    OffsetDeleteRequestTopic, TopicPartition,
 };
 
-use crate::network::CLIENT_ID;
 use crate::admin::silent;
 use crate::consumer::subscription::partitions;
 use crate::group::membership::Identity;
 use crate::group::offsets::{self, Commit, GroupOffsets, by_topic};
+use crate::network::CLIENT_ID;
 use crate::network::cluster::{Failure, refused};
 use crate::network::coordinator::{Coordinator, KeyType};
 use crate::{Admin, KafkaError};

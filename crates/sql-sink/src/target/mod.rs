@@ -89,14 +89,15 @@ impl Target {
         let is_race = ["already exists", "Duplicate column", "duplicate key"]
             .iter()
             .any(|it| error.what.contains(it));
-        let what = format!("{}; the statement was {sql}", error.what);
+        let what = format!("a definition cannot be changed: {}", error.what);
         Err(match error.retry {
             Retry::Backoff => error,
             Retry::Never if is_race => retry(code::INTERRUPTED, what),
-            Retry::Never => {
-                stop(code::TABLE, what, "grant the right to do that, or make the change yourself")
-                    .fixed_by([sql.to_owned()])
-            }
+            Retry::Never => stop(
+                code::TABLE,
+                what,
+                format!("fix the cause, or run this as the table's owner: {sql}"),
+            ),
         })
     }
 

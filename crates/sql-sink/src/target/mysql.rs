@@ -80,8 +80,9 @@ impl MySql {
                     sql.len(),
                     self.max_packet
                 );
-                return Err(bad_record(what)
-                    .fixed_by(["SET GLOBAL max_allowed_packet = 1073741824".to_owned()]));
+                let remedy =
+                    "raise the limit: SET GLOBAL max_allowed_packet = 1073741824".to_owned();
+                return Err(ConnectorError { remedy, ..bad_record(what) });
             }
             counts.push(self.connection.execute(sql).await.map_err(classified)?);
         }
@@ -118,8 +119,11 @@ impl MySql {
             let what = format!(
                 "table {name} ({kind}) has no transactions, so it cannot commit with the checkpoint"
             );
-            let error = stop(code::TABLE, what, "convert it to an InnoDB table");
-            return Err(error.fixed_by([format!("ALTER TABLE {quoted} ENGINE=InnoDB")]));
+            return Err(stop(
+                code::TABLE,
+                what,
+                format!("convert it: ALTER TABLE {quoted} ENGINE=InnoDB"),
+            ));
         }
         let column = |row: Vec<String>| {
             let [name, declared, nullable, expression] = row.try_into().ok()?;

@@ -147,9 +147,14 @@ impl Postgres {
             let what = format!(
                 "{name} is a view, a foreign table or an unlogged table, so it cannot commit with the checkpoint"
             );
-            let error = stop(code::TABLE, what, "replace it with an ordinary table");
-            let fix = format!("ALTER TABLE {} SET LOGGED", Engine::Postgres.qualified(name));
-            return Err(if persistence == "u" { error.fixed_by([fix]) } else { error });
+            let remedy = match &*persistence {
+                "u" => format!(
+                    "convert it: ALTER TABLE {} SET LOGGED",
+                    Engine::Postgres.qualified(name)
+                ),
+                _ => "replace it with an ordinary table".to_owned(),
+            };
+            return Err(stop(code::TABLE, what, remedy));
         }
         let column = |row: Vec<String>| {
             let [name, declared, detail, nullable, generated, plain] = row.try_into().ok()?;

@@ -46,9 +46,11 @@ impl Tables {
             None => Some(creation(engine, target.collation(), shape)),
         };
         if let (None, Evolution::None, Some(ddl)) = (&table, settings.evolution, &ddl) {
-            let remedy = format!("create it, or {}", patch("schema.evolution=basic"));
-            return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy)
-                .fixed_by([ddl.clone()]));
+            let remedy = format!(
+                "let the sink create it: {}; or run {ddl}",
+                patch("schema.evolution=basic")
+            );
+            return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy));
         }
         let table = match (table, ddl) {
             (Some(table), None) => table,
