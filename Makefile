@@ -1,4 +1,4 @@
-.PHONY: help demo demo-mysql demo-oracle demo-servicenow test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console compat compat-connect compat-debezium compat-debezium-mysql compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
+.PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -13,6 +13,8 @@ help:
 	@echo "make demo-mysql    the same for MariaDB; MYSQL_RELEASE=8.4 make demo-mysql: for that MySQL, which needs micromamba"
 	@echo "make demo-oracle   the same for the Oracle source, on a SIMULATED Oracle with two redo threads"
 	@echo "make demo-servicenow  capture a SIMULATED ServiceNow into the log and a stream, and write back through the sink"
+	@echo "make demo-replicate  replicate one database into another, kill -9 all three, and compare the tables and"
+	@echo "                   every applied change; FROM=postgres, mysql or oracle (SIMULATED), TO=postgres or mysql"
 	@echo "make test          what CI runs: lints, tests with fixed seeds, the demos, the tutorials, the release checks"
 	@echo "make test-full     the same with new seeds and more cases, plus comparisons with peers, mutation tests and overload tests"
 	@echo "make test-oracle-server URL=host:port/service ORACLE_USER=name  test the Oracle source against your own Oracle server"
@@ -26,6 +28,7 @@ help:
 	@echo "make compat-connect  compare Kafka Connect's and Highwater's responses; ON=apache runs each on Apache Kafka"
 	@echo "make compat-debezium  compare Debezium's records with Highwater's for the same configurations; CASES=a,b selects cases"
 	@echo "make compat-debezium-mysql  the same for MySQL 9.6, or the release in MYSQL_RELEASE"
+	@echo "make compat-debezium-jdbc  compare the tables that Debezium's JDBC sink and the SQL sink write; CASES=a,b selects cases"
 	@echo "make compat-pipelines  compare file pipelines in Kafka Connect and Highwater, byte for byte"
 	@echo "make compat-streams TEMPLATE=DIR  test clients generated from a checkout of oracle-samples/websocket-client-template"
 	@echo "make bench-log     benchmark the embedded log against Apache Kafka, in the same run"
@@ -34,6 +37,7 @@ help:
 	@echo "make bench-servicenow  measure requests, bytes, memory and speed of the source and sink, on a SIMULATED instance"
 	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
 	@echo "make bench-console  measure the console's overview with 200 connectors, and what 20 open consoles cost capture"
+	@echo "make bench-sink    benchmark the SQL sink against Debezium's JDBC sink and psql, in the same run"
 	@echo "make bench-postgres  measure the cost per change against pg_recvlogical and Debezium Engine, in the same run"
 	@echo "make bench-mysql   measure the cost per change against mysqlbinlog and Debezium Engine, in the same run"
 	@echo
@@ -55,6 +59,10 @@ demo-oracle:
 demo-servicenow:
 	@testing/install/install.sh
 	@python3 testing/demo/servicenow_demo.py
+
+demo-replicate:
+	@testing/install/install.sh $(if $(KAFKA)$(filter mysql,$(FROM) $(TO)),test)
+	@python3 testing/replicate/replicate_demo.py
 
 test:
 	@testing/install/install.sh test compat
@@ -121,6 +129,9 @@ bench-streams: release-build
 bench-console: release-build
 	@$(RELEASE) python3 testing/bench/console.py
 
+bench-sink: release-build
+	@$(RELEASE) python3 testing/bench/sink.py
+
 bench-oracle: release-build
 	@$(RELEASE) python3 testing/bench/oracle.py
 
@@ -138,6 +149,10 @@ compat-debezium:
 compat-debezium-mysql:
 	@testing/install/install.sh test compat
 	@python3 testing/mysql/referee.py
+
+compat-debezium-jdbc:
+	@testing/install/install.sh test
+	@python3 testing/replicate/jdbc_referee.py
 
 compat-pipelines:
 	@testing/install/install.sh test compat

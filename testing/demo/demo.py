@@ -356,11 +356,11 @@ def interrupted(*_):
     raise KeyboardInterrupt
 
 
-def play(make, stay):
+def play(make, stay, breaks=("nosuppress", *DAMAGES)):
     """One run of a demo, which then stays up; exits with the comparator's verdict."""
     broken = os.environ.get("DEMO_BREAK", "")
-    if broken not in ("", "nosuppress", *DAMAGES):
-        sys.exit(f"DEMO_BREAK is {broken!r}; it can be nosuppress, {', '.join(DAMAGES)}")
+    if broken not in ("", *breaks):
+        sys.exit(f"DEMO_BREAK is {broken!r}; it can be {', '.join(breaks) or 'only empty'}")
     log = os.environ.get("KAFKA", "embedded")
     if log not in kafka.SECURITY:
         sys.exit(f"KAFKA is {log!r}; it can be {', '.join(kafka.SECURITY)}")

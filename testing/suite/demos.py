@@ -9,8 +9,9 @@ from pathlib import Path
 from runner import REPOSITORY, Result
 
 DEMO = REPOSITORY / "testing" / "demo"
-# The prefix of the MySQL demo's scripts, relative to DEMO.
+# The prefixes of the MySQL and replication demos' scripts, relative to DEMO.
 MYSQL = "../mysql/mysql_"
+REPLICATE = "../replicate/replicate_"
 # The comparator's counter that each kind of damage must raise.
 COUNTERS = {"drop": "missing", "dup": "duplicates", "swap": "out_of_order"}
 
@@ -39,6 +40,15 @@ def fails_without_suppression(result: Result) -> None:
     """Checks that the demo fails on duplicates when its stream passes them through."""
     code, verdict = run_demo(result, DEMO_BREAK="nosuppress")
     result.check(code == 1 and verdict.get("duplicates", 0) > 0, f"DEMO_BREAK=nosuppress: {verdict}")
+
+
+def replication_notices_damage(result: Result) -> None:
+    """Checks that each kind of damage to the target fails the replication demo, and raises only its own counter."""
+    counters = {"drop": "missing", "dup": "duplicates", "split": "partial_transactions"}
+    for kind, counter in counters.items():
+        code, verdict = run_demo(result, REPLICATE, DEMO_BREAK=kind)
+        raised = [name for name in counters.values() if verdict.get(name)]
+        result.check(code == 1 and raised == [counter], f"DEMO_BREAK={kind}: {verdict}")
 
 
 def passes_and_notices_damage(result: Result, prefix: str) -> None:

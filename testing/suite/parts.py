@@ -68,10 +68,10 @@ def debezium(result: Result, arguments: Sequence[str]) -> None:
     print_left_out(result)
 
 
-def mysql_demo(result: Result) -> None:
-    """Runs the demo on MySQL 8.4, if that release is installed or micromamba can install it."""
+def mysql_demo(result: Result, prefix: str = demos.MYSQL, **env: str) -> None:
+    """Runs a demo on MySQL 8.4, if that release is installed or micromamba can install it."""
     if shutil.which("micromamba") or result.run([TESTING / "mysql" / "server.sh", "find", "8.4"])[0] == 0:
-        demos.passes(result, demos.MYSQL, MYSQL_RELEASE="8.4")
+        demos.passes(result, prefix, MYSQL_RELEASE="8.4", **env)
     else:
         print("Left out, because micromamba is not installed: the demo on MySQL 8.4.", flush=True)
 
@@ -91,6 +91,7 @@ STATIC = [
     Part("docker-lint", docker_lint),
     Part("docs", documentation),
     commands("comparator", unit_tests("demo")),
+    commands("replicate-comparator", unit_tests("replicate")),
     commands("debezium-comparator", unit_tests("debezium/compat")),
     commands("remedies/coverage", remedies("test_coverage")),
     commands("console-script", script("console/script_check.py")),
@@ -108,6 +109,8 @@ BUILT = [
     Part("demo-apache", partial(demos.passes, KAFKA="apache-sasl")),
     Part("demo-mysql", partial(demos.passes_and_notices_damage, prefix=demos.MYSQL)),
     Part("demo-oracle", partial(demos.passes_and_notices_damage, prefix="oracle_")),
+    Part("replicate/postgres", partial(demos.passes, prefix=demos.REPLICATE)),
+    Part("replicate/to-mysql", partial(demos.passes, prefix=demos.REPLICATE, TO="mysql")),
     Part("demo-servicenow", partial(demos.passes_and_notices_damage, prefix="servicenow_")),
     commands("tutorial", script("docs/tutorial.py")),
     commands("released", *(script(f"released/{name}.py") for name in ("stored", "resume", "surface", "python_client"))),
@@ -147,6 +150,12 @@ BUILT = [
     Part("demo-exactly-once", partial(demos.passes, DEMO_EXACTLY_ONCE="1"), full=True),
     Part("demo-mysql-8.4", mysql_demo, full=True),
     Part("demo-mysql-exactly-once", partial(demos.passes, prefix=demos.MYSQL, DEMO_EXACTLY_ONCE="1"), full=True),
+    Part("replicate/from-mysql", partial(demos.passes, prefix=demos.REPLICATE, FROM="mysql"), full=True),
+    Part("replicate/from-oracle", partial(demos.passes, prefix=demos.REPLICATE, FROM="oracle"), full=True),
+    Part("replicate/from-8.4", partial(mysql_demo, prefix=demos.REPLICATE, FROM="mysql"), full=True),
+    Part("replicate/to-8.4", partial(mysql_demo, prefix=demos.REPLICATE, TO="mysql"), full=True),
+    Part("replicate/damage", demos.replication_notices_damage, full=True),
+    commands("debezium-jdbc", script("replicate/jdbc_referee.py"), full=True),
     commands("debezium-mysql", script("mysql/referee.py"), full=True),
     commands("node18", ["env", "HW_NODE=18", *script("streams/libraries/check.py", "-k", "typescript")], full=True),
     commands("patterns", script("streams/patterns.py"), full=True),
