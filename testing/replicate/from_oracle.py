@@ -19,7 +19,7 @@ from demo import NAME, say
 from oracle_database import Database, build
 from oracle_truth import read_lines, read_tables, write_books
 
-ACTIONS, RATE, FAULTS_ONE_IN = 9_000, 300, 300
+ACTIONS, RATE, FAULTS_ONE_IN = 12_000, 400, 300
 QUIRKS = [
     "LateStrands", "ZeroAddress", "PartialXid", "SplitStatements", "ArrayDeletes", "ZeroXid", "ReusedXid",
     "MissingStart", "IndexOrganised", "LogSwitchInRead",
@@ -150,7 +150,7 @@ class FromOracle(Replication):
 
     def await_progress(self) -> None:
         self.is_behind()
-        wanted = self.applied + self.rng.randint(100, 600)
+        wanted = self.applied + self.rng.randint(50, 300)
         self.wait_for("the target applies changes", lambda: not self.is_behind() or self.applied >= wanted, every=0.1)
 
     def source_history(self) -> Iterator[list[str]]:
