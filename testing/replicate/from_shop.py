@@ -7,7 +7,7 @@ import shop
 from clients import Reader, Writer
 from engines import Engine
 from replication import SINK, Replication
-from transactions import DURING_SNAPSHOT, Planner
+from transactions import AUDITED_AFTER, DURING_SNAPSHOT, Planner
 
 # isort: split
 # Importing engines has put these on the path.
@@ -58,7 +58,7 @@ class FromShop(Replication):
         self.kill("server")
         self.commit_and_await(DURING_SNAPSHOT + 1)
         self.wait_for("the snapshot is complete", lambda: self.is_snapshot_complete(len(shop.TABLES)), every=0.3)
-        self.commit_and_await(DURING_SNAPSHOT + 2)
+        self.commit_and_await(AUDITED_AFTER)
         detail(f"the sink {SINK} has created and filled {len(shop.TABLES)} tables")
 
     def trail_end(self) -> int:

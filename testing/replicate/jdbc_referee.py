@@ -212,12 +212,14 @@ class Referee:
     def run(self, case: Case, sides: list[str]) -> tuple[dict[str, str], list[dict[str, Table]]]:
         """Runs a case. Returns the errors by side, and each side's tables."""
         errors = {}
+        # Debezium runs first: in MariaDB it does not create a table whose name exists in any other database.
         for side in sides:
             try:
                 self.start_sink(case, side)
+                if text := self.finish_sink(case, side):
+                    errors[side] = text
             except RestError as error:
                 errors[side] = str(error)
-        errors |= {side: text for side in sides if side not in errors and (text := self.finish_sink(case, side))}
         return errors, [read_tables(self.engines[case.target], f"{side}_{case.name}") for side in sides]
 
 

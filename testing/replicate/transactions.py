@@ -8,6 +8,8 @@ from shop import ACCOUNTS, ADDED, FIRST_ENTRIES
 
 # Transactions up to this number run during the snapshot.
 DURING_SNAPSHOT = 60
+# The triggers exist after this transaction.
+AUDITED_AFTER = DURING_SNAPSHOT + 2
 COLUMN_ADDED_AT, COLUMNS_WIDENED_AT = 150, 260
 LARGE_EVERY, LARGE_ROWS = 100, 2_500
 TRUNCATE_EVERY = 70
@@ -175,7 +177,9 @@ class Planner:
         return [self.rng.choice(choices)]
 
     def note(self) -> list[str]:
-        """Inserts into the table that is truncated between rounds."""
+        """Inserts into the table that is truncated between rounds. The comparator must know each of its rows."""
+        if self.number <= AUDITED_AFTER:
+            return []
         return [f"INSERT INTO scratch VALUES ({next(self.ids)}, {self.number // TRUNCATE_EVERY})"]
 
     def unbalanced(self) -> list[str]:
