@@ -1,1 +1,39 @@
-//! Compares the tables of two databases.
+//! Compares the tables of two PostgreSQL, MySQL or MariaDB databases while both are in use.
+//!
+//! Each database computes a checksum for a range of keys. Only the rows of ranges that differ are
+//! fetched, and those that still differ are read again until replication has had time to apply them.
+//!
+//! ```no_run
+//! use highwater_database::Address;
+//! use highwater_verify::{Database, Options, compare};
+//!
+//! # async fn example(source: Address, target: Address) -> Result<(), highwater_verify::Error> {
+//! let options = Options::default();
+//! let mut source = Database::connect(&source, "source", options.statement_timeout).await?;
+//! let target = Database::connect(&target, "target", options.statement_timeout).await?;
+//! let tables = source.tables().await?;
+//! let reports = compare([source, target], &tables, &options, &mut |_| ()).await?;
+//! assert!(reports.iter().all(|table| table.is_equal()));
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! `database` and `catalog` talk to a server, and `scan` drives the comparison. The other modules
+//! have no I/O: `column` and `form` define how values are compared, `pair` builds the statements of
+//! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
+
+mod catalog;
+mod column;
+mod database;
+mod form;
+mod names;
+mod pair;
+mod report;
+mod scan;
+mod suspect;
+
+pub use catalog::Listed;
+pub use database::{Cause, Database, Engine, Error};
+pub use names::{TableName, TargetNames};
+pub use report::{Difference, TableReport, Verdict};
+pub use scan::{Options, compare};

@@ -8,10 +8,12 @@ mod capture;
 mod completions;
 mod connector;
 mod doctor;
+mod endpoint;
 mod explain;
 mod offset_moves;
 mod offsets;
 mod oracle;
+mod replicate;
 mod servicenow;
 mod servicenow_snapshot;
 mod snapshot;
@@ -21,6 +23,7 @@ mod topic;
 mod translation;
 pub(crate) mod usage;
 mod users;
+mod verify;
 
 use crate::error::CliError;
 use crate::server::{self, Plugins};
@@ -30,6 +33,8 @@ use args::{Cli, Command};
 pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
     match &cli.command {
         Command::Capture(arguments) => capture::run(cli, arguments, plugins).await,
+        Command::Replicate(arguments) => replicate::run(cli, arguments, plugins).await,
+        Command::Verify(arguments) => verify::run(cli, arguments).await,
         Command::Server(flags) => server::run(flags, plugins).await,
         Command::Status { watch } => status::run(cli, *watch).await,
         Command::Connector { command } => {

@@ -44,6 +44,13 @@ pub(crate) struct CaptureArguments {
     /// Exit after this many records. With 0, exit as soon as the connector runs.
     #[arg(long)]
     pub(crate) count: Option<u64>,
+    #[command(flatten)]
+    pub(crate) foreground: ForegroundArguments,
+}
+
+/// The flags of the server that a command runs if it finds none.
+#[derive(Debug, Args)]
+pub(crate) struct ForegroundArguments {
     /// Configuration file (TOML) of the foreground server.
     #[arg(long, env = "HIGHWATER_CONFIG")]
     pub(crate) config: Option<PathBuf>,

@@ -4,6 +4,7 @@ pub(crate) mod capture;
 mod login;
 mod offsets;
 pub(crate) mod oracle;
+pub(crate) mod replicate;
 pub(crate) mod servicenow;
 mod topic;
 mod user;
@@ -20,6 +21,7 @@ use capture::CaptureArguments;
 use login::LoginArguments;
 pub(crate) use offsets::OffsetsCommand;
 use oracle::OracleCommand;
+use replicate::{ReplicateArguments, VerifyArguments};
 use servicenow::ServiceNowCommand;
 pub(crate) use topic::{
     TopicArguments, TopicCommand, TopicCreate, TopicDelete, TopicHold, TopicRead, TopicRestore,
@@ -62,13 +64,18 @@ impl Cli {
         let bootstrap = topic.and_then(|topic| topic.value_source("bootstrap"));
         let url_selects_brokers =
             matches.value_source("url") > bootstrap.or(Some(ValueSource::DefaultValue));
-        Ok(Self { url_selects_brokers, ..Self::from_arg_matches(&matches)? })
+        let mut cli = Self { url_selects_brokers, ..Self::from_arg_matches(&matches)? };
+        if matches!(&cli.command, Command::Verify(arguments) if arguments.json) {
+            cli.output = Output::Json;
+        }
+        Ok(cli)
     }
 }
 
 const AFTER_HELP: &str = "\
 Start with:
   highwater capture postgres://user@host/shop       capture a database and print its changes
+  highwater replicate SOURCE_URL TARGET_URL         keep another database current
 
 Or step by step:
   highwater server                                  run the server, on loopback
@@ -88,6 +95,16 @@ pub(crate) enum Command {
     /// Checks the database, then creates a connector and a stream. Uses the server at --url, or runs
     /// one in the foreground if the default address has none. Run it again to resume.
     Capture(CaptureArguments),
+    /// Copy a database's tables into another database, and keep them current.
+    ///
+    /// Checks both databases, then creates a source connector and a SQL sink, and shows their progress. Uses
+    /// the server at --url, or runs one in the foreground if the default address has none. Run it again to resume.
+    Replicate(ReplicateArguments),
+    /// Compare the tables of two databases while both are in use, and name the keys that differ.
+    ///
+    /// Only reads, and needs no server. Exit code 0 if all tables are equal, and 1 if one differs or could not
+    /// be compared completely.
+    Verify(VerifyArguments),
     /// Run the server: log, worker, streams.
     Server(ServerFlags),
     /// Show the whole server on one screen: connectors, streams and disk use.

@@ -48,7 +48,7 @@ pub(super) async fn run(
 }
 
 /// Returns when the connector fails. Without this, a failure would look like an idle database.
-async fn supervise(api: &Api, name: &str) -> CliError {
+pub(crate) async fn supervise(api: &Api, name: &str) -> CliError {
     let (watch, mut printed) = (Watch::new(api, name), HashSet::new());
     loop {
         // The tail reports a server that is down.

@@ -1,8 +1,8 @@
 //! `highwater capture`: from a database URL to a change feed. Uses `connector`, `stream` and `server`.
 
-mod follow;
+pub(super) mod follow;
 mod mysql;
-mod plan;
+pub(super) mod plan;
 mod postgres;
 
 use std::io::IsTerminal as _;
@@ -11,7 +11,7 @@ use axum::http::Method;
 use serde_json::{Value, json};
 
 use super::api::{Api, is_refused, segment};
-use super::args::capture::CaptureArguments;
+use super::args::capture::{CaptureArguments, ForegroundArguments};
 use super::args::{Cli, DEFAULT_URL, Wait};
 use super::connector::outcome::{Watch, failure};
 use super::connector::{self, configs};
@@ -20,20 +20,20 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
 use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
-use plan::{PASSWORD, Plan, TABLES};
+use plan::{PASSWORD, Plan, Request, TABLES};
 
 /// The findings that mean that a listed table would not be captured.
 const TABLE_CODES: [&str; 4] =
     ["MYSQL_TABLE_MISSING", "PG_TABLE_MISSING", "PG_TABLE_NOT_PUBLISHED", "PG_REPLICA_IDENTITY"];
 
-const RETRY: &str = "run this command again";
+pub(super) const RETRY: &str = "run this command again";
 
 pub(crate) async fn run(
     cli: &Cli,
     arguments: &CaptureArguments,
     plugins: Plugins,
 ) -> Result<(), CliError> {
-    let plan = Plan::new(arguments, &|name| std::env::var(name).ok().filter(|it| !it.is_empty()))?;
+    let plan = Plan::new(&Request::from(arguments), &variable)?;
     if arguments.database.contains("channel_binding=require") {
         output::note(
             "warning  channel binding is used if the server offers it, but is not enforced",
@@ -42,6 +42,29 @@ pub(crate) async fn run(
     if arguments.print {
         return print(&plan);
     }
+    with_server(cli, Some(&arguments.foreground), plugins, async |api, root, is_foreground| {
+        capture(cli, arguments, plan, (api, root, is_foreground)).await
+    })
+    .await
+}
+
+/// Returns an environment variable, unless it is empty.
+pub(super) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|it| !it.is_empty())
+}
+
+/// Runs `work` with the server at `--url`, or with one in the foreground if that is allowed and the
+/// default address has none. `work` also receives the answer to `GET /`, and whether the server is its own.
+pub(super) async fn with_server(
+    cli: &Cli,
+    foreground: Option<&ForegroundArguments>,
+    plugins: Plugins,
+    work: impl AsyncFnOnce(&Api, Value, bool) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let Some(arguments) = foreground else {
+        let api = Api::of(cli)?;
+        return work(&api, api.get("/").await?, false).await;
+    };
     let url = arguments.http_listen.map_or_else(|| cli.url.clone(), |it| format!("http://{it}"));
     let api = Api::at(cli, &url)?;
     let may_serve = arguments.http_listen.is_some() || url == DEFAULT_URL;
@@ -55,14 +78,14 @@ pub(crate) async fn run(
                 "using the server at {url}; --data-dir and --config are ignored"
             ));
         }
-        return capture(cli, arguments, plan, (&api, root, false)).await;
+        return work(&api, root, false).await;
     }
     let flags = ServerFlags {
         config: arguments.config.clone(),
         data_dir: arguments.data_dir.clone(),
         http_listen: arguments.http_listen,
         kafka_listen: arguments.kafka_listen,
-        // The changes are the output. The connector's errors and warnings are printed from its status.
+        // The connectors' errors and warnings are printed from their status.
         log_level: std::env::var("HIGHWATER_LOG")
             .ok()
             .or(Some("error,highwater_worker=off".to_owned())),
@@ -70,7 +93,7 @@ pub(crate) async fn run(
     };
     server::run_with(&flags, plugins, async |url| {
         let api = Api::at(cli, &url)?;
-        capture(cli, arguments, plan, (&api, api.get("/").await?, true)).await
+        work(&api, api.get("/").await?, true).await
     })
     .await
 }
@@ -112,7 +135,7 @@ async fn capture(
              follow them. To keep them apart, add --name NAME"
         ));
     }
-    start(api, name, &config, stored.as_ref()).await?;
+    start(api, name, (&config, PASSWORD), stored.as_ref()).await?;
     if stream.is_none() {
         api.call(Method::POST, &stream::path(name), Some(&json!({ "source": { "trail": trail } })))
             .await?;
@@ -132,7 +155,7 @@ async fn capture(
     follow::run(api, cli.output, name, arguments, checkpoint.as_deref()).await
 }
 
-fn existing(answer: Result<Value, CliError>) -> Result<Option<Value>, CliError> {
+pub(super) fn existing(answer: Result<Value, CliError>) -> Result<Option<Value>, CliError> {
     match answer {
         Err(error) if error.exit == Exit::NotFound => Ok(None),
         answer => answer.map(Some),
@@ -146,7 +169,7 @@ fn is_login_refused(findings: &[Value]) -> bool {
 }
 
 /// Checks the database before anything is created, and asks for a password if it needs one.
-async fn checked_config(
+pub(super) async fn checked_config(
     api: &Api,
     plan: &mut Plan,
     stored: Option<&Value>,
@@ -191,23 +214,29 @@ async fn checked_config(
     }
 }
 
+/// Returns the keys that `config` changes. The stored password is masked, so it is left out.
+pub(super) fn changed_keys<'a>(config: &'a Value, stored: &Value, password: &str) -> Vec<&'a str> {
+    let keys = config.as_object().into_iter().flatten();
+    let changed = keys.filter(|(key, value)| *key != password && stored[key] != **value);
+    changed.map(|(key, _)| key.as_str()).collect()
+}
+
 /// Creates the connector, or brings an existing one back to work, and waits until it runs.
-async fn start(
+/// `password` is the key of the connector's password.
+pub(super) async fn start(
     api: &Api,
     name: &str,
-    config: &Value,
+    (config, password): (&Value, &str),
     stored: Option<&Value>,
 ) -> Result<(), CliError> {
     let (wait, mut watch) = (Wait { wait: true }, Watch::new(api, name));
     if let Some(stored) = stored {
         let status = watch.status().await?;
-        let keys = config.as_object().into_iter().flatten();
-        let changed = keys.filter(|(key, value)| *key != PASSWORD && stored[key] != **value);
-        let mut changed: Vec<&str> = changed.map(|(key, _)| key.as_str()).collect();
-        // The stored password is masked, so only a login tells whether it is outdated.
-        if stored[PASSWORD] != config[PASSWORD] {
+        let mut changed = changed_keys(config, stored, password);
+        // Only a login tells whether the stored password is outdated.
+        if stored[password] != config[password] {
             let findings = configs::check(api, name, stored, true).await.ok().flatten();
-            changed.extend(findings.is_none_or(|it| is_login_refused(&it)).then_some(PASSWORD));
+            changed.extend(findings.is_none_or(|it| is_login_refused(&it)).then_some(password));
         }
         if !changed.is_empty() {
             output::note(&format!("connector {name}: replacing {}", changed.join(", ")));
@@ -243,11 +272,7 @@ async fn summary(
 ) -> String {
     let value = |key: &str| output::plain(&config[key]);
     let kafka = api.get("/highwater/v1/kafka").await.unwrap_or_default();
-    let at = if api.url == DEFAULT_URL {
-        String::new()
-    } else {
-        format!(" --url {}", shell_word(&api.url))
-    };
+    let at = url_flag(api);
     let release = if *is_mysql { "" } else { " --drop-slot" };
     let mut facts = vec![
         ("WebSocket", format!("{}{}", api.url.replacen("http", "ws", 1), stream::path(name))),
@@ -262,12 +287,7 @@ async fn summary(
         facts.push(("Console", format!("{}/console/connectors/{}", api.url, segment(name))));
     }
     let ending = match is_foreground {
-        true if *is_mysql => {
-            "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the database purges its binary logs."
-        }
-        true => {
-            "Status and Remove work while this command runs. Ctrl-C stops the server, and the database then keeps its WAL until you run this command again."
-        }
+        true => foreground_note(*is_mysql),
         false => "Ctrl-C stops the printing. The server continues to capture.",
     };
     format!(
@@ -277,4 +297,21 @@ async fn summary(
         config["database.port"].as_str().unwrap_or("5432"),
         output::facts(&facts),
     )
+}
+
+/// Returns the flag with which a printed command reaches this server.
+pub(super) fn url_flag(api: &Api) -> String {
+    if api.url == DEFAULT_URL { String::new() } else { format!(" --url {}", shell_word(&api.url)) }
+}
+
+/// Explains what happens when the foreground server stops.
+pub(super) const fn foreground_note(is_mysql: bool) -> &'static str {
+    match is_mysql {
+        true => {
+            "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the database purges its binary logs."
+        }
+        false => {
+            "Status and Remove work while this command runs. Ctrl-C stops the server, and the database then keeps its WAL until you run this command again."
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Decides on the connector that `highwater capture` asks for. No I/O.
+//! Decides on the connector that `highwater capture` or `highwater replicate` asks for. No I/O.
 
 use highwater_database::DatabaseUrl;
 use std::collections::BTreeMap;
@@ -10,27 +10,44 @@ use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::configs::patched;
 use crate::error::{CliError, Exit};
 
-pub(super) const PASSWORD: &str = "database.password";
-pub(super) const TABLES: &str = "table.include.list";
+pub(crate) const PASSWORD: &str = "database.password";
+pub(crate) const TABLES: &str = "table.include.list";
 
 /// A stream's name has at most this many characters.
 const MAX_NAME: usize = 32;
 
+/// The arguments that describe a source connector.
+pub(crate) struct Request<'a> {
+    pub(crate) url: &'a str,
+    pub(crate) tables: &'a [String],
+    pub(crate) name: Option<&'a str>,
+    /// Further settings, as KEY=VALUE.
+    pub(crate) set: &'a [String],
+    pub(crate) needs_trail: bool,
+}
+
+impl<'a> From<&'a CaptureArguments> for Request<'a> {
+    fn from(arguments: &'a CaptureArguments) -> Self {
+        let CaptureArguments { database, tables, name, set, print, .. } = arguments;
+        Self { url: database, tables, name: name.as_deref(), set, needs_trail: !print }
+    }
+}
+
 /// The connector that the arguments describe.
-pub(super) struct Plan {
-    pub(super) name: String,
-    pub(super) database: String,
+pub(crate) struct Plan {
+    pub(crate) name: String,
+    pub(crate) database: String,
     /// Whether the server is MySQL or MariaDB, and not PostgreSQL.
-    pub(super) is_mysql: bool,
+    pub(crate) is_mysql: bool,
     /// The keys that the user gave. They override those of an existing connector.
-    pub(super) given: Map<String, Value>,
+    pub(crate) given: Map<String, Value>,
     /// The other keys of a new connector.
     defaults: BTreeMap<String, String>,
 }
 
 impl Plan {
-    pub(super) fn new(
-        arguments: &CaptureArguments,
+    pub(crate) fn new(
+        request: &Request<'_>,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, CliError> {
         let invalid = |cause: String| {
@@ -38,7 +55,7 @@ impl Plan {
                 "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",
             )
         };
-        let url = DatabaseUrl::parse(&arguments.database).map_err(invalid)?;
+        let url = DatabaseUrl::parse(request.url).map_err(invalid)?;
         let is_mysql = match url.scheme.as_str() {
             "postgres" | "postgresql" => false,
             "mysql" | "mariadb" => true,
@@ -52,35 +69,24 @@ impl Plan {
         let connection = if is_mysql { mysql::connection } else { postgres::connection };
         let mut keys = connection(&url, environment).map_err(invalid)?;
         let database = keys.get("database.dbname").unwrap_or(&url.database).clone();
-        let name = arguments.name.clone().unwrap_or_else(|| name_for(&database));
+        let name = request.name.map_or_else(|| name_for(&database), str::to_owned);
         if name != name_for(&name) {
             let what = format!(
                 "--name must be 2 to {MAX_NAME} letters, digits, - or _, and start with a letter"
             );
             return Err(CliError::usage(what).remedy(format!("use --name {}", name_for(&name))));
         }
-        if arguments.tables.iter().any(|table| table.trim().is_empty()) {
-            return Err(CliError::usage("--tables has an empty name")
-                .remedy("write --tables orders,customers"));
-        }
-        if is_mysql && !arguments.tables.is_empty() {
-            keys.extend(
-                [mysql::DATABASES, TABLES]
-                    .map(str::to_owned)
-                    .into_iter()
-                    .zip(mysql::lists(&database, &arguments.tables)),
-            );
-        } else if !arguments.tables.is_empty() {
-            let tables: Vec<String> =
-                arguments.tables.iter().map(|it| postgres::table_pattern(it)).collect();
-            keys.insert(TABLES.to_owned(), tables.join(","));
-        }
+        keys.extend(table_lists(is_mysql, &database, request.tables)?);
         let mut given: Map<_, _> =
             keys.into_iter().map(|(key, value)| (key, value.into())).collect();
-        given.extend(patched(&arguments.set, &[])?);
-        if !writes_trail(&given) && !arguments.print {
-            return Err(CliError::usage("capture reads a trail, so topic.routing must be trail")
-                .remedy("add --print, and pass the output to highwater connector create --file"));
+        given.extend(patched(request.set, &[])?);
+        if !writes_trail(&given) && request.needs_trail {
+            return Err(CliError::usage(
+                "this command reads a trail, so topic.routing must be trail",
+            )
+            .remedy(
+                "pass the output of highwater capture --print to highwater connector create --file",
+            ));
         }
         let mut defaults = match is_mysql {
             true => [("connector.class".to_owned(), url.scheme)].into(),
@@ -94,7 +100,7 @@ impl Plan {
     ///
     /// # Errors
     /// If that connector captures another database. Its position would mean nothing in this one.
-    pub(super) fn config(&self, stored: Option<&Value>) -> Result<Map<String, Value>, CliError> {
+    pub(crate) fn config(&self, stored: Option<&Value>) -> Result<Map<String, Value>, CliError> {
         let defaults =
             self.defaults.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
         let mut config =
@@ -132,8 +138,29 @@ impl Plan {
     }
 }
 
+/// Returns the settings that select the tables of `--tables`, or all tables of the database.
+pub(crate) fn table_lists(
+    is_mysql: bool,
+    database: &str,
+    tables: &[String],
+) -> Result<Vec<(String, String)>, CliError> {
+    if tables.iter().any(|table| table.trim().is_empty()) {
+        return Err(
+            CliError::usage("--tables has an empty name").remedy("write --tables orders,customers")
+        );
+    }
+    let lists = if is_mysql {
+        [mysql::DATABASES, TABLES].into_iter().zip(mysql::lists(database, tables)).collect()
+    } else {
+        let patterns: Vec<String> = tables.iter().map(|it| postgres::table_pattern(it)).collect();
+        vec![(TABLES, patterns.join(","))]
+    };
+    let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
+    Ok(given.map(|(key, list)| (key.to_owned(), list)).collect())
+}
+
 /// Returns the regular expression that matches only this name. With `has_wildcards`, `*` stands for any text.
-pub(super) fn pattern(name: &str, has_wildcards: bool) -> String {
+pub(crate) fn pattern(name: &str, has_wildcards: bool) -> String {
     let escape = |letter: char| match letter {
         '*' if has_wildcards => Some('.'),
         _ => r"\.+*?()|[]{}^$,".contains(letter).then_some('\\'),
@@ -168,7 +195,7 @@ mod tests {
     fn plan(arguments: &[&str]) -> Result<Plan, CliError> {
         let cli = Cli::parse_from([&["highwater", "capture"], arguments].concat());
         let Command::Capture(arguments) = cli.command else { panic!("another command") };
-        Plan::new(&arguments, &|_| None)
+        Plan::new(&Request::from(&arguments), &|_| None)
     }
 
     #[test]

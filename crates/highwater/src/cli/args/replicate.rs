@@ -1,0 +1,109 @@
+//! The arguments of `highwater replicate` and `highwater verify`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use super::capture::ForegroundArguments;
+
+const PASSWORDS: &str = "\
+A password comes from the URL, from PGPASSWORD or MYSQL_PWD, or from a prompt. For the target,
+HIGHWATER_TARGET_PASSWORD overrides those variables. Other users of the machine can see a password in a URL.";
+
+const REPLICATE_EXAMPLES: &str = "\
+Examples:
+  highwater replicate postgres://app@db1/shop postgres://app@db2/shop
+  highwater replicate mysql://app@db1/shop postgres://app@db2/reports --tables orders --detach
+  highwater replicate postgres://app@db1/shop mysql://app@db2/shop --until-caught-up";
+
+const VERIFY_EXAMPLES: &str = "\
+Examples:
+  highwater verify postgres://app@db1/shop postgres://app@db2/shop
+  highwater verify mysql://app@db1/shop postgres://app@db2/reports --tables orders --json";
+
+/// The two databases of a command.
+#[derive(Debug, Args)]
+pub(crate) struct DatabaseUrls {
+    /// The source, as postgres://USER[:PASSWORD]@HOST[:PORT]/DATABASE[?sslmode=…], or the same with
+    /// mysql:// or mariadb://.
+    #[arg(value_name = "SOURCE_URL")]
+    pub(crate) source: String,
+    /// The target, in the same form.
+    #[arg(value_name = "TARGET_URL")]
+    pub(crate) target: String,
+}
+
+/// `highwater replicate`
+#[derive(Debug, Args)]
+#[command(after_help = format!("{REPLICATE_EXAMPLES}\n{PASSWORDS}"))]
+pub(crate) struct ReplicateArguments {
+    #[command(flatten)]
+    pub(crate) urls: DatabaseUrls,
+    /// Tables to replicate, separated by commas. A name without a schema means schema public, or
+    /// for MySQL the URL's database.
+    /// [default: all tables, or those of the earlier run]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) tables: Vec<String>,
+    /// Name of the source connector and its trail. The sink is NAME-sink. [default: the source database's name]
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Any other setting of the source connector. Repeatable.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) set: Vec<String>,
+    /// Any other setting of the sink, such as write.mode=soft_delete. Repeatable.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) sink_set: Vec<String>,
+    /// Accept target tables that already have rows. The sink replaces them with the source's rows.
+    #[arg(long)]
+    pub(crate) overwrite: bool,
+    /// Exit as soon as both connectors run. Needs a running server.
+    #[arg(long, conflicts_with_all = ["until_caught_up", "http_listen", "kafka_listen"])]
+    pub(crate) detach: bool,
+    /// Exit once the target has the snapshot, and every change that was committed before this command.
+    #[arg(long)]
+    pub(crate) until_caught_up: bool,
+    #[command(flatten)]
+    pub(crate) foreground: ForegroundArguments,
+}
+
+/// `highwater verify`
+#[derive(Debug, Args)]
+#[command(after_help = format!("{VERIFY_EXAMPLES}\n{PASSWORDS}"))]
+pub(crate) struct VerifyArguments {
+    #[command(flatten)]
+    pub(crate) urls: DatabaseUrls,
+    /// Source tables to compare, separated by commas, as for highwater replicate. [default: all tables]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) tables: Vec<String>,
+    /// Columns to leave out, as COLUMN or TABLE.COLUMN, separated by commas.
+    #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
+    pub(crate) ignore_columns: Vec<String>,
+    /// The sink's table.name.format, if it has one.
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) table_format: Option<String>,
+    /// Report a difference only if it lasts this long. Choose more than the replication lag; at most 1h.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = recheck)]
+    pub(crate) recheck: Duration,
+    /// The most keys to print for each table.
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(..=10_000))]
+    pub(crate) max_keys: u32,
+    /// The most rows of one checksum.
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(10..=100_000))]
+    pub(crate) chunk_rows: u32,
+    /// The limit on each statement, from 1s to 24h. A table without a key is read in one statement.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = statement_timeout)]
+    pub(crate) statement_timeout: Duration,
+    /// The same as --output json.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+fn recheck(text: &str) -> Result<Duration, &'static str> {
+    let seconds = Some(super::seconds(text)?).filter(|it| *it <= 3_600.0);
+    seconds.map(Duration::from_secs_f64).ok_or("use at most 1h")
+}
+
+fn statement_timeout(text: &str) -> Result<Duration, &'static str> {
+    let seconds = Some(super::seconds(text)?).filter(|it| (1.0..=86_400.0).contains(it));
+    seconds.map(Duration::from_secs_f64).ok_or("use 1s to 24h")
+}

@@ -1,0 +1,187 @@
+//! The source or target database of `replicate` and `verify`, which these commands log in to themselves.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use highwater_cdc::filter::NameFilter;
+use highwater_database::{Address, DatabaseUrl, mysql, postgres};
+use highwater_verify::{Cause, Database, Engine, Error, Listed, TableName};
+use serde_json::Value;
+
+use super::args::replicate::DatabaseUrls;
+use super::users;
+use crate::error::{CliError, Exit};
+use crate::output::segment;
+use crate::record_text::printable;
+
+const TARGET_PASSWORD: &str = "HIGHWATER_TARGET_PASSWORD";
+
+/// A database and the credentials for it.
+pub(super) struct Endpoint {
+    role: &'static str,
+    pub(super) engine: Engine,
+    address: Address,
+    /// The URL's parts and those from the environment, named as in a source connector.
+    keys: BTreeMap<String, String>,
+}
+
+impl Endpoint {
+    /// Returns the source and the target.
+    pub(super) fn both(urls: &DatabaseUrls) -> Result<[Self; 2], CliError> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
+        let of_target = |name: &str| {
+            let is_password = matches!(name, "PGPASSWORD" | "MYSQL_PWD");
+            variable(TARGET_PASSWORD).filter(|_| is_password).or_else(|| variable(name))
+        };
+        let invalid = |role: &str, cause: String| {
+            CliError::usage(format!("the {role} URL cannot be used: {cause}")).remedy(
+                "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",
+            )
+        };
+        Ok([
+            Self::new("source", &urls.source, &variable).map_err(|it| invalid("source", it))?,
+            Self::new("target", &urls.target, &of_target).map_err(|it| invalid("target", it))?,
+        ])
+    }
+
+    pub(super) fn new(
+        role: &'static str,
+        text: &str,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, String> {
+        if text.trim().trim_start_matches("jdbc:").starts_with("oracle:") {
+            return Err("this command does not support Oracle, only PostgreSQL, MySQL and MariaDB"
+                .to_owned());
+        }
+        let url = DatabaseUrl::parse(text)?;
+        let address = Address::of(&url, environment)?;
+        let (engine, mut keys) = match address {
+            Address::Postgres(_) => (Engine::Postgres, postgres::url_keys(&url, environment)?),
+            Address::MySql(..) => (Engine::MySql, mysql::url_keys(&url, environment)?),
+        };
+        keys.entry("database.dbname".to_owned()).or_insert(url.database);
+        Ok(Self { role, engine, address, keys })
+    }
+
+    /// Returns a part such as `user`, or an empty string.
+    pub(super) fn part(&self, name: &str) -> &str {
+        self.keys.get(&format!("database.{name}")).map_or("", String::as_str)
+    }
+
+    /// Returns the host, the port and the database.
+    pub(super) fn place(&self) -> [&str; 3] {
+        ["hostname", "port", "dbname"].map(|name| self.part(name))
+    }
+
+    /// Returns a URL that does not depend on the environment. It never has the password.
+    pub(super) fn url(&self, has_user: bool) -> String {
+        let scheme = if self.engine == Engine::Postgres { "postgres" } else { "mysql" };
+        let user = if has_user { segment(self.part("user")) + "@" } else { String::new() };
+        let [host, port, database] = self.place();
+        let host = if host.contains(':') { format!("[{host}]") } else { segment(host) };
+        let same = ["sslmode", "sslrootcert", "sslcert", "sslkey"].map(|name| (name, name));
+        let names =
+            same.into_iter().chain([("ssl-mode", "ssl.mode"), ("ssl-ca", "ssl.truststore")]);
+        let mut parameters: Vec<_> = names.map(|(name, key)| (name, self.part(key))).collect();
+        let seconds = self.part("connect.timeout.ms").strip_suffix("000");
+        parameters.extend(seconds.map(|seconds| ("connect_timeout", seconds)));
+        let given = parameters.into_iter().filter(|(_, value)| !value.is_empty());
+        let query: Vec<_> =
+            given.map(|(name, value)| format!("{name}={}", segment(value))).collect();
+        let mark = if query.is_empty() { "" } else { "?" };
+        format!("{scheme}://{user}{host}:{port}/{}{mark}{}", segment(database), query.join("&"))
+    }
+
+    /// Opens a read-only session. On a terminal, it asks for a password if the login needs one.
+    pub(super) async fn connect(&mut self, timeout: Duration) -> Result<Database, CliError> {
+        let mut opened = Database::connect(&self.address, self.role, timeout).await;
+        let is_refused = opened.as_ref().is_err_and(|error| error.cause == Cause::Login);
+        // A password in PGPASSWORD may be meant for the other database.
+        if is_refused && std::io::stdin().is_terminal() {
+            let prompt = format!("Password for user {} of the {}:", self.part("user"), self.role);
+            let password = users::typed(&prompt)?;
+            match &mut self.address {
+                Address::Postgres(login) => login.password.clone_from(&password),
+                Address::MySql(login, _) => login.password = password.as_str().into(),
+            }
+            self.keys.insert("database.password".to_owned(), password);
+            opened = Database::connect(&self.address, self.role, timeout).await;
+        }
+        let variable = match (self.role, self.engine) {
+            ("target", _) => TARGET_PASSWORD,
+            (_, Engine::Postgres) => "PGPASSWORD",
+            (_, Engine::MySql) => "MYSQL_PWD",
+        };
+        opened.map_err(|error| match error.cause {
+            Cause::Login => CliError::from(error).remedy(format!(
+                "run this command again, with the password in {variable} or in the URL"
+            )),
+            _ => error.into(),
+        })
+    }
+}
+
+impl From<Error> for CliError {
+    fn from(Error { cause, code, what }: Error) -> Self {
+        let (exit, remedy) = match cause {
+            Cause::Connection => {
+                (Exit::Unreachable, "check the URL's host, port and TLS parameters")
+            }
+            Cause::Login | Cause::Denied => (Exit::Denied, "check the user and its privileges"),
+            Cause::NotFound => (Exit::NotFound, "correct the name, or create the database"),
+            Cause::Statement => (Exit::Failed, "fix the cause in the database"),
+        };
+        Self::unchanged(exit, code, printable(what.as_bytes()))
+            .remedy(format!("{remedy}, then run this command again"))
+    }
+}
+
+/// Returns a source connector's include and exclude lists for a kind of name, such as `table`.
+pub(super) fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CliError> {
+    let [include, exclude] = ["include", "exclude"].map(|verb| {
+        let list = config[format!("{kind}.{verb}.list")].as_str().unwrap_or_default();
+        let list = list.replace(r"\\", r"\x5C").replace(r"\,", r"\x2C");
+        let items = list.split(',').map(str::trim).filter(|it| !it.is_empty());
+        items.map(str::to_owned).collect::<Vec<_>>()
+    });
+    NameFilter::new(&include, &exclude, false).map_err(|error| {
+        CliError::usage(format!("a {kind} list has an invalid regular expression: {error}"))
+    })
+}
+
+/// Returns the tables that a source connector's lists select, with the partitions of those tables.
+pub(super) fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, CliError> {
+    let [databases, schemas, names] =
+        ["database", "schema", "table"].map(|it| name_filter(config, it));
+    let (databases, schemas, names) = (databases?, schemas?, names?);
+    let accepts = |name: &TableName| {
+        databases.accepts(&name.schema)
+            && schemas.accepts(&name.schema)
+            && names.accepts(&name.to_string())
+    };
+    let is_selected = |table: &&Listed| accepts(&table.name) || table.ancestors.iter().any(accepts);
+    Ok(tables.iter().filter(is_selected).cloned().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_url_is_complete_and_has_no_password() {
+        let environment = |name: &str| (name == "PGSSLMODE").then(|| "require".to_owned());
+        for (given, expected) in [
+            (
+                "postgresql://a%40b:s3cret@[::1]/x y",
+                "postgres://a%40b@[::1]:5432/x%20y?sslmode=require",
+            ),
+            (
+                "jdbc:mariadb://h/d?user=u&password=s3cret&useSSL=true",
+                "mysql://u@h:3306/d?ssl-mode=required",
+            ),
+        ] {
+            assert_eq!(Endpoint::new("source", given, &environment).unwrap().url(true), expected);
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Rejects a target that would damage the source, lose its own rows, or fail to accept changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_verify::{Cause, Database, Engine, TableName};
+use serde_json::Value;
+
+use super::SINK_URL;
+use crate::cli::capture::RETRY;
+use crate::cli::capture::plan::pattern;
+use crate::cli::endpoint::{Endpoint, name_filter, selected};
+use crate::error::{CliError, Exit};
+use crate::record_text::printable;
+
+const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
+
+/// The table in which the sink stores its position.
+const OFFSETS: &str = "highwater_offsets";
+
+/// The planned pipeline.
+pub(super) struct Setup<'a> {
+    /// The source connector's configuration.
+    pub(super) config: &'a Value,
+    /// Its earlier configuration, if the sink has written the tables that it selects.
+    pub(super) earlier: Option<&'a Value>,
+    /// The sink's `table.name.format`.
+    pub(super) format: Option<&'a str>,
+    pub(super) may_overwrite: bool,
+}
+
+fn rejected(what: &str, remedy: &str) -> CliError {
+    CliError::unchanged(Exit::Refused, REJECTED, printable(what.as_bytes())).remedy(remedy)
+}
+
+/// Returns the host, port and database to which a SQL sink writes.
+pub(super) fn sink_place(config: &Value) -> Option<[String; 3]> {
+    let url = config[SINK_URL].as_str()?;
+    let url = format!("{url}{}user=any", if url.contains('?') { '&' } else { '?' });
+    Some(Endpoint::new("target", &url, &|_| None).ok()?.place().map(str::to_owned))
+}
+
+/// Rejects a target whose changes this server already carries back to the source.
+pub(super) fn no_cycle(
+    connectors: &Value,
+    source: &Endpoint,
+    target: &Endpoint,
+) -> Result<(), CliError> {
+    let connectors = connectors.as_object().into_iter().flatten();
+    let configs: Vec<&Value> = connectors.map(|(_, it)| &it["info"]["config"]).collect();
+    let captures = |config: &Value, [host, port, database]: &[String; 3]| {
+        let databases = config["database.include.list"].as_str().unwrap_or_default();
+        config["database.hostname"] == *host
+            && config["database.port"].as_str().is_none_or(|it| it == port)
+            && (config["database.dbname"] == *database
+                || databases.split(',').any(|it| it == pattern(database, false)))
+    };
+    let mut reached = vec![target.place().map(str::to_owned)];
+    let mut next = 0;
+    while let Some(place) = reached.get(next).cloned() {
+        next += 1;
+        let trails = configs
+            .iter()
+            .filter(|it| captures(it, &place))
+            .filter_map(|it| it["topic.prefix"].as_str());
+        for sink in trails.flat_map(|trail| configs.iter().filter(move |it| it["topics"] == trail))
+        {
+            match sink_place(sink) {
+                Some(place) if place == source.place() => {
+                    let name = sink["name"].as_str().unwrap_or_default();
+                    let what = format!(
+                        "connector {name} already writes the target's changes into the source, so changes would circulate forever"
+                    );
+                    return Err(rejected(
+                        &what,
+                        "remove that pipeline first, or choose another target",
+                    ));
+                }
+                place => reached.extend(place.filter(|it| !reached.contains(it))),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the target, and changes nothing in either database.
+pub(super) async fn target(
+    source: &mut Database,
+    target: &mut Database,
+    setup: &Setup<'_>,
+) -> Result<(), CliError> {
+    let format = setup.format.map(|it| {
+        it.replace("${topic}", setup.config["topic.prefix"].as_str().unwrap_or_default())
+    });
+    let names = target.target_names(source, format.as_deref()).await?;
+    let all = source.tables().await?;
+    let tables = selected(setup.config, &all)?;
+    let own = names.unqualified(OFFSETS);
+    let mut copies = BTreeMap::from([(own.clone(), None)]);
+    for table in &tables {
+        let copy = names.of(&table.name);
+        // A format may merge tables on purpose.
+        if let Some(other) = copies.insert(copy.clone(), Some(&table.name))
+            && (other.is_none() || format.is_none())
+        {
+            let other = other.map_or_else(|| "the sink's offsets".to_owned(), ToString::to_string);
+            return Err(rejected(
+                &format!("{other} and {} would both be written to {copy}", table.name),
+                "leave one out with --tables, or add --sink-set 'table.name.format=${source.schema}_${source.table}'",
+            ));
+        }
+    }
+    let is_captured = match source.engine {
+        Engine::Postgres => source.name == target.name,
+        Engine::MySql => {
+            let databases = name_filter(setup.config, "database")?;
+            copies.keys().any(|copy| databases.accepts(&copy.schema))
+        }
+    };
+    if is_captured && (source.server == target.server || is_standby_of(source, target).await) {
+        return Err(rejected(
+            "the target is a database that the source connector captures, so the sink would overwrite the source's tables or feed its own writes back",
+            "choose another database as the target; it can be on the same server",
+        ));
+    }
+    let existing: BTreeSet<TableName> =
+        target.tables().await?.into_iter().map(|it| it.name).collect();
+    is_writable(target, copies.keys().map(|copy| (copy, existing.contains(copy)))).await?;
+    let written =
+        setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
+    let written: BTreeSet<_> = written.iter().map(|it| names.of(&it.name)).chain([own]).collect();
+    for copy in copies
+        .keys()
+        .filter(|it| !setup.may_overwrite && existing.contains(*it) && !written.contains(*it))
+    {
+        if !target
+            .rows(&format!("SELECT 1 FROM {} LIMIT 1", copy.quoted(target.engine)))
+            .await?
+            .is_empty()
+        {
+            return Err(rejected(
+                &format!(
+                    "the target's table {copy} already has rows, which the sink would replace or delete"
+                ),
+                "check that the source URL comes first; to replace the rows, add --overwrite",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if the source is a physical standby, and the target has the same origin.
+async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
+    let sql = "SELECT system_identifier FROM pg_control_system()";
+    if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
+        return false;
+    }
+    let standby = source.value(&format!("{sql} WHERE pg_is_in_recovery()")).await;
+    standby.ok().zip(target.value(sql).await.ok()).is_some_and(|(standby, other)| standby == other)
+}
+
+/// Checks that the user can write the tables that exist, and create the others.
+async fn is_writable(
+    target: &mut Database,
+    tables: impl Iterator<Item = (&TableName, bool)>,
+) -> Result<(), CliError> {
+    let (is_read_only, user) = match target.engine {
+        Engine::Postgres => (
+            "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool)::int",
+            "SELECT quote_ident(current_user)",
+        ),
+        Engine::MySql => (
+            "SELECT @@GLOBAL.read_only NOT IN ('0', 'OFF')",
+            "SELECT CONCAT(QUOTE(REGEXP_REPLACE(CURRENT_USER(), '@[^@]*$', '')), '@', QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1)))",
+        ),
+    };
+    if target.value(is_read_only).await? == "1" {
+        return Err(rejected(
+            "the target is read-only",
+            "choose a primary server that accepts writes",
+        ));
+    }
+    let (user, mut grants) = (target.value(user).await?, BTreeSet::new());
+    for (table, exists) in tables {
+        let lacking = match target.engine {
+            Engine::Postgres => postgres_lacks(target, table, exists).await?,
+            Engine::MySql => mysql_lacks(target, table, exists).await,
+        };
+        grants.extend(lacking.map(|what| format!("\n    GRANT {what} TO {user};")));
+    }
+    if grants.is_empty() {
+        return Ok(());
+    }
+    let grants: String = grants.into_iter().collect();
+    let what = format!("user {user} cannot create or write the tables of the target");
+    Err(CliError::unchanged(Exit::Denied, REJECTED, what)
+        .remedy(format!("run this SQL in the target as an administrator, then {RETRY}\n{grants}")))
+}
+
+/// Returns the missing privileges and their object, as GRANT names them.
+async fn postgres_lacks(
+    target: &mut Database,
+    table: &TableName,
+    exists: bool,
+) -> Result<Option<String>, CliError> {
+    let engine = target.engine;
+    let schema = if table.schema.is_empty() { "public" } else { &table.schema };
+    let needs = if exists { "TRUE" } else { "has_schema_privilege(oid, 'CREATE')" };
+    let sql = format!(
+        "SELECT has_schema_privilege(oid, 'USAGE') AND {needs} FROM pg_namespace WHERE nspname = {}",
+        engine.literal(schema)
+    );
+    let (sql, grant) = match target.value(&sql).await?.as_str() {
+        "f" => return Ok(Some(format!("USAGE, CREATE ON SCHEMA {}", engine.quoted(schema)))),
+        "t" if !exists => return Ok(None),
+        "t" => {
+            let name = table.quoted(engine);
+            let sql = format!(
+                "SELECT bool_and(has_table_privilege({}, p)) FROM unnest('{{SELECT,INSERT,UPDATE,DELETE}}'::text[]) p",
+                engine.literal(&name)
+            );
+            (sql, format!("SELECT, INSERT, UPDATE, DELETE ON {name}"))
+        }
+        _ => (
+            "SELECT has_database_privilege(current_database(), 'CREATE')".to_owned(),
+            format!("CREATE ON DATABASE {}", engine.quoted(&target.name)),
+        ),
+    };
+    Ok((target.value(&sql).await? != "t").then_some(grant))
+}
+
+/// As [`postgres_lacks`]. Preparing a statement checks its privileges, including those of roles.
+async fn mysql_lacks(target: &mut Database, table: &TableName, exists: bool) -> Option<String> {
+    let (engine, name) = (target.engine, table.quoted(target.engine));
+    let mut statements =
+        vec![format!("INSERT INTO {name} () VALUES ()"), format!("DELETE FROM {name}")];
+    statements.extend((!exists).then(|| format!("CREATE TABLE {name} (id INT)")));
+    for statement in statements {
+        let prepared =
+            target.rows(&format!("PREPARE probe FROM {}", engine.literal(&statement))).await;
+        if prepared.is_err_and(|error| error.cause == Cause::Denied) {
+            return Some(format!(
+                "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER ON {}.*",
+                engine.quoted(&table.schema)
+            ));
+        }
+    }
+    None
+}

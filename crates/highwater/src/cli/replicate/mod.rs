@@ -1,0 +1,308 @@
+//! `highwater replicate`: a source connector, and a SQL sink on its trail. Uses `capture` and `endpoint`.
+//!
+//! `checks` rejects an unsafe or unusable target, and `progress` follows the running pipeline.
+
+mod checks;
+mod progress;
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use axum::http::Method;
+use highwater_verify::Database;
+use serde_json::{Map, Value, json};
+
+use super::api::{Api, segment};
+use super::args::Cli;
+use super::args::replicate::ReplicateArguments;
+use super::capture::plan::{PASSWORD, Plan, Request, TABLES};
+use super::capture::{self, RETRY, existing};
+use super::connector::configs;
+use super::doctor;
+use super::endpoint::Endpoint;
+use crate::error::{CliError, Exit};
+use crate::output::{self, Output, items, shell_word};
+use crate::server::Plugins;
+
+const SINK_URL: &str = "connection.url";
+const SINK_PASSWORD: &str = "connection.password";
+const TABLE_FORMAT: &str = "table.name.format";
+
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) async fn run(
+    cli: &Cli,
+    arguments: &ReplicateArguments,
+    plugins: Plugins,
+) -> Result<(), CliError> {
+    let [source, target] = Endpoint::both(&arguments.urls)?;
+    let ReplicateArguments { urls, tables, name, set, .. } = arguments;
+    let request =
+        Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
+    let plan = Plan::new(&request, &capture::variable)?;
+    let sink = format!("{}-sink", plan.name);
+    let mut pipeline = Pipeline { arguments, plan, sink, source, target };
+    let is_done = Cell::new(false);
+    let foreground = (!arguments.detach).then_some(&arguments.foreground);
+    capture::with_server(cli, foreground, plugins, async |api, _, is_foreground| {
+        pipeline.run(api, cli.output, is_foreground).await.inspect(|()| is_done.set(true))
+    })
+    .await?;
+    // A signal stops the foreground server without an error, but a script must not take that for success.
+    if arguments.until_caught_up && !is_done.get() {
+        let what = "the command was stopped before the target had caught up";
+        return Err(CliError::new(Exit::Failed, "REPLICATE_INTERRUPTED", what)
+            .kept("the connectors and their positions")
+            .remedy(RETRY));
+    }
+    Ok(())
+}
+
+struct Pipeline<'a> {
+    arguments: &'a ReplicateArguments,
+    plan: Plan,
+    /// The name of the sink connector.
+    sink: String,
+    source: Endpoint,
+    target: Endpoint,
+}
+
+fn path(connector: &str, rest: &str) -> String {
+    format!("/connectors/{}{rest}", segment(connector))
+}
+
+fn name_taken(what: String, alternative: &str) -> CliError {
+    CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
+        .remedy(format!("add --name NAME for a separate pipeline; or, {alternative}"))
+}
+
+/// Returns true if the connector has stored a position, possibly before it was deleted and recreated.
+async fn has_offset(api: &Api, name: &str) -> Result<bool, CliError> {
+    Ok(!items(&api.get(&path(name, "/offsets")).await?["offsets"]).is_empty())
+}
+
+async fn create_stopped(api: &Api, name: &str, config: &Value) -> Result<(), CliError> {
+    let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
+    api.call(Method::POST, "/connectors", Some(&request)).await.map(drop)
+}
+
+impl Pipeline<'_> {
+    async fn run(
+        &mut self,
+        api: &Api,
+        format: Output,
+        is_foreground: bool,
+    ) -> Result<(), CliError> {
+        let stored = [
+            existing(api.get(&path(&self.plan.name, "/config")).await)?,
+            existing(api.get(&path(&self.sink, "/config")).await)?,
+        ];
+        let mut database = self.check(api, &stored).await?;
+        if self.arguments.until_caught_up && database.is_none() {
+            database = Some(self.connect_source().await?);
+        }
+        let source = capture::checked_config(api, &mut self.plan, stored[0].as_ref()).await?;
+        let sink = self.sink_config(&source, stored[1].as_ref())?;
+        let findings = configs::check(api, &self.sink, &sink, true).await?.unwrap_or_default();
+        doctor::prerequisites(&findings, RETRY).map_err(|error| CliError {
+            what: error.what.replacen("the source", "the target", 1),
+            ..error
+        })?;
+        self.start(api, [&source, &sink], &stored).await?;
+        let text = self.summary(api, &sink, stored[1].is_some(), is_foreground);
+        match format {
+            Output::Text => output::line(&text)?,
+            Output::Json => output::note(&text),
+        }
+        let database = database.filter(|_| self.arguments.until_caught_up);
+        progress::show(api, format, [&self.plan.name, &self.sink], self.arguments.detach, database)
+            .await
+    }
+
+    async fn connect_source(&mut self) -> Result<Database, CliError> {
+        let database = self.source.connect(STATEMENT_TIMEOUT).await?;
+        let password = self.source.part("password");
+        // A password that was typed replaces the one from the environment, but not one from --set.
+        if !password.is_empty() && !self.arguments.set.iter().any(|it| it.starts_with(PASSWORD)) {
+            self.plan.given.insert(PASSWORD.to_owned(), password.into());
+        }
+        Ok(database)
+    }
+
+    /// Checks both databases, unless the pipeline exists as requested. Returns the source's session.
+    async fn check(
+        &mut self,
+        api: &Api,
+        [stored, stored_sink]: &[Option<Value>; 2],
+    ) -> Result<Option<Database>, CliError> {
+        let config = Value::from(self.plan.config(stored.as_ref())?);
+        let sink = self.sink_config(&config, stored_sink.as_ref())?;
+        let is_same = |new: &Value, old: &Option<Value>, password| {
+            old.as_ref().is_some_and(|old| capture::changed_keys(new, old, password).is_empty())
+        };
+        if is_same(&config, stored, PASSWORD) && is_same(&sink, stored_sink, SINK_PASSWORD) {
+            return Ok(None);
+        }
+        let name = &self.plan.name;
+        if stored.as_ref().is_some_and(|it| it[TABLES] != config[TABLES]) && stored_sink.is_none() {
+            let what = format!("connector {name} already exists, and captures other tables");
+            return Err(name_taken(what, "omit --tables to replicate those tables"));
+        }
+        let connectors = api.get("/connectors?expand=info").await?;
+        checks::no_cycle(&connectors, &self.source, &self.target)?;
+        let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
+        let mut source = self.connect_source().await?;
+        let format = sink[TABLE_FORMAT].as_str();
+        let is_same_format = |it: &Value| it[TABLE_FORMAT].as_str() == format;
+        let earlier = stored.as_ref().filter(|_| stored_sink.as_ref().is_some_and(is_same_format));
+        let setup = checks::Setup {
+            config: &config,
+            earlier,
+            format,
+            may_overwrite: self.arguments.overwrite,
+        };
+        checks::target(&mut source, &mut target, &setup).await?;
+        Ok(Some(source))
+    }
+
+    /// Returns the sink's configuration, given that of an existing connector of its name.
+    fn sink_config(&self, source: &Value, stored: Option<&Value>) -> Result<Value, CliError> {
+        let (name, trail) = (&self.sink, output::plain(&source["topic.prefix"]));
+        let keys = [
+            ("name", name.as_str()),
+            ("connector.class", "SqlSink"),
+            ("topics", &trail),
+            (SINK_URL, &self.target.url(false)),
+            ("connection.username", self.target.part("user")),
+            (SINK_PASSWORD, self.target.part("password")),
+        ];
+        let keys = keys.into_iter().filter(|(_, value)| !value.is_empty());
+        let mut config: Map<_, _> = stored.and_then(Value::as_object).cloned().unwrap_or_default();
+        config.extend(keys.map(|(key, value)| (key.to_owned(), value.into())));
+        config.extend(configs::patched(&self.arguments.sink_set, &[])?);
+        let config = Value::from(config);
+        let is_other = |stored: &Value| {
+            ["connector.class", "topics"].iter().any(|key| stored[key] != config[key])
+                || checks::sink_place(stored) != checks::sink_place(&config)
+        };
+        if stored.is_some_and(is_other) {
+            let what = format!("connector {name} already exists, with another trail or target");
+            let patch =
+                format!("if the target has moved: highwater connector patch {name} {SINK_URL}=URL");
+            return Err(name_taken(what, &patch));
+        }
+        Ok(config)
+    }
+
+    /// Brings both connectors to work. Every step can be repeated after an interruption.
+    async fn start(
+        &self,
+        api: &Api,
+        [source, sink]: [&Value; 2],
+        stored: &[Option<Value>; 2],
+    ) -> Result<(), CliError> {
+        let name = &self.plan.name;
+        // Stopped connectors show the offsets of their predecessors before they change anything.
+        for ((name, config), stored) in [(name, source), (&self.sink, sink)].into_iter().zip(stored)
+        {
+            if stored.is_none() {
+                create_stopped(api, name, config).await?;
+            }
+        }
+        let has_history = has_offset(api, name).await?;
+        if stored[0].is_none()
+            && stored[1].is_none()
+            && !has_history
+            && progress::trail_end(api, &self.sink).await?.0 > 0
+        {
+            for connector in [&self.sink, name] {
+                api.call(Method::DELETE, &path(connector, ""), None).await?;
+            }
+            let trail = shell_word(&output::plain(&source["topic.prefix"]));
+            let what = format!(
+                "topic {trail} holds the changes of an earlier connector, which would reach the target"
+            );
+            return Err(name_taken(
+                what,
+                &format!("highwater topic delete {trail} --yes{}", capture::url_flag(api)),
+            ));
+        }
+        let is_stopped =
+            api.get(&path(&self.sink, "/status")).await?["connector"]["state"] == "STOPPED";
+        let is_sink_new = stored[1].is_none() || is_stopped && !has_offset(api, &self.sink).await?;
+        let kept = |error: CliError| {
+            let kept = format!("both connectors; to remove them: {}", self.removal(api, sink));
+            CliError {
+                kept: [error.kept.as_str(), &kept].join("; ").trim_start_matches("; ").to_owned(),
+                ..error
+            }
+        };
+        let [old_source, old_sink] =
+            [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
+        capture::start(api, name, (source, PASSWORD), old_source).await.map_err(kept)?;
+        if has_history && is_sink_new {
+            self.snapshot_again(api).await.map_err(kept)?;
+        }
+        capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
+    }
+
+    /// Requests a snapshot for a new sink, because retention may have deleted the first one.
+    async fn snapshot_again(&self, api: &Api) -> Result<(), CliError> {
+        let path = progress::snapshots_path(&self.plan.name);
+        let report = api.get(&path).await?;
+        let is_due = |it: &&Value| it["state"] != "waiting" && it["state"] != "reading";
+        let tables: Vec<_> =
+            items(&report["tables"]).iter().filter(is_due).map(|it| &it["table"]).collect();
+        if !tables.is_empty() {
+            output::note(&format!(
+                "connector {} has run before; reading its tables again for the new target",
+                self.plan.name
+            ));
+            api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await?;
+        }
+        Ok(())
+    }
+
+    fn removal(&self, api: &Api, sink: &Value) -> String {
+        let (name, at) = (&self.plan.name, capture::url_flag(api));
+        let release = if self.plan.is_mysql { "" } else { " --drop-slot" };
+        let steps = [
+            format!("connector delete {}", self.sink),
+            format!("connector delete {name}{release}"),
+            format!("topic delete {} --yes", shell_word(&output::plain(&sink["topics"]))),
+        ];
+        steps.map(|step| format!("highwater {step}{at}")).join(" && ")
+    }
+
+    fn summary(&self, api: &Api, sink: &Value, is_resumed: bool, is_foreground: bool) -> String {
+        let [source, target] = [&self.source, &self.target].map(|it| shell_word(&it.url(true)));
+        let mut verify = format!("highwater verify {source} {target}");
+        if !self.arguments.tables.is_empty() {
+            verify += &format!(" --tables {}", shell_word(&self.arguments.tables.join(",")));
+        }
+        verify.extend(
+            sink[TABLE_FORMAT].as_str().map(|it| format!(" --table-format {}", shell_word(it))),
+        );
+        let facts = [
+            ("Status", format!("highwater status{}", capture::url_flag(api))),
+            ("Verify", verify),
+            ("Remove", self.removal(api, sink)),
+        ];
+        let ending = match is_foreground {
+            _ if self.arguments.detach => "The server continues to replicate.",
+            true => capture::foreground_note(self.plan.is_mysql),
+            false => "Ctrl-C stops the printing. The server continues to replicate.",
+        };
+        let [source, target] = [&self.source, &self.target].map(|endpoint| {
+            let [host, port, database] = endpoint.place();
+            format!("{database} at {host}:{port}")
+        });
+        format!(
+            "{} database {source} into {target} as connectors {} and {}\n{}\n{ending}\n",
+            if is_resumed { "Resumed replicating" } else { "Replicating" },
+            self.plan.name,
+            self.sink,
+            output::facts(&facts),
+        )
+    }
+}

@@ -1,0 +1,163 @@
+//! Lists tables, and reads their columns and keys.
+
+use crate::column::{Column, Kind};
+use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
+
+const POSTGRES_TABLES: &str = "\
+    SELECT n.nspname, c.relname, c.relkind = 'p', pn.nspname, p.relname
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    LEFT JOIN LATERAL pg_partition_ancestors(c.oid) a ON a.relid <> c.oid
+    LEFT JOIN pg_class p ON p.oid = a.relid LEFT JOIN pg_namespace pn ON pn.oid = p.relnamespace
+    WHERE c.relkind IN ('r', 'p') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
+    ORDER BY 1, 2";
+
+const MYSQL_TABLES: &str = "\
+    SELECT table_schema, table_name FROM information_schema.tables
+    WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
+    AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
+    ORDER BY 1, 2";
+
+/// A table of the source.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    /// The table's name.
+    pub name: TableName,
+    /// Whether the table is a PostgreSQL table whose rows are in its partitions.
+    pub is_partitioned: bool,
+    /// The partitioned tables that contain this one.
+    pub ancestors: Vec<TableName>,
+}
+
+/// A table's definition.
+#[derive(Clone, Debug)]
+pub(crate) struct Table {
+    pub(crate) engine: Engine,
+    /// The table in a FROM clause.
+    pub(crate) from: String,
+    pub(crate) columns: Vec<Column>,
+    /// The columns of each unique index, beginning with the primary key.
+    pub(crate) keys: Vec<Vec<String>>,
+}
+
+fn text(row: &[String], at: usize) -> &str {
+    row.get(at).map_or("", String::as_str)
+}
+
+/// Groups the rows of indexes, which hold the index's name and a column's name at these positions.
+fn keys(rows: &[Vec<String>], index: usize, column: usize) -> Vec<Vec<String>> {
+    let indexes = rows.chunk_by(|left, right| text(left, index) == text(right, index));
+    indexes.map(|rows| rows.iter().map(|row| text(row, column).to_owned()).collect()).collect()
+}
+
+impl Database {
+    /// Lists the tables outside the system's schemas. In MySQL, these are the tables of every
+    /// database, as far as the user has a privilege on them.
+    ///
+    /// # Errors
+    /// If the query fails.
+    pub async fn tables(&mut self) -> Result<Vec<Listed>, Error> {
+        let sql = if self.engine == Engine::Postgres { POSTGRES_TABLES } else { MYSQL_TABLES };
+        let name = |row: &[String], at| TableName {
+            schema: text(row, at).to_owned(),
+            table: text(row, at + 1).to_owned(),
+        };
+        let rows = self.rows(sql).await?;
+        let tables = rows.chunk_by(|left, right| name(left, 0) == name(right, 0)).map(|rows| {
+            let ancestors = rows.iter().map(|row| name(row, 3)).filter(|it| !it.table.is_empty());
+            let is_partitioned = text(&rows[0], 2) == "t";
+            Listed { name: name(&rows[0], 0), is_partitioned, ancestors: ancestors.collect() }
+        });
+        Ok(tables.collect())
+    }
+
+    /// Returns the rule that names the copies of a source's tables in this database.
+    ///
+    /// # Errors
+    /// If the query fails.
+    pub async fn target_names(
+        &mut self,
+        source: &Self,
+        format: Option<&str>,
+    ) -> Result<TargetNames, Error> {
+        let default_schema = match self.engine {
+            Engine::Postgres => self.value("SELECT current_schema()").await?,
+            Engine::MySql => self.name.clone(),
+        };
+        Ok(TargetNames {
+            engines: [source.engine, self.engine],
+            source_database: source.name.clone(),
+            default_schema,
+            format: format.map(str::to_owned),
+        })
+    }
+
+    /// Returns a table's definition, or `None` if the table does not exist.
+    pub(crate) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>, Error> {
+        let table = match self.engine {
+            Engine::Postgres => self.describe_postgres(name).await,
+            Engine::MySql => self.describe_mysql(name).await.map(Some),
+        };
+        table.or_else(|error| if error.cause == Cause::NotFound { Ok(None) } else { Err(error) })
+    }
+
+    async fn describe_postgres(&mut self, name: &TableName) -> Result<Option<Table>, Error> {
+        let engine = self.engine;
+        let [schema, table] = [&name.schema, &name.table].map(|it| engine.literal(it));
+        let sql = format!(
+            "SELECT c.oid, c.relkind FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+             WHERE n.nspname = {schema} AND c.relname = {table} AND c.relkind IN ('r', 'p', 'v', 'm', 'f')"
+        );
+        let Some(found) = self.rows(&sql).await?.pop() else { return Ok(None) };
+        let oid = text(&found, 0);
+        // A domain is compared as its base type.
+        let sql = format!(
+            "WITH RECURSIVE c AS (
+                 SELECT attnum, attname, attnotnull, attgenerated, atttypid AS type, atttypmod AS modifier
+                 FROM pg_attribute WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped
+                 UNION ALL SELECT attnum, attname, attnotnull, attgenerated, typbasetype, typtypmod
+                 FROM c JOIN pg_type t ON t.oid = c.type AND typtype = 'd')
+             SELECT attname, CASE WHEN typnamespace = 'pg_catalog'::regnamespace THEN typname END,
+                    modifier, attnotnull, attgenerated <> ''
+             FROM c JOIN pg_type t ON t.oid = c.type AND typtype <> 'd' ORDER BY attnum"
+        );
+        let column = |row: &Vec<String>| Column {
+            engine,
+            name: text(row, 0).to_owned(),
+            kind: Kind::of_postgres(text(row, 1), text(row, 2)),
+            collation: String::new(),
+            is_nullable: text(row, 3) != "t",
+            is_generated: text(row, 4) == "t",
+        };
+        let columns = self.rows(&sql).await?.iter().map(column).collect();
+        let sql = format!(
+            "SELECT indexrelid, attname FROM pg_index
+             CROSS JOIN unnest(indkey) WITH ORDINALITY k (number, place)
+             JOIN pg_attribute ON attrelid = indrelid AND attnum = number
+             WHERE indrelid = {oid} AND indisunique AND indisvalid AND indpred IS NULL
+             AND indexprs IS NULL AND place <= indnkeyatts
+             ORDER BY NOT indisprimary, NOT indisreplident, indexrelid, place"
+        );
+        let keys = keys(&self.rows(&sql).await?, 0, 1);
+        // A table that inherits from this one is compared under its own name.
+        let only = if text(&found, 1) == "r" { "ONLY " } else { "" };
+        Ok(Some(Table { engine, from: format!("{only}{}", name.quoted(engine)), columns, keys }))
+    }
+
+    async fn describe_mysql(&mut self, name: &TableName) -> Result<Table, Error> {
+        let (engine, from) = (self.engine, name.quoted(self.engine));
+        // The catalog silently omits columns without a privilege, whereas this statement fails.
+        self.rows(&format!("SELECT * FROM {from} LIMIT 0")).await?;
+        let column = |row: &Vec<String>| Column {
+            engine,
+            name: text(row, 0).to_owned(),
+            kind: Kind::of_mysql(text(row, 1)),
+            collation: text(row, 2).to_owned(),
+            is_nullable: text(row, 3) != "NO",
+            is_generated: false,
+        };
+        let columns = self.rows(&format!("SHOW FULL COLUMNS FROM {from}")).await?;
+        let indexes = self.rows(&format!("SHOW INDEX FROM {from} WHERE Non_unique = 0")).await?;
+        let columns = columns.iter().map(column).collect();
+        Ok(Table { engine, from, columns, keys: keys(&indexes, 2, 4) })
+    }
+}

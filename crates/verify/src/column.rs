@@ -1,0 +1,170 @@
+//! Column types, and the SQL that prints their values alike in both engines.
+
+use crate::Engine;
+
+/// The types that need different SQL.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Boolean,
+    Integer,
+    /// A decimal. MySQL prints a fraction only if the type has one.
+    Decimal {
+        has_fraction: bool,
+    },
+    Money,
+    Float {
+        is_single: bool,
+    },
+    /// A date, time, timestamp or interval.
+    Temporal {
+        has_fraction: bool,
+    },
+    /// PostgreSQL's `timestamptz`.
+    Zoned,
+    /// `char(n)`, whose trailing spaces have no meaning.
+    Char(usize),
+    Text,
+    /// MySQL's `ENUM` and `SET`, which sort by number but compare as text.
+    Enum,
+    Binary,
+    /// MySQL's `BIT(n)`.
+    Bits(usize),
+    Json,
+    Other,
+}
+
+impl Kind {
+    pub(crate) fn of_postgres(name: &str, modifier: &str) -> Self {
+        match name {
+            "bool" => Self::Boolean,
+            "int2" | "int4" | "int8" | "oid" => Self::Integer,
+            "numeric" => Self::Decimal { has_fraction: true },
+            "money" => Self::Money,
+            "float4" | "float8" => Self::Float { is_single: name == "float4" },
+            "date" | "time" | "timestamp" | "interval" => Self::Temporal { has_fraction: true },
+            "timestamptz" => Self::Zoned,
+            // The modifier includes the four bytes of a value's header.
+            "bpchar" => Self::Char(modifier.parse().unwrap_or(0_usize).saturating_sub(4)),
+            "text" | "varchar" => Self::Text,
+            "bytea" => Self::Binary,
+            "json" | "jsonb" => Self::Json,
+            _ => Self::Other,
+        }
+    }
+
+    /// Reads a type as SHOW COLUMNS prints it, such as `decimal(10,2) unsigned`.
+    pub(crate) fn of_mysql(declared: &str) -> Self {
+        let name = declared.split(['(', ' ']).next().unwrap_or_default();
+        let arguments = declared.split(['(', ')']).nth(1).unwrap_or_default();
+        let last = arguments.rsplit(',').next().and_then(|it| it.parse().ok()).unwrap_or(0);
+        match name {
+            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "year" => Self::Integer,
+            "decimal" => Self::Decimal { has_fraction: last > 0 },
+            "float" | "double" => Self::Float { is_single: name == "float" },
+            "date" | "time" | "datetime" | "timestamp" => Self::Temporal { has_fraction: last > 0 },
+            "char" => Self::Char(last),
+            "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" => Self::Text,
+            "enum" | "set" => Self::Enum,
+            "bit" => Self::Bits(last),
+            "json" => Self::Json,
+            "uuid" | "inet4" | "inet6" => Self::Other,
+            // Binary strings, spatial types and vectors.
+            _ => Self::Binary,
+        }
+    }
+
+    /// Returns true if the values are short and never contain a comma.
+    pub(crate) const fn is_scalar(self) -> bool {
+        use Kind::{Bits, Boolean, Decimal, Integer, Money, Temporal, Zoned};
+        matches!(
+            self,
+            Boolean | Integer | Decimal { .. } | Money | Temporal { .. } | Zoned | Bits(_)
+        )
+    }
+
+    /// Returns true if a value's text, used as a literal, is certain to find the value again.
+    pub(crate) const fn can_be_key(self) -> bool {
+        !matches!(self, Self::Float { .. } | Self::Json | Self::Money | Self::Bits(_))
+    }
+}
+
+/// A column of one table.
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    pub(crate) engine: Engine,
+    pub(crate) name: String,
+    pub(crate) kind: Kind,
+    /// MySQL's collation, or an empty string.
+    pub(crate) collation: String,
+    pub(crate) is_nullable: bool,
+    /// Whether this is a generated PostgreSQL column, which logical replication usually omits.
+    pub(crate) is_generated: bool,
+}
+
+impl Column {
+    /// Returns the column in a statement, whose table has the alias `t`.
+    pub(crate) fn sql(&self) -> String {
+        format!("t.{}", self.engine.quoted(&self.name))
+    }
+
+    /// Returns SQL for the value as its database prints it, in UTF-8.
+    pub(crate) fn text(&self) -> String {
+        let column = self.sql();
+        match (self.engine, self.kind) {
+            (Engine::Postgres, Kind::Text) => format!("{column}::text"),
+            // A cast to text differs from the output of some types, and IS NULL looks inside a row.
+            (Engine::Postgres, _) => {
+                format!("CASE num_nulls({column}) WHEN 0 THEN concat({column}) END")
+            }
+            (_, Kind::Binary) => format!(r"CONCAT('\\x', LOWER(HEX({column})))"),
+            (_, Kind::Bits(width)) => format!("LPAD(BIN({column} + 0), {width}, '0')"),
+            // The addition removes the padding of ZEROFILL.
+            (_, Kind::Integer | Kind::Decimal { .. }) => format!("CONCAT({column} + 0)"),
+            _ => format!("CONVERT({column} USING utf8mb4)"),
+        }
+    }
+
+    /// Returns SQL for a text that does not depend on the engine, or on the type's width and scale.
+    pub(crate) fn normal(&self) -> String {
+        let column = self.sql();
+        match (self.engine, self.kind) {
+            (Engine::Postgres, Kind::Boolean) => format!("{column}::int::text"),
+            (Engine::Postgres, Kind::Integer | Kind::Temporal { .. }) => format!("{column}::text"),
+            (Engine::Postgres, Kind::Decimal { .. } | Kind::Money) => {
+                format!("trim_scale({column}::numeric)::text")
+            }
+            (Engine::Postgres, Kind::Zoned) => format!("({column} AT TIME ZONE 'UTC')::text"),
+            (Engine::Postgres, Kind::Float { .. }) => {
+                format!("replace({column}::float8::text, 'e+', 'e')")
+            }
+            // MySQL prints only six digits of a FLOAT, but all digits of a DOUBLE.
+            (_, Kind::Float { .. }) => format!("CONCAT({column} + 0e0)"),
+            (_, Kind::Decimal { has_fraction: true } | Kind::Temporal { has_fraction: true }) => {
+                format!("TRIM(TRAILING '.' FROM TRIM(TRAILING '0' FROM {}))", self.text())
+            }
+            _ => self.text(),
+        }
+    }
+
+    /// Returns a literal for comparisons with this column, from the text of either side's value.
+    pub(crate) fn literal(&self, text: &str) -> String {
+        let quoted = self.engine.literal(text);
+        let hex = text.strip_prefix(r"\x").filter(|it| it.bytes().all(|it| it.is_ascii_hexdigit()));
+        let is_number =
+            text.strip_prefix('-').unwrap_or(text).splitn(2, '.').all(|digits| {
+                !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_digit())
+            });
+        match (self.engine, self.kind, hex, self.collation.split_once('_')) {
+            // In quotes, MySQL would compare a float, and PostgreSQL would reject a wider integer.
+            (_, Kind::Integer | Kind::Decimal { .. }, ..) if is_number => text.to_owned(),
+            (Engine::MySql, Kind::Binary, Some(hex), _) => format!("x'{hex}'"),
+            // A character that the column cannot hold would otherwise be an error.
+            (.., Some((charset, _))) if charset != "utf8mb4" => {
+                let [charset, collation] =
+                    [charset, &self.collation].map(|name| self.engine.quoted(name));
+                format!("COALESCE(CONVERT({quoted} USING {charset}), '') COLLATE {collation}")
+            }
+            _ => quoted,
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Matches a table's columns with those of its copy, and builds the statements for each side.
+
+use crate::Engine;
+use crate::catalog::Table;
+use crate::column::{Column, Kind};
+use crate::form::{Form, sha256};
+
+/// The column with which the sink's `soft_delete` mode marks deleted rows.
+const DELETED: &str = "__deleted";
+
+/// A table without a key has a checksum for each of this many groups of rows.
+pub(crate) const BUCKETS: u32 = 4096;
+
+/// A row without a key is named by the beginning of its first columns.
+const LABEL_COLUMNS: usize = 8;
+const LABEL_CHARACTERS: usize = 40;
+
+/// The texts of a row's key columns. Without a key, it is the hash of the row's exact columns.
+pub(crate) type Key = Vec<String>;
+
+/// The rows that a statement reads.
+#[derive(Clone, Copy)]
+pub(crate) enum Selection<'a> {
+    /// The keys after the first bound and up to the second, in the order of the side that is asked.
+    Range(Option<&'a Key>, Option<&'a Key>),
+    Keys(&'a [Key]),
+    Buckets(&'a [String]),
+}
+
+/// A source table and its copy.
+pub(crate) struct Pair {
+    pub(crate) sides: [Side; 2],
+    /// The source's columns that the target lacks.
+    pub(crate) missing_columns: Vec<String>,
+    /// The source's columns that are left out on purpose.
+    pub(crate) ignored_columns: Vec<String>,
+}
+
+impl Pair {
+    pub(crate) fn new(source: &Table, target: &Table, is_ignored: impl Fn(&str) -> bool) -> Self {
+        let (mut columns, mut missing_columns, mut ignored_columns) =
+            ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
+        for column in &source.columns {
+            // MySQL ignores the case of column names.
+            let is_alike = |it: &&Column| {
+                it.engine == Engine::MySql && it.name.to_lowercase() == column.name.to_lowercase()
+            };
+            let copy = target.columns.iter().find(|it| it.name == column.name);
+            match copy.or_else(|| target.columns.iter().find(is_alike)) {
+                _ if is_ignored(&column.name) => ignored_columns.push(column.name.clone()),
+                None if column.is_generated => ignored_columns.push(column.name.clone()),
+                None => missing_columns.push(column.name.clone()),
+                Some(copy) => {
+                    let form = Form::of(column.kind, copy.kind);
+                    columns[0].push((column.clone(), form));
+                    columns[1].push((copy.clone(), form));
+                }
+            }
+        }
+        let key_part = |name: &String| {
+            columns[0].iter().zip(&columns[1]).position(|((own, _), (copy, _))| {
+                own.name == *name
+                    && !own.is_nullable
+                    && own.kind.can_be_key()
+                    && copy.kind.can_be_key()
+            })
+        };
+        let key: Option<Vec<usize>> =
+            source.keys.iter().find_map(|it| it.iter().map(key_part).collect());
+        let deleted = |table: &Table| table.columns.iter().find(|it| it.name == DELETED).cloned();
+        let side = |table: &Table, columns, deleted| Side {
+            engine: table.engine,
+            from: table.from.clone(),
+            columns,
+            key: key.clone().unwrap_or_default(),
+            deleted,
+        };
+        let marker = deleted(target).filter(|_| deleted(source).is_none());
+        let [own, copies] = columns;
+        let sides = [side(source, own, None), side(target, copies, marker)];
+        Self { sides, missing_columns, ignored_columns }
+    }
+}
+
+/// The compared columns of one table.
+pub(crate) struct Side {
+    engine: Engine,
+    from: String,
+    pub(crate) columns: Vec<(Column, Form)>,
+    /// The key, as positions in `columns`. It is empty if the table has no usable key.
+    pub(crate) key: Vec<usize>,
+    deleted: Option<Column>,
+}
+
+impl Side {
+    fn key_columns(&self) -> impl Iterator<Item = &(Column, Form)> {
+        self.key.iter().map(|at| &self.columns[*at])
+    }
+
+    /// Returns the columns whose values name a row in the report.
+    pub(crate) fn label_columns(&self) -> Vec<&(Column, Form)> {
+        match self.key.is_empty() {
+            true => self.columns.iter().take(LABEL_COLUMNS).collect(),
+            false => self.key_columns().collect(),
+        }
+    }
+
+    /// Returns the number of fields with which each row of [`Self::hashes`] and [`Self::details`] begins.
+    pub(crate) fn key_width(&self) -> usize {
+        self.key.len().max(1)
+    }
+
+    /// Returns SQL for 60 bits of the hash of the selected columns. Sums of such hashes are exact.
+    fn hash(&self, has: fn(Form) -> bool) -> String {
+        let columns = self.columns.iter().filter(|(_, form)| has(*form));
+        let tokens = columns.map(|(column, form)| form.token(column)).chain(["''".to_owned()]);
+        let (engine, tokens) = (self.engine, joined(tokens, ", "));
+        match engine {
+            // A PostgreSQL function takes at most 100 arguments.
+            Engine::Postgres => {
+                let hash = sha256(engine, &format!("array_to_string(ARRAY[{tokens}], ',')"));
+                format!("('x' || left({hash}, 15))::bit(60)::int8")
+            }
+            Engine::MySql => {
+                let hash = sha256(engine, &format!("CONCAT_WS(',', {tokens})"));
+                format!("CAST(CONV(LEFT({hash}, 15), 16, 10) AS UNSIGNED)")
+            }
+        }
+    }
+
+    fn key_fields(&self) -> String {
+        match self.key.is_empty() {
+            true => self.hash(Form::is_exact),
+            false => joined(self.key_columns().map(|(column, form)| form.text(column)), ", "),
+        }
+    }
+
+    fn bucket(&self) -> String {
+        format!("MOD({}, {BUCKETS})", self.hash(Form::is_exact))
+    }
+
+    fn select(&self, fields: &str, conditions: impl IntoIterator<Item = String>) -> String {
+        let live = self
+            .deleted
+            .iter()
+            .map(|column| format!("COALESCE({}, '') NOT IN ('1', 'true')", column.normal()));
+        let conditions = conditions.into_iter().chain(live).map(|it| format!("({it})"));
+        let conditions = joined(conditions.chain(["TRUE".to_owned()]), " AND ");
+        format!("SELECT {fields} FROM {} t WHERE {conditions}", self.from)
+    }
+
+    fn conditions(&self, selection: Selection<'_>) -> Vec<String> {
+        match selection {
+            Selection::Range(after, last) => {
+                let after = after.map(|key| self.bound(key, ">", ">"));
+                after.into_iter().chain(last.map(|key| self.bound(key, "<", "<="))).collect()
+            }
+            Selection::Buckets(buckets) => {
+                vec![format!("{} IN ({})", self.bucket(), buckets.join(", "))]
+            }
+            Selection::Keys(keys) => vec![self.any_of(keys)],
+        }
+    }
+
+    fn bound(&self, key: &Key, strict: &str, last: &str) -> String {
+        let parts = self.key_columns().zip(key).map(|((it, _), text)| (it.sql(), it.literal(text)));
+        let (columns, values): (Vec<_>, Vec<_>) = parts.unzip();
+        if self.engine == Engine::Postgres {
+            return format!("({}) {last} ({})", columns.join(", "), values.join(", "));
+        }
+        // MySQL does not use an index for an inequality of rows.
+        columns.iter().zip(values).rev().fold(String::new(), |rest, (column, value)| {
+            match rest.is_empty() {
+                true => format!("{column} {last} {value}"),
+                false => format!("{column} {strict} {value} OR {column} = {value} AND ({rest})"),
+            }
+        })
+    }
+
+    /// Selects these keys, and those that the side's collation considers equal to them.
+    fn any_of(&self, keys: &[Key]) -> String {
+        let equals = |((column, form), text): (&(Column, Form), &String)| match form {
+            // A varchar column may have kept the padding of the other side's char(n).
+            Form::Padded(width) if column.kind == Kind::Text => {
+                let [low, high] =
+                    [0, *width].map(|it| column.literal(&(text.clone() + &" ".repeat(it))));
+                format!("{} BETWEEN {low} AND {high}", column.sql())
+            }
+            _ => format!("{} = {}", column.sql(), column.literal(text)),
+        };
+        let values = keys.iter().flatten();
+        match self.key_columns().collect::<Vec<_>>()[..] {
+            [] => format!("{} IN ({})", self.key_fields(), joined(values.cloned(), ", ")),
+            [(column, form)] if !matches!(form, Form::Padded(_)) => {
+                format!(
+                    "{} IN ({})",
+                    column.sql(),
+                    joined(values.map(|it| column.literal(it)), ", ")
+                )
+            }
+            _ => {
+                let key = |key| joined(self.key_columns().zip(key).map(equals), " AND ");
+                joined(keys.iter().map(key), " OR ")
+            }
+        }
+    }
+
+    /// Returns a query for a row with NULL in its key, if the columns allow one. No range contains it.
+    pub(crate) fn null_key(&self) -> Option<String> {
+        let nullable = self.key_columns().filter(|(column, _)| column.is_nullable);
+        let any = joined(nullable.map(|(column, _)| format!("{} IS NULL", column.sql())), " OR ");
+        (!any.is_empty()).then(|| self.select("1", [any]) + " LIMIT 1")
+    }
+
+    /// Returns a query for the key that ends a range of this many rows.
+    pub(crate) fn boundary(&self, after: Option<&Key>, rows: u64) -> String {
+        // A later enum column only moves the boundary by a few rows, so it keeps the index's order.
+        let order = self.key_columns().enumerate().map(|(at, (column, _))| match column.kind {
+            Kind::Enum if at == 0 => format!("CONCAT({})", column.sql()),
+            _ => column.sql(),
+        });
+        let select =
+            self.select(&self.key_fields(), self.conditions(Selection::Range(after, None)));
+        format!("{select} ORDER BY {} LIMIT 1 OFFSET {}", joined(order, ", "), rows - 1)
+    }
+
+    /// Returns a query for the number of rows and the sum of their hashes, of at most `limit` rows.
+    pub(crate) fn checksum(&self, range: Selection<'_>, limit: u64) -> String {
+        let rows = self.select(&(self.hash(|_| true) + " AS h"), self.conditions(range));
+        format!("SELECT COUNT(*), SUM(h) FROM ({rows} LIMIT {limit}) r")
+    }
+
+    /// Returns a query for the number and the checksum of each bucket.
+    pub(crate) fn bucket_checksums(&self) -> String {
+        let fields = format!(
+            "{} AS highwater_bucket, COUNT(*), SUM({})",
+            self.bucket(),
+            self.hash(|_| true)
+        );
+        self.select(&fields, []) + " GROUP BY 1"
+    }
+
+    /// Returns a query for the key and the hash of at most `limit` rows.
+    pub(crate) fn hashes(&self, selection: Selection<'_>, limit: u64) -> String {
+        let fields = format!("{}, {}", self.key_fields(), self.hash(|_| true));
+        format!("{} LIMIT {limit}", self.select(&fields, self.conditions(selection)))
+    }
+
+    /// Returns a query for each row's key and a detail of each column. Without a key, a label follows.
+    pub(crate) fn details(&self, keys: &[Key]) -> String {
+        let details = self.columns.iter().map(|(column, form)| form.detail(column));
+        let labels = self.label_columns().into_iter().filter(|_| self.key.is_empty());
+        let labels =
+            labels.map(|(it, form)| format!("LEFT({}, {LABEL_CHARACTERS})", form.text(it)));
+        let fields = [self.key_fields()].into_iter().chain(details).chain(labels);
+        self.select(&joined(fields, ", "), self.conditions(Selection::Keys(keys)))
+    }
+}
+
+fn joined(parts: impl Iterator<Item = String>, separator: &str) -> String {
+    parts.collect::<Vec<_>>().join(separator)
+}

@@ -1,0 +1,93 @@
+//! The result of a comparison.
+
+use crate::{Error, TableName};
+
+/// The way in which a key differs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Verdict {
+    /// The target lacks the row.
+    Missing,
+    /// The source lacks the row, or the target has it several times.
+    Extra,
+    /// Some columns differ.
+    Different,
+    /// The row kept changing, and was seen neither equal nor lastingly different.
+    Unsettled,
+}
+
+impl Verdict {
+    /// All verdicts, in the order of [`TableReport::counts`].
+    pub const ALL: [Self; 4] = [Self::Missing, Self::Extra, Self::Different, Self::Unsettled];
+
+    /// Returns the word for this verdict in a report.
+    pub const fn name(self) -> &'static str {
+        ["missing", "extra", "different", "unsettled"][self as usize]
+    }
+}
+
+/// A key that is not known to be equal.
+#[derive(Clone, Debug)]
+pub struct Difference {
+    /// The way in which it differs.
+    pub verdict: Verdict,
+    /// The names and values of the key's columns, or of the first columns if the table has no key.
+    pub key: Vec<(String, Option<String>)>,
+    /// The columns that differ.
+    pub columns: Vec<String>,
+}
+
+/// The result for one table.
+#[derive(Clone, Debug)]
+pub struct TableReport {
+    /// The table in the source.
+    pub source: TableName,
+    /// The table in the target.
+    pub target: TableName,
+    /// Whether the target lacks the table.
+    pub is_missing: bool,
+    /// The source's columns that the target lacks.
+    pub missing_columns: Vec<String>,
+    /// The source's columns that were left out: on request, or generated ones that the target lacks.
+    pub ignored_columns: Vec<String>,
+    /// The number of source rows that were compared.
+    pub rows: u64,
+    /// The number of keys that both sides sent because a checksum differed.
+    pub fetched: u64,
+    /// The number of rows for each of [`Verdict::ALL`].
+    pub counts: [u64; 4],
+    /// The first keys that are not known to be equal.
+    pub differences: Vec<Difference>,
+    /// Whether the comparison ended early, because too many rows differ.
+    pub is_abandoned: bool,
+    /// The failure that ended the comparison early.
+    pub error: Option<Error>,
+}
+
+impl TableReport {
+    pub(crate) const fn new(source: TableName, target: TableName) -> Self {
+        Self {
+            source,
+            target,
+            is_missing: false,
+            missing_columns: Vec::new(),
+            ignored_columns: Vec::new(),
+            rows: 0,
+            fetched: 0,
+            counts: [0; 4],
+            differences: Vec::new(),
+            is_abandoned: false,
+            error: None,
+        }
+    }
+
+    /// Returns true if a lasting difference was found.
+    pub fn is_different(&self) -> bool {
+        let lasting = &self.counts[..Verdict::Unsettled as usize];
+        self.is_missing || !self.missing_columns.is_empty() || lasting.iter().any(|it| *it > 0)
+    }
+
+    /// Returns true if every row was compared and found equal.
+    pub fn is_equal(&self) -> bool {
+        !self.is_different() && self.counts == [0; 4] && self.error.is_none() && !self.is_abandoned
+    }
+}

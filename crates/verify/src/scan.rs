@@ -1,0 +1,448 @@
+//! Drives the comparison: checksums, the rows of ranges that differ, and their rechecks.
+//!
+//! One side's key order cuts a table into ranges. Each side evaluates the bounds in its own
+//! collation, so the two may select different rows. The ranges still cover every row of both sides in
+//! any order, and a key is reported only after a lookup on both sides. Different collations therefore
+//! cost time, but do not change the result.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use crate::database::Fields;
+use crate::form::digest;
+use crate::pair::{Key, Pair, Selection, Side};
+use crate::suspect::{Observation, Row, Suspect};
+use crate::{Cause, Database, Difference, Error, Listed, TableReport, Verdict};
+
+/// Ranges shrink or grow so that their statements take about this long.
+const STATEMENT_TIME: Duration = Duration::from_millis(500);
+const FIRST_CHUNK_ROWS: u64 = 1_000;
+const MIN_CHUNK_ROWS: u64 = 10;
+/// The number of times that a range is planned again because rows were inserted into it.
+const MAX_REPLANS: u32 = 8;
+
+/// The keys of one lookup, with and without an index.
+const LOOKUP_KEYS: usize = 500;
+const SCAN_KEYS: usize = 20_000;
+/// The rows that one scan of a table without a key may return.
+const SCAN_ROWS: u64 = 200_000;
+
+/// The scan pauses for a recheck when the suspects have this many columns in total.
+const MAX_SUSPECT_CELLS: usize = 1_000_000;
+/// The memory of a suspect apart from its columns, in columns.
+const SUSPECT_OVERHEAD: usize = 16;
+/// The scan of a table ends once this many of its keys have been reported.
+const MAX_REPORTED_KEYS: usize = 10_000;
+
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// A recheck lasts at most this many windows, even if the target is still catching up.
+const MAX_WINDOWS: u32 = 10;
+
+/// The settings of a comparison.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The most rows of one checksum.
+    pub chunk_rows: u64,
+    /// The time for which a difference must last.
+    pub recheck: Duration,
+    /// The limit on each statement.
+    pub statement_timeout: Duration,
+    /// The most keys in the report of each table.
+    pub max_keys: usize,
+    /// The sink's `table.name.format`.
+    pub table_format: Option<String>,
+    /// Columns to leave out, as `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
+    pub ignored_columns: Vec<String>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            chunk_rows: 10_000,
+            recheck: Duration::from_secs(30),
+            statement_timeout: Duration::from_mins(1),
+            max_keys: 20,
+            table_format: None,
+            ignored_columns: Vec::new(),
+        }
+    }
+}
+
+/// Compares tables of the first database with their copies in the second. `progress` receives a
+/// sentence now and then.
+///
+/// # Errors
+/// If a connection breaks. The failure of a statement is part of its table's report.
+pub async fn compare(
+    mut databases: [Database; 2],
+    tables: &[Listed],
+    options: &Options,
+    progress: &mut dyn FnMut(&str),
+) -> Result<Vec<TableReport>, Error> {
+    let [source, target] = &mut databases;
+    let names = target.target_names(source, options.table_format.as_deref()).await?;
+    // The target has either a partitioned table or its partitions, depending on the publication.
+    let mut roots = BTreeSet::new();
+    for table in tables.iter().filter(|table| table.is_partitioned) {
+        let is_copied = !matches!(target.describe(&names.of(&table.name)).await, Ok(None));
+        roots.extend(is_copied.then_some(&table.name));
+    }
+    let is_compared = |table: &&Listed| {
+        (!table.is_partitioned || roots.contains(&table.name))
+            && !table.ancestors.iter().any(|it| roots.contains(it))
+    };
+    let reports = tables.iter().filter(is_compared);
+    let reports = reports.map(|it| TableReport::new(it.name.clone(), names.of(&it.name))).collect();
+    let (began, open) = (Instant::now(), BTreeMap::new());
+    let mut run = Comparison { databases, options, progress, began, reports, open };
+    for at in 0..run.reports.len() {
+        let scanned = run.scan(at).await;
+        run.record(at, scanned)?;
+        run.open.retain(|_, table| !table.suspects.is_empty());
+        run.open.values_mut().for_each(|table| table.reported.clear());
+    }
+    run.settle().await?;
+    Ok(run.reports)
+}
+
+/// A table that is being scanned, or has suspects.
+struct Open {
+    pair: Rc<Pair>,
+    suspects: HashMap<Key, Suspect>,
+    /// The keys with a verdict. Ranges can overlap on one side, and find a key again.
+    reported: HashSet<Key>,
+}
+
+struct Comparison<'a> {
+    databases: [Database; 2],
+    options: &'a Options,
+    progress: &'a mut dyn FnMut(&str),
+    began: Instant,
+    reports: Vec<TableReport>,
+    /// By position in `reports`.
+    open: BTreeMap<usize, Open>,
+}
+
+/// Runs a query on both sides at once, and folds the rows of each.
+async fn both<T: Default>(
+    [source, target]: &mut [Database; 2],
+    pair: &Pair,
+    sql: impl Fn(&Side) -> String,
+    fold: impl Fn(&mut T, Fields),
+) -> Result<[T; 2], Error> {
+    let read = async |database: &mut Database, side| {
+        let mut state = T::default();
+        database.each(&sql(side), &mut |row| fold(&mut state, row)).await.map(|()| state)
+    };
+    // Neither query is cancelled, because its connection is needed for the next table.
+    let (source, target) = tokio::join!(read(source, &pair.sides[0]), read(target, &pair.sides[1]));
+    Ok([source?, target?])
+}
+
+fn texts(fields: &[Option<String>]) -> Key {
+    fields.iter().map(|field| field.clone().unwrap_or_default()).collect()
+}
+
+fn count(checksum: &[String]) -> u64 {
+    checksum.first().and_then(|it| it.parse().ok()).unwrap_or(0)
+}
+
+/// Looks up keys on both sides, and returns the rows of each key.
+async fn look_up(
+    databases: &mut [Database; 2],
+    pair: &Pair,
+    keys: &[Key],
+) -> Result<Vec<[Row; 2]>, Error> {
+    let side = &pair.sides[0];
+    let add = |rows: &mut HashMap<Key, Row>, fields: Fields| {
+        let (key, rest) = fields.split_at(side.key_width().min(fields.len()));
+        let (details, label) = rest.split_at(side.columns.len().min(rest.len()));
+        let digests =
+            side.columns.iter().zip(details).map(|((_, form), it)| form.digest(it.as_deref()));
+        let mut digests: Vec<u64> = digests.collect();
+        // Sums by column would miss values that are swapped between rows with the same hash.
+        if side.key.is_empty() {
+            digests = vec![digest(&digests)];
+        }
+        rows.entry(texts(key)).or_default().add(&digests, label);
+    };
+    let mut sides = both(databases, pair, |side| side.details(keys), add).await?;
+    Ok(keys
+        .iter()
+        .map(|key| sides.each_mut().map(|it| it.remove(key).unwrap_or_default()))
+        .collect())
+}
+
+const fn lookup_keys(pair: &Pair) -> usize {
+    if pair.sides[0].key.is_empty() { SCAN_KEYS } else { LOOKUP_KEYS }
+}
+
+impl Comparison<'_> {
+    /// Notes a table's failure. A broken connection ends the whole comparison.
+    fn record(&mut self, at: usize, result: Result<(), Error>) -> Result<(), Error> {
+        match result {
+            Err(error) if error.cause == Cause::Connection => return Err(error),
+            Err(error) => self.reports[at].error = Some(error),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    /// Matches a table with its copy. A table or column that the target lacks may be on its way.
+    async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
+        let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);
+        let name = &report.source;
+        let is_ignored = |column: &str| {
+            let names = [column, &format!("{}.{column}", name.table), &format!("{name}.{column}")];
+            self.options.ignored_columns.iter().any(|it| names.contains(&it.as_str()))
+        };
+        loop {
+            let own = source.describe(name).await?;
+            let own = own.ok_or_else(|| source.unusable("the table no longer exists"))?;
+            let copy = target.describe(&report.target).await?;
+            let pair = copy.map(|copy| Pair::new(&own, &copy, is_ignored));
+            let is_whole = pair.as_ref().is_some_and(|pair| pair.missing_columns.is_empty());
+            if is_whole || self.began.elapsed() >= self.options.recheck {
+                return Ok(pair);
+            }
+            (self.progress)(&format!(
+                "waiting for {} and its columns in the target",
+                report.target
+            ));
+            tokio::time::sleep(MAX_PAUSE / 4).await;
+        }
+    }
+
+    async fn scan(&mut self, at: usize) -> Result<(), Error> {
+        let Some(mut pair) = self.pair(at).await? else {
+            self.reports[at].is_missing = true;
+            return Ok(());
+        };
+        self.reports[at].missing_columns.clone_from(&pair.missing_columns);
+        self.reports[at].ignored_columns.clone_from(&pair.ignored_columns);
+        if let Some(sql) = pair.sides[1].null_key()
+            && !self.databases[1].rows(&sql).await?.is_empty()
+        {
+            pair.sides.iter_mut().for_each(|side| side.key.clear());
+        }
+        let pair = Rc::new(pair);
+        let (suspects, reported) = Default::default();
+        self.open.insert(at, Open { pair: Rc::clone(&pair), suspects, reported });
+        if pair.sides[0].key.is_empty() {
+            self.scan_buckets(at, &pair).await?;
+        } else if !self.scan_ranges(at, &pair, 0).await? {
+            self.scan_ranges(at, &pair, 1).await?;
+        }
+        Ok(())
+    }
+
+    /// Compares every row of the side `lead`, in its key order. Returns false if the other side had
+    /// too many rows in a range, so that some of them were not read.
+    async fn scan_ranges(&mut self, at: usize, pair: &Pair, lead: usize) -> Result<bool, Error> {
+        let most = self.options.chunk_rows.max(MIN_CHUNK_ROWS);
+        let (mut size, mut after, mut replans, mut is_covered) =
+            (most.min(FIRST_CHUNK_ROWS), None, 0, true);
+        while !self.reports[at].is_abandoned {
+            let report = &self.reports[at];
+            (self.progress)(&format!("comparing {}: {} rows", report.source, report.rows));
+            let sql = pair.sides[lead].boundary(after.as_ref(), size);
+            let last = self.databases[lead].rows(&sql).await?.pop();
+            if replans > MAX_REPLANS || last.is_some() && last == after {
+                return Err(
+                    self.databases[lead].unusable("the key does not divide the table into ranges")
+                );
+            }
+            let range = Selection::Range(after.as_ref(), last.as_ref());
+            let (began, limit) = (Instant::now(), size << (replans + 1));
+            let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
+            let sums =
+                both(&mut self.databases, pair, |it| it.checksum(range, limit), keep).await?;
+            size = match began.elapsed() {
+                time if time > STATEMENT_TIME => (size / 2).max(MIN_CHUNK_ROWS),
+                time if time < STATEMENT_TIME / 2 => (size * 2).min(most),
+                _ => size,
+            };
+            if sums[0] != sums[1] || count(&sums[lead]) >= limit {
+                let is_whole = self.inspect(at, pair, range, limit).await?;
+                if !is_whole[lead] {
+                    replans += 1;
+                    continue;
+                }
+                is_covered &= is_whole[1 - lead];
+            }
+            self.reports[at].rows += if lead == 0 { count(&sums[0]) } else { 0 };
+            if last.is_none() {
+                break;
+            }
+            (after, replans) = (last, 0);
+        }
+        Ok(is_covered)
+    }
+
+    /// Compares a table without a key. Every statement reads the whole table.
+    async fn scan_buckets(&mut self, at: usize, pair: &Pair) -> Result<(), Error> {
+        (self.progress)(&format!("comparing {}, which has no key", self.reports[at].source));
+        let keep = |sums: &mut BTreeMap<String, Vec<String>>, row: Fields| {
+            sums.extend(
+                texts(&row).split_first().map(|(bucket, sum)| (bucket.clone(), sum.to_vec())),
+            );
+        };
+        let sums = both(&mut self.databases, pair, Side::bucket_checksums, keep).await?;
+        self.reports[at].rows = sums[0].values().map(|sum| count(sum)).sum();
+        let buckets: BTreeSet<&String> = sums.iter().flat_map(BTreeMap::keys).collect();
+        let mut buckets =
+            buckets.into_iter().filter(|it| sums[0].get(*it) != sums[1].get(*it)).peekable();
+        while buckets.peek().is_some() && !self.reports[at].is_abandoned {
+            let (mut batch, mut rows) = (Vec::new(), 0);
+            while let Some(bucket) = buckets.next_if(|_| rows < SCAN_ROWS) {
+                rows +=
+                    sums.iter().filter_map(|it| it.get(bucket)).map(|it| count(it)).sum::<u64>();
+                batch.push(bucket.clone());
+            }
+            self.inspect(at, pair, Selection::Buckets(&batch), i64::MAX.unsigned_abs()).await?;
+        }
+        Ok(())
+    }
+
+    /// Fetches the keys and hashes of rows whose checksums differ, and adds the keys that differ to
+    /// the suspects. Returns for each side whether it had fewer than `limit` rows.
+    async fn inspect(
+        &mut self,
+        at: usize,
+        pair: &Pair,
+        selection: Selection<'_>,
+        limit: u64,
+    ) -> Result<[bool; 2], Error> {
+        let add = |(rows, sums): &mut (u64, HashMap<Key, u64>), mut fields: Fields| {
+            let hash = digest(fields.pop());
+            let sum = sums.entry(texts(&fields)).or_default();
+            (*rows, *sum) = (*rows + 1, sum.wrapping_add(hash));
+        };
+        let sides = both(&mut self.databases, pair, |it| it.hashes(selection, limit), add).await?;
+        let [(_, source), (_, target)] = &sides;
+        self.reports[at].fetched += sides[0].0 + sides[1].0;
+        let keys = source.keys().chain(target.keys().filter(|key| !source.contains_key(*key)));
+        let mut keys: Vec<Key> =
+            keys.filter(|it| source.get(*it) != target.get(*it)).cloned().collect();
+        keys.sort_by_cached_key(natural);
+        for keys in keys.chunks(lookup_keys(pair)) {
+            if self.reports[at].is_abandoned {
+                break;
+            }
+            let (rows, now) = (look_up(&mut self.databases, pair, keys).await?, Instant::now());
+            let Some(table) = self.open.get_mut(&at) else { break };
+            for (key, rows) in keys.iter().zip(rows).filter(|it| !table.reported.contains(it.0)) {
+                let mut suspect = table.suspects.remove(key).unwrap_or_default();
+                if suspect.observe(rows, now) != Observation::Equal {
+                    table.suspects.insert(key.clone(), suspect);
+                }
+            }
+            let cells =
+                |it: &Open| it.suspects.len() * (it.pair.sides[0].columns.len() + SUSPECT_OVERHEAD);
+            if self.open.values().map(cells).sum::<usize>() >= MAX_SUSPECT_CELLS {
+                self.settle().await?;
+                self.reports[at].is_abandoned =
+                    self.open.get(&at).is_some_and(|it| it.reported.len() >= MAX_REPORTED_KEYS);
+            }
+        }
+        Ok(sides.map(|(rows, _)| rows < limit))
+    }
+
+    /// Reads every suspect again and drops those that are now equal. Returns what was observed.
+    async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
+        let (mut observed, mut failures) = (Vec::new(), Vec::new());
+        for (at, Open { pair, suspects, .. }) in &mut self.open {
+            let keys: Vec<Key> = suspects.keys().cloned().collect();
+            for keys in keys.chunks(lookup_keys(pair)) {
+                let rows = match look_up(&mut self.databases, pair, keys).await {
+                    Ok(rows) => rows,
+                    Err(error) => {
+                        suspects.clear();
+                        failures.push((*at, error));
+                        break;
+                    }
+                };
+                for (key, rows) in keys.iter().zip(rows) {
+                    let seen = suspects.get_mut(key).map(|it| it.observe(rows, Instant::now()));
+                    if seen == Some(Observation::Equal) {
+                        suspects.remove(key);
+                    }
+                    observed.extend(seen);
+                }
+            }
+        }
+        failures.into_iter().try_for_each(|(at, error)| self.record(at, Err(error)))?;
+        Ok(observed)
+    }
+
+    fn suspects(&self) -> impl Iterator<Item = &Suspect> {
+        self.open.values().flat_map(|table| table.suspects.values())
+    }
+
+    /// Rechecks the suspects until none has become equal for a whole window, and reports the rest.
+    async fn settle(&mut self) -> Result<(), Error> {
+        let (window, began) = (self.options.recheck, Instant::now());
+        let (mut caught_up, mut pause) = (began, MIN_PAUSE);
+        while let left @ 1.. = self.suspects().count() {
+            (self.progress)(&format!("rechecking {left} keys that may only be lagging"));
+            let round = Instant::now();
+            let observed = self.recheck().await?;
+            let now = Instant::now();
+            caught_up = if observed.contains(&Observation::Equal) { now } else { caught_up };
+            let quiet = round.saturating_duration_since(caught_up);
+            // A value that arrived late in the first window needs a second one.
+            let is_decided = |it: &Suspect| it.verdict(window, now).0 != Verdict::Unsettled;
+            let needed = if self.suspects().all(is_decided) { window } else { window * 2 };
+            if quiet >= needed || round >= began + window * MAX_WINDOWS {
+                self.conclude(now, quiet < window);
+            }
+            let is_changing = observed.contains(&Observation::Changing);
+            pause = if is_changing { MIN_PAUSE } else { (pause * 2).min(MAX_PAUSE) };
+            if self.suspects().next().is_some() {
+                // Rechecks keep a connection busy for at most a third of the time.
+                tokio::time::sleep(pause.max((now - round) * 2).min(window)).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives every suspect its verdict. While the target `is_catching_up`, any of them may be lag.
+    fn conclude(&mut self, now: Instant, is_catching_up: bool) {
+        for (at, Open { pair, suspects, reported }) in &mut self.open {
+            let (side, report) = (&pair.sides[0], &mut self.reports[*at]);
+            let mut suspects: Vec<_> = suspects.drain().collect();
+            suspects.sort_by_cached_key(|(key, _)| natural(key));
+            for (key, suspect) in suspects {
+                let (verdict, mut columns) = match is_catching_up {
+                    true => (Verdict::Unsettled, Vec::new()),
+                    false => suspect.verdict(self.options.recheck, now),
+                };
+                report.counts[verdict as usize] += suspect.count();
+                if report.differences.len() < self.options.max_keys {
+                    let mut values: Fields = key.iter().cloned().map(Some).collect();
+                    if side.key.is_empty() {
+                        let [source, target] = suspect.rows.map(|row| row.label);
+                        values = if source.is_empty() { target } else { source };
+                        columns.clear();
+                    }
+                    let names = side.label_columns().into_iter().map(|(it, _)| it.name.clone());
+                    let columns =
+                        columns.iter().map(|at| side.columns[*at].0.name.clone()).collect();
+                    report.differences.push(Difference {
+                        verdict,
+                        key: names.zip(values).collect(),
+                        columns,
+                    });
+                }
+                reported.insert(key);
+            }
+        }
+    }
+}
+
+/// Orders keys for the report: integers by value, and everything else as text.
+fn natural(key: &Key) -> Vec<(Option<i128>, String)> {
+    key.iter().map(|part| (part.parse().ok(), part.clone())).collect()
+}

@@ -1,0 +1,151 @@
+//! Tells replication lag from a lasting difference, by watching one key on both sides.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use crate::Verdict;
+use crate::database::Fields;
+use crate::form::digest;
+
+/// The most versions of a source row that are remembered.
+const MAX_VERSIONS: usize = 1024;
+
+/// The state of one key on one side. The default is that of an absent row.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Row {
+    /// The number of rows with this key, followed by the sum of their digests for each column.
+    aspects: Vec<u64>,
+    /// The values that name a row without a key.
+    pub(crate) label: Fields,
+}
+
+impl Row {
+    pub(crate) fn add(&mut self, digests: &[u64], label: &[Option<String>]) {
+        self.aspects.resize(digests.len() + 1, 0);
+        for (sum, digest) in self.aspects.iter_mut().zip([1].iter().chain(digests)) {
+            *sum = sum.wrapping_add(*digest);
+        }
+        self.label = label.to_vec();
+    }
+
+    fn aspect(&self, at: usize) -> u64 {
+        self.aspects.get(at).copied().unwrap_or(0)
+    }
+}
+
+/// The result of one more look at a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Observation {
+    /// The target has a version that the source has had.
+    Equal,
+    /// The source has a new version. Frequent reads have a better chance to match it.
+    Changing,
+    Unchanged,
+}
+
+/// A key whose rows have differed in every look so far.
+#[derive(Debug, Default)]
+pub(crate) struct Suspect {
+    pub(crate) rows: [Row; 2],
+    /// The digests of the source's versions.
+    versions: HashSet<u64>,
+    /// For each aspect, the time since which the target has kept a value that the source never showed.
+    wrong_since: Vec<Option<Instant>>,
+}
+
+impl Suspect {
+    pub(crate) fn observe(&mut self, rows: [Row; 2], now: Instant) -> Observation {
+        let [source, target] = &rows;
+        if self.versions.len() >= MAX_VERSIONS {
+            self.versions.clear();
+        }
+        let is_new = self.versions.insert(digest(&source.aspects));
+        if self.versions.contains(&digest(&target.aspects)) {
+            return Observation::Equal;
+        }
+        let known = self.wrong_since.len();
+        self.wrong_since.resize(known.max(source.aspects.len()).max(target.aspects.len()), None);
+        for (at, since) in self.wrong_since.iter_mut().enumerate() {
+            if source.aspect(at) == target.aspect(at) {
+                *since = None;
+            } else if at >= known || target.aspect(at) != self.rows[1].aspect(at) {
+                *since = Some(now);
+            }
+        }
+        self.rows = rows;
+        if is_new { Observation::Changing } else { Observation::Unchanged }
+    }
+
+    /// Returns the verdict, and the positions of the columns that have been wrong for the whole `window`.
+    pub(crate) fn verdict(&self, window: Duration, now: Instant) -> (Verdict, Vec<usize>) {
+        let is_wrong =
+            |at: &usize| self.wrong_since[*at].is_some_and(|since| since + window <= now);
+        let wrong: Vec<usize> = (0..self.wrong_since.len()).filter(is_wrong).collect();
+        let [source, target] = [0, 1].map(|side| self.rows[side].aspect(0));
+        match wrong.first() {
+            None => (Verdict::Unsettled, Vec::new()),
+            Some(0) if source > target => (Verdict::Missing, Vec::new()),
+            Some(0) => (Verdict::Extra, Vec::new()),
+            Some(_) => (Verdict::Different, wrong.iter().map(|at| at - 1).collect()),
+        }
+    }
+
+    /// Returns the number of rows that the verdict is about.
+    pub(crate) fn count(&self) -> u64 {
+        self.rows[0].aspect(0).abs_diff(self.rows[1].aspect(0)).max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Looks at a key once a second. Each look is `SOURCE/TARGET`, with a digit for each column.
+    fn outcome(looks: &str) -> Option<(Verdict, Vec<usize>)> {
+        let row = |text: &str| {
+            let (mut row, cells) =
+                (Row::default(), text.bytes().map(u64::from).collect::<Vec<_>>());
+            (!text.is_empty()).then(|| row.add(&cells, &[]));
+            row
+        };
+        let (mut suspect, mut now) = (Suspect::default(), Instant::now());
+        for (source, target) in looks.split(' ').filter_map(|look| look.split_once('/')) {
+            now += Duration::from_secs(1);
+            if suspect.observe([row(source), row(target)], now) == Observation::Equal {
+                return None;
+            }
+        }
+        Some(suspect.verdict(Duration::from_secs(2), now))
+    }
+
+    #[test]
+    fn lag_is_no_difference() {
+        for looks in ["12/11 12/11 12/12", "12/ 12/12", "/12 /", "12/ /", "12/11 13/11 14/12"] {
+            assert_eq!(outcome(looks), None, "{looks}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_stays_wrong_is_a_difference() {
+        for (looks, verdict, columns) in [
+            ("12/11 12/11 12/11", Verdict::Different, vec![1]),
+            ("12/ 13/ 14/", Verdict::Missing, vec![]),
+            ("/12 /12 /12", Verdict::Extra, vec![]),
+            // The target has stopped.
+            ("12/11 13/11 14/11", Verdict::Different, vec![1]),
+            // One column is wrong while the other follows with a lag.
+            ("12/91 14/93 16/95", Verdict::Different, vec![0]),
+            // The row arrives with a wrong value.
+            ("12/ 12/19 12/19 12/19", Verdict::Different, vec![1]),
+        ] {
+            assert_eq!(outcome(looks), Some((verdict, columns)), "{looks}");
+        }
+    }
+
+    #[test]
+    fn a_row_that_keeps_changing_is_neither_equal_nor_different() {
+        for looks in ["12/11 14/13 16/15", "19/11 19/12 19/13", "12/ 12/ 12/19"] {
+            assert_eq!(outcome(looks), Some((Verdict::Unsettled, vec![])), "{looks}");
+        }
+    }
+}
