@@ -137,8 +137,8 @@ impl Column {
             (Engine::Postgres, Kind::Float { .. }) => {
                 format!("replace({column}::float8::text, 'e+', 'e')")
             }
-            // MySQL prints only six digits of a FLOAT, but all digits of a DOUBLE.
-            (_, Kind::Float { .. }) => format!("CONCAT({column} + 0e0)"),
+            // MySQL prints six digits of a FLOAT, 15 or more of an expression, and all of a DOUBLE column.
+            (_, Kind::Float { is_single: true }) => format!("CONCAT({column} + 0e0)"),
             (_, Kind::Decimal { has_fraction: true } | Kind::Temporal { has_fraction: true }) => {
                 format!("TRIM(TRAILING '.' FROM TRIM(TRAILING '0' FROM {}))", self.text())
             }

@@ -18,7 +18,7 @@
 //! # }
 //! ```
 //!
-//! `database` and `catalog` talk to a server, and `scan` drives the comparison. The other modules
+//! `database`, `catalog` and `read` talk to the servers, and `scan` drives the comparison. The other modules
 //! have no I/O: `column` and `form` define how values are compared, `pair` builds the statements of
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
 
@@ -28,6 +28,7 @@ mod database;
 mod form;
 mod names;
 mod pair;
+mod read;
 mod report;
 mod scan;
 mod suspect;

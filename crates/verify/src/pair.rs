@@ -260,3 +260,8 @@ impl Side {
 fn joined(parts: impl Iterator<Item = String>, separator: &str) -> String {
     parts.collect::<Vec<_>>().join(separator)
 }
+
+/// Orders keys for the report: integers by value, and everything else as text.
+pub(crate) fn natural(key: &Key) -> Vec<(Option<i128>, String)> {
+    key.iter().map(|part| (part.parse().ok(), part.clone())).collect()
+}

@@ -5,15 +5,17 @@
 //! any order, and a key is reported only after a lookup on both sides. Different collations therefore
 //! cost time, but do not change the result.
 
+mod recheck;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use crate::database::Fields;
-use crate::form::digest;
-use crate::pair::{Key, Pair, Selection, Side};
-use crate::suspect::{Observation, Row, Suspect};
-use crate::{Cause, Database, Difference, Error, Listed, TableReport, Verdict};
+use crate::pair::{Key, Pair, Selection, Side, natural};
+use crate::read::{Hashes, NO_LIMIT, both, count, hashes_by_key, look_up, lookup_keys, texts};
+use crate::suspect::{Observation, Suspect};
+use crate::{Cause, Database, Error, Listed, TableReport};
 
 /// Ranges shrink or grow so that their statements take about this long.
 const STATEMENT_TIME: Duration = Duration::from_millis(500);
@@ -22,9 +24,6 @@ const MIN_CHUNK_ROWS: u64 = 10;
 /// The number of times that a range is planned again because rows were inserted into it.
 const MAX_REPLANS: u32 = 8;
 
-/// The keys of one lookup, with and without an index.
-const LOOKUP_KEYS: usize = 500;
-const SCAN_KEYS: usize = 20_000;
 /// The rows that one scan of a table without a key may return.
 const SCAN_ROWS: u64 = 200_000;
 
@@ -35,10 +34,8 @@ const SUSPECT_OVERHEAD: usize = 16;
 /// The scan of a table ends once this many of its keys have been reported.
 const MAX_REPORTED_KEYS: usize = 10_000;
 
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A recheck lasts at most this many windows, even if the target is still catching up.
-const MAX_WINDOWS: u32 = 10;
+/// The pause between two looks for a table or column that the target lacks.
+const CATALOG_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The settings of a comparison.
 #[derive(Clone, Debug)]
@@ -125,60 +122,6 @@ struct Comparison<'a> {
     open: BTreeMap<usize, Open>,
 }
 
-/// Runs a query on both sides at once, and folds the rows of each.
-async fn both<T: Default>(
-    [source, target]: &mut [Database; 2],
-    pair: &Pair,
-    sql: impl Fn(&Side) -> String,
-    fold: impl Fn(&mut T, Fields),
-) -> Result<[T; 2], Error> {
-    let read = async |database: &mut Database, side| {
-        let mut state = T::default();
-        database.each(&sql(side), &mut |row| fold(&mut state, row)).await.map(|()| state)
-    };
-    // Neither query is cancelled, because its connection is needed for the next table.
-    let (source, target) = tokio::join!(read(source, &pair.sides[0]), read(target, &pair.sides[1]));
-    Ok([source?, target?])
-}
-
-fn texts(fields: &[Option<String>]) -> Key {
-    fields.iter().map(|field| field.clone().unwrap_or_default()).collect()
-}
-
-fn count(checksum: &[String]) -> u64 {
-    checksum.first().and_then(|it| it.parse().ok()).unwrap_or(0)
-}
-
-/// Looks up keys on both sides, and returns the rows of each key.
-async fn look_up(
-    databases: &mut [Database; 2],
-    pair: &Pair,
-    keys: &[Key],
-) -> Result<Vec<[Row; 2]>, Error> {
-    let side = &pair.sides[0];
-    let add = |rows: &mut HashMap<Key, Row>, fields: Fields| {
-        let (key, rest) = fields.split_at(side.key_width().min(fields.len()));
-        let (details, label) = rest.split_at(side.columns.len().min(rest.len()));
-        let digests =
-            side.columns.iter().zip(details).map(|((_, form), it)| form.digest(it.as_deref()));
-        let mut digests: Vec<u64> = digests.collect();
-        // Sums by column would miss values that are swapped between rows with the same hash.
-        if side.key.is_empty() {
-            digests = vec![digest(&digests)];
-        }
-        rows.entry(texts(key)).or_default().add(&digests, label);
-    };
-    let mut sides = both(databases, pair, |side| side.details(keys), add).await?;
-    Ok(keys
-        .iter()
-        .map(|key| sides.each_mut().map(|it| it.remove(key).unwrap_or_default()))
-        .collect())
-}
-
-const fn lookup_keys(pair: &Pair) -> usize {
-    if pair.sides[0].key.is_empty() { SCAN_KEYS } else { LOOKUP_KEYS }
-}
-
 impl Comparison<'_> {
     /// Notes a table's failure. A broken connection ends the whole comparison.
     fn record(&mut self, at: usize, result: Result<(), Error>) -> Result<(), Error> {
@@ -211,7 +154,7 @@ impl Comparison<'_> {
                 "waiting for {} and its columns in the target",
                 report.target
             ));
-            tokio::time::sleep(MAX_PAUSE / 4).await;
+            tokio::time::sleep(CATALOG_INTERVAL).await;
         }
     }
 
@@ -243,7 +186,7 @@ impl Comparison<'_> {
     async fn scan_ranges(&mut self, at: usize, pair: &Pair, lead: usize) -> Result<bool, Error> {
         let most = self.options.chunk_rows.max(MIN_CHUNK_ROWS);
         let (mut size, mut after, mut replans, mut is_covered) =
-            (most.min(FIRST_CHUNK_ROWS), None, 0, true);
+            (most.min(FIRST_CHUNK_ROWS), None, 0, lead == 0);
         while !self.reports[at].is_abandoned {
             let report = &self.reports[at];
             (self.progress)(&format!("comparing {}: {} rows", report.source, report.rows));
@@ -265,12 +208,21 @@ impl Comparison<'_> {
                 _ => size,
             };
             if sums[0] != sums[1] || count(&sums[lead]) >= limit {
-                let is_whole = self.inspect(at, pair, range, limit).await?;
-                if !is_whole[lead] {
+                is_covered &= count(&sums[1 - lead]) < limit;
+                // Once the other side needs its own scan, only the keys of this one matter.
+                let sides = match is_covered {
+                    true => {
+                        both(&mut self.databases, pair, |it| it.hashes(range, limit), Hashes::add)
+                            .await?
+                    }
+                    false => hashes_by_key(&mut self.databases, pair, lead, (range, limit)).await?,
+                };
+                if sides[lead].rows >= limit {
                     replans += 1;
                     continue;
                 }
-                is_covered &= is_whole[1 - lead];
+                is_covered &= sides[1 - lead].rows < limit;
+                self.inspect(at, pair, &sides).await?;
             }
             self.reports[at].rows += if lead == 0 { count(&sums[0]) } else { 0 };
             if last.is_none() {
@@ -301,28 +253,17 @@ impl Comparison<'_> {
                     sums.iter().filter_map(|it| it.get(bucket)).map(|it| count(it)).sum::<u64>();
                 batch.push(bucket.clone());
             }
-            self.inspect(at, pair, Selection::Buckets(&batch), i64::MAX.unsigned_abs()).await?;
+            let sql = |side: &Side| side.hashes(Selection::Buckets(&batch), NO_LIMIT);
+            let sides = both(&mut self.databases, pair, sql, Hashes::add).await?;
+            self.inspect(at, pair, &sides).await?;
         }
         Ok(())
     }
 
-    /// Fetches the keys and hashes of rows whose checksums differ, and adds the keys that differ to
-    /// the suspects. Returns for each side whether it had fewer than `limit` rows.
-    async fn inspect(
-        &mut self,
-        at: usize,
-        pair: &Pair,
-        selection: Selection<'_>,
-        limit: u64,
-    ) -> Result<[bool; 2], Error> {
-        let add = |(rows, sums): &mut (u64, HashMap<Key, u64>), mut fields: Fields| {
-            let hash = digest(fields.pop());
-            let sum = sums.entry(texts(&fields)).or_default();
-            (*rows, *sum) = (*rows + 1, sum.wrapping_add(hash));
-        };
-        let sides = both(&mut self.databases, pair, |it| it.hashes(selection, limit), add).await?;
-        let [(_, source), (_, target)] = &sides;
-        self.reports[at].fetched += sides[0].0 + sides[1].0;
+    /// Looks up the keys whose hashes differ, and adds those whose values differ to the suspects.
+    async fn inspect(&mut self, at: usize, pair: &Pair, sides: &[Hashes; 2]) -> Result<(), Error> {
+        let [source, target] = sides.each_ref().map(|side| &side.sums);
+        self.reports[at].fetched += sides[0].rows + sides[1].rows;
         let keys = source.keys().chain(target.keys().filter(|key| !source.contains_key(*key)));
         let mut keys: Vec<Key> =
             keys.filter(|it| source.get(*it) != target.get(*it)).cloned().collect();
@@ -347,102 +288,6 @@ impl Comparison<'_> {
                     self.open.get(&at).is_some_and(|it| it.reported.len() >= MAX_REPORTED_KEYS);
             }
         }
-        Ok(sides.map(|(rows, _)| rows < limit))
-    }
-
-    /// Reads every suspect again and drops those that are now equal. Returns what was observed.
-    async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
-        let (mut observed, mut failures) = (Vec::new(), Vec::new());
-        for (at, Open { pair, suspects, .. }) in &mut self.open {
-            let keys: Vec<Key> = suspects.keys().cloned().collect();
-            for keys in keys.chunks(lookup_keys(pair)) {
-                let rows = match look_up(&mut self.databases, pair, keys).await {
-                    Ok(rows) => rows,
-                    Err(error) => {
-                        suspects.clear();
-                        failures.push((*at, error));
-                        break;
-                    }
-                };
-                for (key, rows) in keys.iter().zip(rows) {
-                    let seen = suspects.get_mut(key).map(|it| it.observe(rows, Instant::now()));
-                    if seen == Some(Observation::Equal) {
-                        suspects.remove(key);
-                    }
-                    observed.extend(seen);
-                }
-            }
-        }
-        failures.into_iter().try_for_each(|(at, error)| self.record(at, Err(error)))?;
-        Ok(observed)
-    }
-
-    fn suspects(&self) -> impl Iterator<Item = &Suspect> {
-        self.open.values().flat_map(|table| table.suspects.values())
-    }
-
-    /// Rechecks the suspects until none has become equal for a whole window, and reports the rest.
-    async fn settle(&mut self) -> Result<(), Error> {
-        let (window, began) = (self.options.recheck, Instant::now());
-        let (mut caught_up, mut pause) = (began, MIN_PAUSE);
-        while let left @ 1.. = self.suspects().count() {
-            (self.progress)(&format!("rechecking {left} keys that may only be lagging"));
-            let round = Instant::now();
-            let observed = self.recheck().await?;
-            let now = Instant::now();
-            caught_up = if observed.contains(&Observation::Equal) { now } else { caught_up };
-            let quiet = round.saturating_duration_since(caught_up);
-            // A value that arrived late in the first window needs a second one.
-            let is_decided = |it: &Suspect| it.verdict(window, now).0 != Verdict::Unsettled;
-            let needed = if self.suspects().all(is_decided) { window } else { window * 2 };
-            if quiet >= needed || round >= began + window * MAX_WINDOWS {
-                self.conclude(now, quiet < window);
-            }
-            let is_changing = observed.contains(&Observation::Changing);
-            pause = if is_changing { MIN_PAUSE } else { (pause * 2).min(MAX_PAUSE) };
-            if self.suspects().next().is_some() {
-                // Rechecks keep a connection busy for at most a third of the time.
-                tokio::time::sleep(pause.max((now - round) * 2).min(window)).await;
-            }
-        }
         Ok(())
     }
-
-    /// Gives every suspect its verdict. While the target `is_catching_up`, any of them may be lag.
-    fn conclude(&mut self, now: Instant, is_catching_up: bool) {
-        for (at, Open { pair, suspects, reported }) in &mut self.open {
-            let (side, report) = (&pair.sides[0], &mut self.reports[*at]);
-            let mut suspects: Vec<_> = suspects.drain().collect();
-            suspects.sort_by_cached_key(|(key, _)| natural(key));
-            for (key, suspect) in suspects {
-                let (verdict, mut columns) = match is_catching_up {
-                    true => (Verdict::Unsettled, Vec::new()),
-                    false => suspect.verdict(self.options.recheck, now),
-                };
-                report.counts[verdict as usize] += suspect.count();
-                if report.differences.len() < self.options.max_keys {
-                    let mut values: Fields = key.iter().cloned().map(Some).collect();
-                    if side.key.is_empty() {
-                        let [source, target] = suspect.rows.map(|row| row.label);
-                        values = if source.is_empty() { target } else { source };
-                        columns.clear();
-                    }
-                    let names = side.label_columns().into_iter().map(|(it, _)| it.name.clone());
-                    let columns =
-                        columns.iter().map(|at| side.columns[*at].0.name.clone()).collect();
-                    report.differences.push(Difference {
-                        verdict,
-                        key: names.zip(values).collect(),
-                        columns,
-                    });
-                }
-                reported.insert(key);
-            }
-        }
-    }
-}
-
-/// Orders keys for the report: integers by value, and everything else as text.
-fn natural(key: &Key) -> Vec<(Option<i128>, String)> {
-    key.iter().map(|part| (part.parse().ok(), part.clone())).collect()
 }

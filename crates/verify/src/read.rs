@@ -1,0 +1,103 @@
+//! Runs the statements of a table on both sides, and collects their results.
+
+use std::collections::HashMap;
+
+use crate::database::Fields;
+use crate::form::digest;
+use crate::pair::{Key, Pair, Selection, Side};
+use crate::suspect::Row;
+use crate::{Database, Error};
+
+/// The keys of one lookup, with and without an index.
+const LOOKUP_KEYS: usize = 500;
+const SCAN_KEYS: usize = 20_000;
+
+/// The row limit of a statement whose selection is bounded already.
+pub(crate) const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
+
+/// The keys that one side returned, each with the sum of its rows' hashes.
+#[derive(Default)]
+pub(crate) struct Hashes {
+    pub(crate) rows: u64,
+    pub(crate) sums: HashMap<Key, u64>,
+}
+
+impl Hashes {
+    pub(crate) fn add(&mut self, mut fields: Fields) {
+        let hash = digest(fields.pop());
+        let sum = self.sums.entry(texts(&fields)).or_default();
+        (self.rows, *sum) = (self.rows + 1, sum.wrapping_add(hash));
+    }
+}
+
+/// Reads a range on the side `lead`, and the same keys on the other side.
+pub(crate) async fn hashes_by_key(
+    databases: &mut [Database; 2],
+    pair: &Pair,
+    lead: usize,
+    (range, limit): (Selection<'_>, u64),
+) -> Result<[Hashes; 2], Error> {
+    let (mut sides, other) = (<[Hashes; 2]>::default(), 1 - lead);
+    let sql = pair.sides[lead].hashes(range, limit);
+    databases[lead].each(&sql, &mut |row| sides[lead].add(row)).await?;
+    let keys: Vec<Key> = sides[lead].sums.keys().cloned().collect();
+    for keys in keys.chunks(LOOKUP_KEYS) {
+        let sql = pair.sides[other].hashes(Selection::Keys(keys), NO_LIMIT);
+        databases[other].each(&sql, &mut |row| sides[other].add(row)).await?;
+    }
+    Ok(sides)
+}
+
+/// Runs a query on both sides at once, and folds the rows of each.
+pub(crate) async fn both<T: Default>(
+    [source, target]: &mut [Database; 2],
+    pair: &Pair,
+    sql: impl Fn(&Side) -> String,
+    fold: impl Fn(&mut T, Fields),
+) -> Result<[T; 2], Error> {
+    let read = async |database: &mut Database, side| {
+        let mut state = T::default();
+        database.each(&sql(side), &mut |row| fold(&mut state, row)).await.map(|()| state)
+    };
+    // Neither query is cancelled, because its connection is needed for the next table.
+    let (source, target) = tokio::join!(read(source, &pair.sides[0]), read(target, &pair.sides[1]));
+    Ok([source?, target?])
+}
+
+pub(crate) fn texts(fields: &[Option<String>]) -> Key {
+    fields.iter().map(|field| field.clone().unwrap_or_default()).collect()
+}
+
+pub(crate) fn count(checksum: &[String]) -> u64 {
+    checksum.first().and_then(|it| it.parse().ok()).unwrap_or(0)
+}
+
+/// Looks up keys on both sides, and returns the rows of each key.
+pub(crate) async fn look_up(
+    databases: &mut [Database; 2],
+    pair: &Pair,
+    keys: &[Key],
+) -> Result<Vec<[Row; 2]>, Error> {
+    let side = &pair.sides[0];
+    let add = |rows: &mut HashMap<Key, Row>, fields: Fields| {
+        let (key, rest) = fields.split_at(side.key_width().min(fields.len()));
+        let (details, label) = rest.split_at(side.columns.len().min(rest.len()));
+        let digests =
+            side.columns.iter().zip(details).map(|((_, form), it)| form.digest(it.as_deref()));
+        let mut digests: Vec<u64> = digests.collect();
+        // Sums by column would miss values that are swapped between rows with the same hash.
+        if side.key.is_empty() {
+            digests = vec![digest(&digests)];
+        }
+        rows.entry(texts(key)).or_default().add(&digests, label);
+    };
+    let mut sides = both(databases, pair, |side| side.details(keys), add).await?;
+    Ok(keys
+        .iter()
+        .map(|key| sides.each_mut().map(|it| it.remove(key).unwrap_or_default()))
+        .collect())
+}
+
+pub(crate) const fn lookup_keys(pair: &Pair) -> usize {
+    if pair.sides[0].key.is_empty() { SCAN_KEYS } else { LOOKUP_KEYS }
+}

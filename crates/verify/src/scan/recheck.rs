@@ -1,0 +1,108 @@
+//! Reads the keys that differ again, until they are equal or their difference has lasted.
+
+use std::time::{Duration, Instant};
+
+use super::{Comparison, Open};
+use crate::database::Fields;
+use crate::pair::{Key, natural};
+use crate::read::{look_up, lookup_keys};
+use crate::suspect::{Observation, Suspect};
+use crate::{Difference, Error, Verdict};
+
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// A recheck lasts at most this many windows, even if the target is still catching up.
+const MAX_WINDOWS: u32 = 10;
+
+impl Comparison<'_> {
+    /// Reads every suspect again and drops those that are now equal. Returns what was observed.
+    async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
+        let (mut observed, mut failures) = (Vec::new(), Vec::new());
+        for (at, Open { pair, suspects, .. }) in &mut self.open {
+            let keys: Vec<Key> = suspects.keys().cloned().collect();
+            for keys in keys.chunks(lookup_keys(pair)) {
+                let rows = match look_up(&mut self.databases, pair, keys).await {
+                    Ok(rows) => rows,
+                    Err(error) => {
+                        suspects.clear();
+                        failures.push((*at, error));
+                        break;
+                    }
+                };
+                for (key, rows) in keys.iter().zip(rows) {
+                    let seen = suspects.get_mut(key).map(|it| it.observe(rows, Instant::now()));
+                    if seen == Some(Observation::Equal) {
+                        suspects.remove(key);
+                    }
+                    observed.extend(seen);
+                }
+            }
+        }
+        failures.into_iter().try_for_each(|(at, error)| self.record(at, Err(error)))?;
+        Ok(observed)
+    }
+
+    fn suspects(&self) -> impl Iterator<Item = &Suspect> {
+        self.open.values().flat_map(|table| table.suspects.values())
+    }
+
+    /// Rechecks the suspects until none has become equal for a whole window, and reports the rest.
+    pub(super) async fn settle(&mut self) -> Result<(), Error> {
+        let (window, began) = (self.options.recheck, Instant::now());
+        let (mut caught_up, mut pause) = (began, MIN_PAUSE);
+        while let left @ 1.. = self.suspects().count() {
+            (self.progress)(&format!("rechecking {left} keys that may only be lagging"));
+            let round = Instant::now();
+            let observed = self.recheck().await?;
+            let now = Instant::now();
+            caught_up = if observed.contains(&Observation::Equal) { now } else { caught_up };
+            let quiet = round.saturating_duration_since(caught_up);
+            // A value that arrived late in the first window needs a second one.
+            let is_decided = |it: &Suspect| it.verdict(window, now).0 != Verdict::Unsettled;
+            let needed = if self.suspects().all(is_decided) { window } else { window * 2 };
+            if quiet >= needed || round >= began + window * MAX_WINDOWS {
+                self.conclude(now, quiet < window);
+            }
+            let is_changing = observed.contains(&Observation::Changing);
+            pause = if is_changing { MIN_PAUSE } else { (pause * 2).min(MAX_PAUSE) };
+            if self.suspects().next().is_some() {
+                // Rechecks keep a connection busy for at most a third of the time.
+                tokio::time::sleep(pause.max((now - round) * 2).min(window)).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives every suspect its verdict. While the target `is_catching_up`, any of them may be lag.
+    fn conclude(&mut self, now: Instant, is_catching_up: bool) {
+        for (at, Open { pair, suspects, reported }) in &mut self.open {
+            let (side, report) = (&pair.sides[0], &mut self.reports[*at]);
+            let mut suspects: Vec<_> = suspects.drain().collect();
+            suspects.sort_by_cached_key(|(key, _)| natural(key));
+            for (key, suspect) in suspects {
+                let (verdict, mut columns) = match is_catching_up {
+                    true => (Verdict::Unsettled, Vec::new()),
+                    false => suspect.verdict(self.options.recheck, now),
+                };
+                report.counts[verdict as usize] += suspect.count();
+                if report.differences.len() < self.options.max_keys {
+                    let mut values: Fields = key.iter().cloned().map(Some).collect();
+                    if side.key.is_empty() {
+                        let [source, target] = suspect.rows.map(|row| row.label);
+                        values = if source.is_empty() { target } else { source };
+                        columns.clear();
+                    }
+                    let names = side.label_columns().into_iter().map(|(it, _)| it.name.clone());
+                    let columns =
+                        columns.iter().map(|at| side.columns[*at].0.name.clone()).collect();
+                    report.differences.push(Difference {
+                        verdict,
+                        key: names.zip(values).collect(),
+                        columns,
+                    });
+                }
+                reported.insert(key);
+            }
+        }
+    }
+}
