@@ -194,8 +194,81 @@ class Behaviour:
         self.create({"topics": f"{self.name}.public.k"} | registry.converter("highwater"))
         self.shows("SELECT id, length(body), d, at, must FROM k", "2|16000|-0.05|2024-02-29 01:02:03.000004|9")
 
+    def test_a_restored_target_catches_up(self):
+        self.replicate({"offset.flush.interval.ms": "10"})
+        self.settle()
+        self.target("CREATE TABLE old_t AS SELECT * FROM t; CREATE TABLE old_offsets AS SELECT * FROM highwater_offsets")
+        restore = """BEGIN; DELETE FROM t; INSERT INTO t SELECT * FROM old_t;
+            DELETE FROM highwater_offsets; INSERT INTO highwater_offsets SELECT * FROM old_offsets; COMMIT"""
+        self.settle()
+        self.target(restore)
+        self.settle()
+        self.shows("SELECT count(*) FROM t", "4")
+        self.stop()
+        self.target(restore)
+        self.resume()
+        self.settle()
+        self.shows("SELECT count(*) FROM t", "5")
+
+    def test_key_changes_keep_large_values(self):
+        self.source(f"""CREATE TABLE k (id int PRIMARY KEY, body text);
+            INSERT INTO k SELECT n, n || {BIG} FROM generate_series(1, 4) n""")
+        self.capture({"topic.routing": "table"})
+        one_by_one = {"consumer.override.max.poll.records": "1", "offset.flush.interval.ms": "60000"}
+        self.create({"topics": f"{self.name}.public.k", "write.mode": "soft_delete"} | one_by_one)
+        self.source("UPDATE k SET id = id + 10")
+        self.shows("SELECT id, left(body, 1) FROM k", "11|1", "12|2", "13|3", "14|4")
+
+    def test_a_failed_alteration_commits_nothing(self):
+        self.source("CREATE TABLE bag (v int); ALTER TABLE bag REPLICA IDENTITY FULL")
+        self.replicate({"batch.size": "4"})
+        self.settle()
+        self.stop()
+        self.administer(self.FORBID_ALTER.format(self.copy))
+        self.source("""BEGIN; INSERT INTO bag SELECT generate_series(1, 6);
+            ALTER TABLE t ADD late int; INSERT INTO t VALUES (9, 'never'); COMMIT""")
+        self.resume()
+        self.fails("SQL_SINK_TABLE")
+        self.assertEqual(self.target("SELECT count(*) FROM bag"), "0")
+
+    def test_kept_rows_survive_a_snapshot(self):
+        self.target("CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (-1, 'kept')")
+        self.replicate({"delete.enabled": "false"})
+        self.settle()
+        self.shows("SELECT note FROM t WHERE id < 2", "kept", "first")
+
+    def test_null_does_not_become_a_default(self):
+        self.source("CREATE TABLE d (id int PRIMARY KEY, n int DEFAULT 5); INSERT INTO d VALUES (1, NULL)")
+        self.replicate({"topics": f"{self.name}.public.d"}, PER_TABLE)
+        self.shows("SELECT * FROM d", "1|")
+
+    def test_a_dropped_table_is_reported(self):
+        self.replicate()
+        self.settle()
+        self.target("DROP TABLE t")
+        self.settle()
+        self.wait("the status warns", lambda: "was dropped in the target" in (self.fact("warnings") or ""))
+
 
 class Postgres(Behaviour, SinkTest):
+    FORBID_ALTER = "ALTER TABLE t OWNER TO open; GRANT ALL ON t TO sink"
+
+    def test_inherited_rows_are_separate(self):
+        tables = "CREATE TABLE par (id int PRIMARY KEY); CREATE TABLE kid (PRIMARY KEY (id)) INHERITS (par);"
+        self.source(tables + "INSERT INTO par VALUES (1), (2); INSERT INTO kid VALUES (1), (3)")
+        self.target(tables)
+        self.replicate()
+        self.source("DELETE FROM ONLY par WHERE id = 1; TRUNCATE ONLY par")
+        self.settle()
+        self.shows("SELECT * FROM par", "1", "3")
+
+    def test_arrays_and_intervals_widen(self):
+        self.source("CREATE TABLE w (id int PRIMARY KEY, a numeric(5,1)[], i interval(0))")
+        self.replicate()
+        self.source("""INSERT INTO w VALUES (1, '{1.5}', '1 s'); ALTER TABLE w ALTER a TYPE numeric[], ALTER i TYPE interval;
+            INSERT INTO w VALUES (2, '{1.2345}', '1.789 s')""")
+        self.shows("SELECT * FROM w", "1|{1.5}|00:00:01", "2|{1.2345}|00:00:01.789")
+
     def test_types_are_kept(self):
         values = {
             "numeric": "'NaN'", "numeric(3,-2)": "12300", "float8": "'-Infinity'", "real": "1e-40", "money": "-1234.5",
@@ -233,6 +306,13 @@ class Postgres(Behaviour, SinkTest):
 
 class MySql(Behaviour, SinkTest):
     is_mysql = True
+    FORBID_ALTER = "REVOKE ALTER ON {}.* FROM sink"
+
+    def test_wide_table(self):
+        columns = ", ".join(f"c{at} varchar({255 if at % 2 else 60})" for at in range(120))
+        self.source(f"CREATE TABLE wide (id int PRIMARY KEY, f real, {columns}); INSERT INTO wide VALUES (1, 3.4028235e38)")
+        self.replicate()
+        self.shows("SELECT id FROM wide WHERE f > 3.4e38", "1")
 
     def test_postgres_types(self):
         self.source(r"""

@@ -110,6 +110,12 @@ pub trait SinkConnector: Send + Sync {
         Vec::new()
     }
 
+    /// Returns true if converters and transforms must not replace NULL with a field's default,
+    /// unless the configuration asks for that. The default is false, as in Kafka Connect.
+    fn keeps_nulls(&self) -> bool {
+        false
+    }
+
     /// Approves a change to a stopped connector's offsets before the worker applies it. `None`
     /// resets a partition. A sink that stores its own offsets updates them here. The default
     /// approves.
@@ -227,6 +233,10 @@ pub trait SinkTask: Send {
     fn reads_raw(&self, _record: &LogRecord) -> bool {
         false
     }
+
+    /// Announces that the worker skipped a bad record. Earlier records may not have been offered yet.
+    /// The default does nothing.
+    fn skipped(&mut self, _record: &LogRecord) {}
 
     /// Announces that the log no longer has offset `from` of a partition, and that reading continues
     /// at `to`. The default accepts that.

@@ -61,6 +61,10 @@ impl SinkConnector for HttpSink {
         &self.definition
     }
 
+    fn keeps_nulls(&self) -> bool {
+        true
+    }
+
     fn problems(&self, config: &Config) -> Vec<Problem> {
         Settings::read(config, &self.allowed).err().into_iter().collect()
     }

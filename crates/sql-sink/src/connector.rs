@@ -64,6 +64,10 @@ impl SinkConnector for SqlSinkConnector {
         &self.definition
     }
 
+    fn keeps_nulls(&self) -> bool {
+        true
+    }
+
     fn problems(&self, config: &Config) -> Vec<Problem> {
         Settings::new(config, self.is_debezium).err().into_iter().collect()
     }

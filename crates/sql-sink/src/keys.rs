@@ -106,7 +106,8 @@ fn own() -> Vec<ConfigKey> {
         "delete.enabled": Boolean, Some("true"), Medium;
         /// Whether a truncate record deletes the table's rows.
         "truncate.enabled": Boolean, Some("true"), Medium;
-        /// Whether a complete snapshot deletes the rows that the source no longer has.
+        /// Whether a complete snapshot deletes the rows that the source no longer has. It never does if
+        /// delete.enabled is false or insert.mode is insert.
         "snapshot.delete.enabled": Boolean, Some("true"), Medium;
         /// Fields to write, each as FIELD or TOPIC:FIELD. Empty: all. Key fields are always written.
         "field.include.list": List, Some(""), Low;

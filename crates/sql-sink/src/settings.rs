@@ -82,7 +82,7 @@ impl Settings {
             Some(_) => "table.name.format",
             None => "collection.name.format",
         };
-        let settings = Self {
+        let mut settings = Self {
             connector: config.connector().to_owned(),
             trusts_group,
             address,
@@ -123,6 +123,10 @@ impl Settings {
             placeholder: config.text("unavailable.value.placeholder").to_owned(),
             batch_size: usize::try_from(config.int("batch.size")).unwrap_or(1),
         };
+        // A snapshot must not delete the rows that these settings keep on purpose.
+        settings.sweeps &= settings.deletes
+            && settings.insert_mode != InsertMode::Insert
+            && settings.write_mode != WriteMode::History;
         settings.contradiction().map_or(Ok(settings), Err)
     }
 

@@ -69,7 +69,10 @@ pub(super) fn action(
             if settings.write_mode == WriteMode::SoftDelete {
                 before.iter_mut().chain([&mut after]).for_each(|row| mark_deleted(row, false));
             }
-            write(settings, &event.shape, event.operation == Operation::Update, before, after)?
+            let is_update = event.operation == Operation::Update;
+            // An upsert would check NOT NULL for the values that a partial row lacks.
+            let keeps_values = event.is_partial && !event.shape.key.is_empty();
+            write(settings, &event.shape, is_update || keeps_values, before, after)?
         }
     }))
 }

@@ -8,7 +8,7 @@ use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Value};
 
 use super::connect_value::{column_type, is_placeholder, text};
 use super::naming::SourceNames;
-use super::shape::Fields;
+use super::shape::{COORDINATES, Fields};
 use super::{Cell, Event, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
@@ -139,7 +139,11 @@ impl ConnectReader {
         let before = before.map(|row| cells(&shape, row.iter().chain(old_key), placeholder));
         let after = after.map(|row| cells(&shape, row.iter().chain(&key), placeholder));
         let (before, after) = (before.transpose()?, after.transpose()?);
-        Ok(Some(Event { shape, operation, before, after, is_trail }))
+        let coordinates = if settings.key_mode == KeyMode::Kafka { COORDINATES.len() } else { 0 };
+        let is_partial = after
+            .as_ref()
+            .is_some_and(|row| row[coordinates..shape.fields.len()].contains(&Cell::Missing));
+        Ok(Some(Event { shape, operation, before, after, is_trail, is_partial }))
     }
 
     /// Remembers the source table of a record that another reader has read.

@@ -49,7 +49,7 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
         ("time.ZonedTimestamp", _) => T::ZonedTimestamp(9),
         (name, _) if name.ends_with("Timestamp") => T::Timestamp(9),
         ("time.ZonedTime", _) => return postgres(T::Other, "time with time zone".to_owned()),
-        ("time.MicroDuration" | "time.Interval", _) => T::Interval,
+        ("time.MicroDuration" | "time.Interval", _) => T::Interval(6),
         ("data.Uuid", _) => T::Uuid,
         ("data.Json", _) => return postgres(T::Json, "json".to_owned()),
         ("data.Bits", _) => bit_length(schema).map_or(T::Other, T::Bits),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_connector::{
-    ColumnStates, HW_HEADER, Hw, LogRecord, STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord,
-    Value,
+    ColumnStates, HW_HEADER, Hw, LogRecord, NEW_KEY_HEADER, OLD_KEY_HEADER, STATES_HEADER,
+    SchemaAndValue, SinkContext, SinkRecord, Value,
 };
 
 use super::action::{action, remove_placeholders};
@@ -15,7 +15,7 @@ use super::connect_value::json;
 use super::trail::{self, TrailReader};
 use super::{Change, Event};
 use crate::error::{Result, unreadable};
-use crate::settings::Settings;
+use crate::settings::{Settings, WriteMode};
 
 /// A record's effect.
 #[derive(Default)]
@@ -67,10 +67,14 @@ impl Decoder {
         };
         let Some(event) = event else { return Ok(Decoded::default()) };
         let (shape, is_trail) = (Arc::clone(&event.shape), event.is_trail);
+        let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
         let is_delete = event.operation == Operation::Delete;
         let commit_time_us = hw.and_then(|hw| hw.commit_time_us).or_else(|| source_time_us(record));
-        let change = action(settings, event, original, commit_time_us)?
-            .map(|action| Change { shape, action });
+        let change = action(settings, event, original, commit_time_us)?.map(|action| Change {
+            shape,
+            action,
+            is_partial,
+        });
         Ok(Decoded { change, is_trail, is_delete })
     }
 
@@ -105,6 +109,7 @@ impl Decoder {
         let mut event = self.connect.read(settings, record, has_states)?;
         if let Some((event, states)) = event.as_mut().zip(states) {
             remove_placeholders(event, &states, &settings.placeholder);
+            event.is_partial |= event.before.is_none();
         }
         Ok(event)
     }
@@ -118,6 +123,16 @@ fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
         return None;
     }
     json(record.value.schema.as_ref(), value)
+}
+
+/// Returns a text that only the delete and the create of one key change share.
+pub(crate) fn key_change(record: &SinkRecord, hw: Option<&Hw>) -> Option<String> {
+    header(&record.original, NEW_KEY_HEADER)
+        .or_else(|| header(&record.original, OLD_KEY_HEADER))?;
+    match hw {
+        Some(hw) => Some(format!("{}:{}", hw.position, hw.index)),
+        None => Some(format!("{:?}", member(&record.value.value, "source")?)),
+    }
 }
 
 /// Returns a tombstone with the columns of its JSON key as text.

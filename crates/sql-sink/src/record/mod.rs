@@ -13,7 +13,7 @@ mod trail;
 
 use std::sync::Arc;
 
-pub(crate) use decoder::{Decoded, Decoder};
+pub(crate) use decoder::{Decoded, Decoder, key_change};
 pub(crate) use naming::{NameFormat, TableName};
 pub(crate) use shape::{DELETED, Shape};
 
@@ -76,6 +76,8 @@ impl Action {
 pub(crate) struct Change {
     pub(crate) shape: Arc<Shape>,
     pub(crate) action: Action,
+    /// Whether the source announced that the new row lacks a value.
+    pub(crate) is_partial: bool,
 }
 
 /// A record's content, before the write mode applies.
@@ -86,4 +88,6 @@ struct Event {
     after: Option<Row>,
     /// Whether the topic is a trail, which has whole transactions in order.
     is_trail: bool,
+    /// See [`Change::is_partial`].
+    is_partial: bool,
 }

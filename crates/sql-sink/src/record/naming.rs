@@ -38,12 +38,12 @@ pub(super) struct SourceNames {
 }
 
 impl SourceNames {
-    /// Returns a name that distinguishes the table from those of other sources.
-    pub(super) fn identity(&self) -> Option<String> {
+    /// Returns the source's name and the table's full name.
+    pub(super) fn identity(&self) -> Option<(String, String)> {
         self.table.as_ref()?;
-        let parts =
-            [&self.name, &self.db, &self.pdb, &self.schema, &self.table].into_iter().flatten();
-        Some(parts.map(|part| name_part(part)).collect::<Vec<_>>().join("."))
+        let parts = [&self.db, &self.pdb, &self.schema, &self.table].into_iter().flatten();
+        let table = parts.map(|part| name_part(part)).collect::<Vec<_>>().join(".");
+        Some((self.name.clone().unwrap_or_default(), table))
     }
 }
 

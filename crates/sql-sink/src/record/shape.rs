@@ -43,8 +43,8 @@ pub(crate) struct Shape {
     /// Distinguishes this shape from all others in the process.
     pub(crate) id: u64,
     pub(crate) table: TableName,
-    /// The identity of the source table, if records name one.
-    pub(crate) source: Option<String>,
+    /// The source and its table, if records name them.
+    pub(crate) source: Option<(String, String)>,
     /// The record's columns, and then those that the write mode adds.
     pub(crate) columns: Vec<ShapeColumn>,
     /// The indexes of the target's key columns.

@@ -83,7 +83,14 @@ impl TrailReader {
             Ok(Some(row))
         };
         let (before, after) = (image(event.envelope.before)?, image(event.envelope.after)?);
-        let mut read = Event { shape, operation: event.operation, before, after, is_trail: false };
+        let mut read = Event {
+            shape,
+            operation: event.operation,
+            before,
+            after,
+            is_trail: false,
+            is_partial: !event.states.is_empty(),
+        };
         if !event.states.is_empty() {
             remove_placeholders(&mut read, &event.states, &settings.placeholder);
         }
@@ -145,8 +152,8 @@ fn column_type(origin: Option<Origin>, source_type: &str, json_type: &str) -> Co
         (SqlType::Other, "boolean") => SqlType::Boolean.into(),
         (SqlType::Other, "number") => SqlType::Decimal(None).into(),
         // MySQL's time can be negative or longer than a day.
-        (SqlType::Time(_), _) if origin == Some(Origin::MySql) => {
-            ColumnType { kind: SqlType::Interval, ..parsed }
+        (SqlType::Time(digits), _) if origin == Some(Origin::MySql) => {
+            ColumnType { kind: SqlType::Interval(digits), ..parsed }
         }
         _ => parsed,
     }

@@ -104,10 +104,10 @@ pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>
         let hash = |row: &Row| {
             binding.shape.key.iter().fold(0, |hash: u64, at| hasher.hash_one((hash, &row[*at])))
         };
-        let is_keyed = !binding.shape.key.is_empty() && verb != Verb::Insert;
+        let is_keyed = !binding.shape.key.is_empty();
         let keys = [is_keyed.then(|| hash(new)), (!std::ptr::eq(old, new)).then(|| hash(old))];
         let after_keys = keys.iter().flatten().filter_map(|key| order.keys.get(key)).max();
-        let is_independent = binding.has_independent_rows() && verb != Verb::Insert;
+        let is_independent = binding.has_independent_rows();
         let earliest = after_keys.map_or(0, |step| step + 1).max(match binding.table.is_linked {
             true => last_linked,
             false if is_independent => 0,

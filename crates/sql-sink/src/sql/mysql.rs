@@ -31,7 +31,6 @@ fn has_key(step: &Step<'_>, alias: &str, row: &Row) -> String {
 
 fn compared(step: &Step<'_>, row: &Row, at: usize) -> String {
     match step.binding.column(at).map(|column| column.kind) {
-        Some(SqlType::Float32) => format!("CAST({} AS FLOAT)", value(step, row, at)),
         Some(SqlType::Json) => format!("CAST({} AS JSON)", value(step, row, at)),
         _ => value(step, row, at),
     }

@@ -57,7 +57,7 @@ fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
 }
 
 pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
-    let (table, key) = (&step.binding.name, &step.binding.shape.key);
+    let (table, key) = (&step.binding.rows, &step.binding.shape.key);
     let by_key = Source { step, old: &[], new: key };
     let is_new = || has_key(step, 't', 'n');
     let mut statements = match step.verb {
@@ -78,10 +78,16 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
         Verb::UpdateOne | Verb::DeleteOne => return vec![change_one(step)],
     };
     if let Some(keys) = keys.filter(|_| !key.is_empty()) {
-        let (rows, joined) = (by_key.relation(), keys.joined());
-        let sql = format!(
-            "DELETE FROM {SNAPSHOT_KEYS} k USING {table} t, {rows} WHERE {} AND {joined}",
+        // The hashes come first, so that the planner has no join with them to choose.
+        let hashes = format!(
+            "SELECT {} FROM {table} t, {} WHERE {}",
+            keys.hash,
+            by_key.relation(),
             is_new()
+        );
+        let sql = format!(
+            "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {} AND key_hash = ANY (ARRAY({hashes}))",
+            keys.table_id
         );
         statements.push(by_key.statement(sql, Count::Ignored));
     }
@@ -89,7 +95,7 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
 }
 
 fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>> {
-    let (table, key) = (&step.binding.name, &step.binding.shape.key);
+    let (table, key) = (&step.binding.rows, &step.binding.shape.key);
     let (mut statements, mut condition) = (Vec::new(), has_key(step, 't', 'n'));
     if moves {
         // After a replay or a soft delete, another row can have the new key.
@@ -122,7 +128,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
 
 /// Values are compared as text, because types such as `json` and `point` have no equality.
 fn change_one<'a>(step: &Step<'a>) -> Statement<'a> {
-    let (table, matched) = (&step.binding.name, step.matched());
+    let (table, matched) = (&step.binding.rows, step.matched());
     let is_update = step.verb == Verb::UpdateOne;
     let source = Source { step, old: &matched, new: if is_update { &step.columns } else { &[] } };
     let equal = |at: &usize| {

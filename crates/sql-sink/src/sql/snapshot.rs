@@ -6,7 +6,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::{Table, join};
+use super::{Binding, join};
 use crate::record::DELETED;
 use crate::types::Engine;
 
@@ -29,25 +29,23 @@ fn id(name: &str) -> i64 {
 }
 
 impl SnapshotKeys {
-    /// Returns `None` for a table without a unique key.
-    pub(crate) fn of(engine: Engine, connector: &str, table: &Table) -> Option<Self> {
-        let name = engine.qualified(&table.name);
-        let columns = |each: fn(String) -> String| {
-            Some(join(table.keys.first()?, ", ", |column| {
-                each(format!("t.{}", engine.quote(column)))
-            }))
-        };
+    /// Returns `None` for a table without a key.
+    pub(crate) fn of(engine: Engine, connector: &str, binding: &Binding) -> Option<Self> {
+        let key = Some(binding.identity(engine)).filter(|key| !key.is_empty())?;
         let hash = match engine {
             Engine::Postgres => {
-                format!("sha256(convert_to(ROW({})::text, 'UTF8'))", columns(|it| it)?)
+                format!(
+                    "sha256(convert_to(ROW({})::text, 'UTF8'))",
+                    join(key, ", ", |it| format!("t.{it}"))
+                )
             }
             Engine::MySql => {
-                let hex = columns(|it| format!("IFNULL(HEX(CAST({it} AS BINARY)), '-')"))?;
+                let hex = join(key, ", ", |it| format!("IFNULL(HEX(CAST(t.{it} AS BINARY)), '-')"));
                 format!("UNHEX(SHA2(CONCAT_WS(',', {hex}), 256))")
             }
         };
-        let table_id = id(&format!("{connector}\0{name}"));
-        Some(Self { connector_id: id(connector), table_id, hash, table: name })
+        let table_id = id(&format!("{connector}\0{}", binding.name));
+        Some(Self { connector_id: id(connector), table_id, hash, table: binding.rows.clone() })
     }
 
     /// Returns the condition that joins the hashes, called `k`, with `t`.
@@ -72,27 +70,24 @@ impl SnapshotKeys {
 
     pub(crate) fn sweep(&self, engine: Engine, is_soft: bool) -> String {
         let (table, joined) = (&self.table, self.joined());
+        // Statistics do not know of a new table_id, so a join that the planner orders could be quadratic.
+        let is_unseen = format!("(SELECT true FROM {SNAPSHOT_KEYS} k WHERE {joined})");
+        let join = format!("{table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {joined}");
         match (engine, is_soft) {
-            (Engine::Postgres, false) => {
-                format!("DELETE FROM {table} t USING {SNAPSHOT_KEYS} k WHERE {joined}")
-            }
-            (Engine::Postgres, true) => format!(
-                "UPDATE {table} t SET {DELETED} = true FROM {SNAPSHOT_KEYS} k WHERE {joined} AND t.{DELETED} IS NOT TRUE"
-            ),
-            (Engine::MySql, false) => {
-                format!("DELETE t FROM {table} t JOIN {SNAPSHOT_KEYS} k ON {joined}")
-            }
-            (Engine::MySql, true) => {
+            (Engine::Postgres, false) => format!("DELETE FROM {table} t WHERE {is_unseen}"),
+            (Engine::Postgres, true) => {
                 format!(
-                    "UPDATE {table} t JOIN {SNAPSHOT_KEYS} k ON {joined} SET t.{DELETED} = true"
+                    "UPDATE {table} t SET {DELETED} = true WHERE {DELETED} IS NOT TRUE AND {is_unseen}"
                 )
             }
+            (Engine::MySql, false) => format!("DELETE t FROM {join}"),
+            (Engine::MySql, true) => format!("UPDATE {join} SET t.{DELETED} = true"),
         }
     }
 }
 
 impl Engine {
-    /// Returns the statements that remove all rows of tables, which may refer to each other.
+    /// Returns the statements that remove all rows of tables. In PostgreSQL they may refer to each other.
     ///
     /// TRUNCATE would commit in MySQL, and in PostgreSQL show an empty table to older transactions.
     pub(crate) fn clear(self, tables: &[&str], is_soft: bool) -> Vec<String> {
@@ -107,13 +102,7 @@ impl Engine {
                 });
                 vec![format!("WITH {parts} SELECT")]
             }
-            (Self::Postgres, _) => tables.iter().map(each).collect(),
-            (Self::MySql, _) => {
-                let disable =
-                    "SET @checks = @@foreign_key_checks, foreign_key_checks = 0".to_owned();
-                let restore = "SET foreign_key_checks = @checks".to_owned();
-                [disable].into_iter().chain(tables.iter().map(each)).chain([restore]).collect()
-            }
+            _ => tables.iter().map(each).collect(),
         }
     }
 }

@@ -26,13 +26,18 @@ const OWN_TABLES: [(&str, &str); 3] = [
     (
         TABLES,
         "connector varchar(255){text} NOT NULL, target_table varchar(300){text} NOT NULL, \
-         source_table text{text} NOT NULL, PRIMARY KEY (connector, target_table)",
+         source_name text{text} NOT NULL, source_table text{text} NOT NULL, PRIMARY KEY (target_table, connector)",
     ),
     (
         SNAPSHOT_KEYS,
         "connector_id bigint NOT NULL, table_id bigint NOT NULL, key_hash {hash} NOT NULL, PRIMARY KEY (table_id, key_hash)",
     ),
 ];
+
+/// Returns true for the name of one of the sink's own tables.
+pub(crate) fn is_own_table(name: &str) -> bool {
+    OWN_TABLES.iter().any(|(own, _)| *own == name)
+}
 
 /// The progress of one partition, as it is stored with the rows.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +50,8 @@ pub(crate) struct Checkpoint {
     pub(crate) marks: DedupState,
     /// Grows whenever a task takes the partition, and only that task can store the checkpoint.
     epoch: i64,
+    /// The stored number of commits. It reveals a target that was restored under a running task.
+    pub(crate) commits: i64,
 }
 
 pub(crate) type Checkpoints = BTreeMap<TopicPartition, Checkpoint>;
@@ -62,11 +69,11 @@ impl Target {
             Engine::MySql => ("binary(32)", " ENGINE=InnoDB"),
         };
         for (table, columns) in OWN_TABLES {
-            if self.describe(&TableName { schema: None, table: table.to_owned() }).await?.is_none()
-            {
+            let name = TableName { schema: None, table: table.to_owned() };
+            if self.describe(&name).await?.is_none() {
                 let columns = columns.replace("{text}", self.collation()).replace("{hash}", hash);
-                self.define(&format!("CREATE TABLE IF NOT EXISTS {table} ({columns}){options}"))
-                    .await?;
+                let sql = format!("CREATE TABLE IF NOT EXISTS {table} ({columns}){options}");
+                self.define(&name, &sql, |_| true).await?;
             }
         }
         Ok(())
@@ -107,13 +114,12 @@ impl Target {
             "UPDATE {OFFSETS} SET epoch = epoch + 1, owner = {owner} WHERE {row}"
         ))
         .await?;
-        let columns =
-            "topic_id, next_offset, last_offset, last_timestamp, generation, lane_marks, epoch";
+        let columns = "topic_id, next_offset, last_offset, last_timestamp, generation, lane_marks, epoch, commits";
         let rows = self
             .query(&format!("SELECT {columns} FROM {OFFSETS} WHERE {row} AND owner = {owner}"))
             .await?;
-        let Ok([topic_id, next, last, timestamp, generation, marks, epoch]) =
-            <[String; 7]>::try_from(rows.concat())
+        let Ok([topic_id, next, last, timestamp, generation, marks, epoch, commits]) =
+            <[String; 8]>::try_from(rows.concat())
         else {
             return Err(fenced(partition));
         };
@@ -132,6 +138,7 @@ impl Target {
                 lanes: stored.into_iter().map(mark).collect(),
             },
             epoch: epoch.parse().unwrap_or_default(),
+            commits: commits.parse().unwrap_or_default(),
         })
     }
 
@@ -141,14 +148,16 @@ impl Target {
         checkpoints: &[(&TopicPartition, &Checkpoint)],
     ) -> Result<()> {
         let store = |(partition, checkpoint): &(&TopicPartition, &Checkpoint)| {
-            let Checkpoint { topic_id, next_offset, last_record, marks, epoch } = checkpoint;
+            let Checkpoint { topic_id, next_offset, last_record, marks, epoch, commits } =
+                checkpoint;
             let lanes = marks
                 .lanes
                 .iter()
                 .map(|(lane, it)| (lane.clone(), (it.position.clone(), it.index, it.part)));
             Statement::from(format!(
                 "UPDATE {OFFSETS} SET topic_id = {}, next_offset = {}, last_offset = {}, last_timestamp = {}, \
-                 generation = {}, lane_marks = {}, commits = commits + 1 WHERE {} AND epoch = {epoch} AND owner = {}",
+                 generation = {}, lane_marks = {}, commits = commits + 1 WHERE {} AND epoch = {epoch} \
+                 AND commits = {commits} AND owner = {}",
                 or_null(topic_id.as_ref()),
                 or_null(*next_offset),
                 or_null(last_record.map(|it| it.0)),
@@ -191,6 +200,7 @@ impl Target {
                     next_offset: *offset,
                     marks,
                     epoch: old.epoch,
+                    commits: old.commits,
                     ..Checkpoint::default()
                 },
             );
@@ -207,33 +217,50 @@ impl Target {
     }
 
     /// Rejects a second source for a table, because a truncate or a snapshot of one source would
-    /// delete the other's rows.
-    pub(crate) async fn reserve(&mut self, table: &TableName, source: &str) -> Result<()> {
+    /// delete the other's rows. Another connector may copy the same table from a new trail. Returns
+    /// true if this connector has written the table before.
+    pub(crate) async fn reserve(
+        &mut self,
+        table: &TableName,
+        (server, source): &(String, String),
+    ) -> Result<bool> {
         let name = literal(&table.to_string());
-        self.insert_once(
-            TABLES,
-            "target_table, source_table",
-            &format!("{name}, {}", literal(source)),
-        )
-        .await?;
-        let row = format!("connector = {} AND target_table = {name}", literal(&self.connector));
-        let owners =
-            self.query(&format!("SELECT source_table FROM {TABLES} WHERE {row}")).await?.concat();
-        let Some(other) = owners.iter().find(|other| *other != source) else { return Ok(()) };
-        let what =
-            format!("the source tables {other} and {source} both map to the target table {table}");
-        let remedy = format!(
-            "give them different tables with collection.name.format, or merge them on purpose: {}",
-            patch("truncate.enabled=false snapshot.delete.enabled=false")
+        let sql = format!(
+            "SELECT connector, source_name, source_table FROM {TABLES} WHERE target_table = {name}"
         );
-        Err(stop(code::TABLE, what, remedy))
+        let mut is_known = false;
+        for row in self.query(&sql).await? {
+            let [connector, other_server, other] = &row[..] else { continue };
+            let is_own = *connector == self.connector;
+            is_known |= is_own;
+            if other == source && (!is_own || other_server == server) {
+                continue;
+            }
+            let what = format!(
+                "table {table} is the copy of {other} from {other_server}, written by {connector}, so it cannot also be \
+                 the copy of {source} from {server}"
+            );
+            let remedy = format!(
+                "give them different tables with collection.name.format; or merge them on purpose: {}; or, if the first \
+                 is no longer copied: DELETE FROM {TABLES} WHERE target_table = {name}",
+                patch("truncate.enabled=false snapshot.delete.enabled=false")
+            );
+            return Err(stop(code::TABLE, what, remedy));
+        }
+        if !is_known {
+            let values = format!("{name}, {}, {}", literal(server), literal(source));
+            self.insert_once(TABLES, "target_table, source_name, source_table", &values).await?;
+        }
+        Ok(is_known)
     }
 }
 
 fn fenced(partition: &TopicPartition) -> ConnectorError {
     let mut error = retry(
         code::FENCED,
-        format!("another task has taken over partition {partition} in the target"),
+        format!(
+            "another task has taken over partition {partition} in the target, or the target was restored"
+        ),
     );
     error.remedy = format!(
         "if this repeats, make sure that only one server runs {CONNECTOR_NAME}; {}",

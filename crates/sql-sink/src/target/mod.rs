@@ -7,7 +7,7 @@ mod postgres;
 use highwater_connector::{ConnectorError, Generation, Retry};
 use highwater_database::Address;
 
-pub(crate) use self::checkpoint::{Checkpoint, Checkpoints};
+pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, is_own_table};
 use self::mysql::MySql;
 use self::postgres::Postgres;
 use crate::error::{Result, code, patch, retry, stop};
@@ -82,23 +82,23 @@ impl Target {
         }
     }
 
-    /// Runs DDL. Its errors concern the table and not a record, and another task may run the same.
-    pub(crate) async fn define(&mut self, sql: &str) -> Result<()> {
-        tracing::info!(connector = self.connector, sql, "changing a definition in the target");
-        let Err(error) = self.execute(sql).await else { return Ok(()) };
-        let is_race = ["already exists", "Duplicate column", "duplicate key"]
-            .iter()
-            .any(|it| error.what.contains(it));
-        let what = format!("a definition cannot be changed: {}", error.what);
-        Err(match error.retry {
-            Retry::Backoff => error,
-            Retry::Never if is_race => retry(code::INTERRUPTED, what),
-            Retry::Never => stop(
-                code::TABLE,
-                what,
-                format!("fix the cause, or run this as the table's owner: {sql}"),
-            ),
-        })
+    /// Runs DDL, and returns the table afterwards. Another task may run the same at the same time,
+    /// so an error counts only if `is_done` rejects the table.
+    pub(crate) async fn define(
+        &mut self,
+        name: &TableName,
+        sql: &str,
+        is_done: impl Fn(&Table) -> bool,
+    ) -> Result<Table> {
+        tracing::info!(connector = self.connector, sql, "changing a table in the target");
+        let outcome = self.execute(sql).await;
+        match (outcome, self.describe(name).await) {
+            (Err(_), Ok(Some(table))) if is_done(&table) => Ok(table),
+            (Err(error), _) => Err(not_defined(error, sql)),
+            (Ok(_), table) => {
+                table?.ok_or_else(|| retry(code::INTERRUPTED, format!("table {name} was dropped")))
+            }
+        }
     }
 
     /// Creates a schema, or in MySQL a database, unless it exists. `IF NOT EXISTS` needs the privilege too.
@@ -108,9 +108,12 @@ impl Target {
             Engine::MySql => ("information_schema.schemata", "schema_name"),
         };
         let sql = format!("SELECT 1 FROM {view} WHERE {column} = {}", crate::sql::literal(schema));
-        if self.query(&sql).await?.is_empty() {
-            self.define(&format!("CREATE SCHEMA IF NOT EXISTS {}", self.engine().quote(schema)))
-                .await?;
+        let create = format!("CREATE SCHEMA IF NOT EXISTS {}", self.engine().quote(schema));
+        if self.query(&sql).await?.is_empty()
+            && let Err(error) = self.execute(&create).await
+            && !self.query(&sql).await.is_ok_and(|rows| !rows.is_empty())
+        {
+            return Err(not_defined(error, &create));
         }
         Ok(())
     }
@@ -152,6 +155,13 @@ fn not_connected(error: ConnectorError) -> ConnectorError {
         ),
         Retry::Never => login_refused(error.what),
     }
+}
+
+fn not_defined(error: ConnectorError, sql: &str) -> ConnectorError {
+    let what = format!("a definition cannot be changed: {}", error.what);
+    let remedy =
+        format!("fix the cause, or make the change yourself and grant the sink its use: {sql}");
+    if error.retry == Retry::Backoff { error } else { stop(code::TABLE, what, remedy) }
 }
 
 fn login_refused(what: String) -> ConnectorError {

@@ -21,9 +21,9 @@ const SESSION: &str = "SET character_set_results = utf8mb4, sql_safe_updates = 0
 const ANSWER_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// Errors that a value or a constraint causes. 1242 is the guard of an upsert, 1644 a trigger's SIGNAL.
-const BAD_VALUE: [u16; 19] = [
-    1048, 1062, 1118, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644, 3140,
-    3141, 3819, 4025,
+const BAD_VALUE: [u16; 20] = [
+    1048, 1062, 1118, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644, 1690,
+    3140, 3141, 3819, 4025,
 ];
 
 pub(super) struct MySql {
@@ -141,6 +141,7 @@ impl MySql {
                 detail,
                 is_nullable: nullable == "YES",
                 is_generated,
+                is_identity: false,
                 can_widen,
             })
         };
@@ -156,6 +157,9 @@ impl MySql {
         let mut keys: Vec<Vec<_>> =
             indexes.map(|it| it.iter().filter_map(|row| row.last().cloned()).collect()).collect();
         let unique_count = keys.len();
+        let has_primary =
+            parts.first().and_then(|row| row.first()).is_some_and(|it| it == "PRIMARY");
+        let primary = keys.first().filter(|_| has_primary).cloned();
         // A part that is an expression has no column name.
         keys.retain(|key| key.iter().all(|column| !column.is_empty()));
         Ok(Some(Table {
@@ -164,6 +168,8 @@ impl MySql {
             keys,
             unique_count,
             is_linked: facts.text(2) == "1",
+            primary_key: primary.map(|columns| ("DROP PRIMARY KEY".to_owned(), columns)),
+            is_inherited: false,
         }))
     }
 }

@@ -1,7 +1,7 @@
 //! A session in PostgreSQL.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::maybe_done;
@@ -25,12 +25,13 @@ const MAX_PREPARED: usize = 1_000;
 /// The most statements that are sent before their answers are read.
 const PIPELINE: usize = 500;
 
-/// A prepared statement keeps its plan while its table grows, so plans must not rely on a table
-/// being small. A lock wait ends after a minute, so that the status can report it.
+/// A prepared statement keeps its plan while its table grows, so it is prepared again this often.
+const PREPARED_AGE: Duration = Duration::from_secs(2);
+
+/// A lock wait ends after a minute, so that the status can report it.
 const SESSION: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
     SET extra_float_digits = 3; SET bytea_output = hex; SET standard_conforming_strings = on;
     SET array_nulls = on; SET default_transaction_isolation = 'read committed'; SET jit = off;
-    SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off;
     SET statement_timeout = 0; SET lock_timeout = '60s'; SET idle_in_transaction_session_timeout = 0;
     SET row_security = off;
     SELECT set_config('lc_monetary', 'C', false) WHERE scale(1::money::numeric) = 2";
@@ -39,6 +40,7 @@ pub(super) struct Postgres {
     client: Client,
     socket: JoinHandle<()>,
     prepared: HashMap<String, tokio_postgres::Statement>,
+    prepared_since: Instant,
 }
 
 impl Drop for Postgres {
@@ -68,7 +70,8 @@ impl Postgres {
             },
         })?;
         let socket = tokio::spawn(socket.map(drop));
-        let mut session = Self { client, socket, prepared: HashMap::new() };
+        let mut session =
+            Self { client, socket, prepared: HashMap::new(), prepared_since: Instant::now() };
         let mut setup = format!("{SESSION}; SET application_name = {}", literal(owner));
         if let Some(schemas) = &settings.schema {
             setup += &format!("; SELECT set_config('search_path', {}, false)", literal(schemas));
@@ -94,8 +97,8 @@ impl Postgres {
     pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
         let mut counts = Vec::with_capacity(statements.len());
         for statements in statements.chunks(PIPELINE) {
-            if self.prepared.len() > MAX_PREPARED {
-                self.prepared.clear();
+            if self.prepared.len() > MAX_PREPARED || self.prepared_since.elapsed() > PREPARED_AGE {
+                (self.prepared, self.prepared_since) = (HashMap::new(), Instant::now());
             }
             for Statement { sql, .. } in statements.iter().filter(|it| !it.arrays.is_empty()) {
                 if !self.prepared.contains_key(sql) {
@@ -138,7 +141,7 @@ impl Postgres {
 
     pub(super) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
         let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(name)));
-        let Some([kind, persistence, linked]) =
+        let Some([kind, persistence, linked, has_children, constraint, primary]) =
             first(self.query(&TABLE.replace("$1", &oid)).await?)
         else {
             return Ok(None);
@@ -157,11 +160,21 @@ impl Postgres {
             return Err(stop(code::TABLE, what, remedy));
         }
         let column = |row: Vec<String>| {
-            let [name, declared, detail, nullable, generated, plain] = row.try_into().ok()?;
+            let [name, declared, detail, nullable, generated, plain, identity] =
+                row.try_into().ok()?;
             let kind = ColumnType::parse(Origin::Postgres, &declared).kind;
-            let [is_nullable, is_generated, can_widen] =
-                [nullable, generated, plain].map(|it| it == "t");
-            Some(Column { name, kind, declared, detail, is_nullable, is_generated, can_widen })
+            let [is_nullable, is_generated, can_widen, is_identity] =
+                [nullable, generated, plain, identity].map(|it| it == "t");
+            Some(Column {
+                name,
+                kind,
+                declared,
+                detail,
+                is_nullable,
+                is_generated,
+                is_identity,
+                can_widen,
+            })
         };
         let columns = self
             .query(&COLUMNS.replace("$1", &oid))
@@ -169,6 +182,7 @@ impl Postgres {
             .into_iter()
             .filter_map(column)
             .collect();
+        let drop = format!("DROP CONSTRAINT {}", Engine::Postgres.quote(&constraint));
         let indexes = self.query(&KEYS.replace("$1", &oid)).await?;
         let keys =
             indexes.iter().filter_map(|row| serde_json::from_str(row.first()?).ok()).collect();
@@ -178,6 +192,8 @@ impl Postgres {
             keys,
             unique_count: indexes.len(),
             is_linked: linked == "t",
+            primary_key: serde_json::from_str(&primary).ok().map(|columns| (drop, columns)),
+            is_inherited: kind == "r" && has_children == "t",
         }))
     }
 }
@@ -187,8 +203,10 @@ fn first<const N: usize>(rows: Rows) -> Option<[String; N]> {
 }
 
 /// Foreign keys are implemented by triggers on both of their tables.
-const TABLE: &str = "SELECT relkind, relpersistence, relhastriggers OR relhasrules
-    FROM pg_catalog.pg_class WHERE oid = $1";
+const TABLE: &str = "SELECT relkind, relpersistence, relhastriggers OR relhasrules, relhassubclass, conname,
+        (SELECT json_agg(attname) FROM pg_catalog.pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey))
+    FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_constraint ON conrelid = c.oid AND contype = 'p'
+    WHERE c.oid = $1";
 
 /// A domain is replaced by its base type.
 const COLUMNS: &str = "WITH RECURSIVE typed AS (
@@ -197,7 +215,7 @@ const COLUMNS: &str = "WITH RECURSIVE typed AS (
         UNION ALL SELECT attnum, typbasetype, typtypmod FROM typed JOIN pg_catalog.pg_type t ON t.oid = type
         WHERE typtype = 'd')
     SELECT attname, format_type(type, modifier), format_type(type, -1), NOT attnotnull, attgenerated <> '',
-        atttypid = type AND attgenerated = ''
+        atttypid = type AND attgenerated = '', attidentity = 'a'
     FROM typed JOIN pg_catalog.pg_type t ON t.oid = type AND typtype <> 'd'
     JOIN pg_catalog.pg_attribute a ON attrelid = $1 AND a.attnum = typed.attnum ORDER BY a.attnum";
 
@@ -227,6 +245,11 @@ fn classified(error: &tokio_postgres::Error) -> ConnectorError {
         (_, "22" | "P0") => bad_record(hidden),
         // The input functions of tsvector and others report a syntax error.
         ("42601", _) if answer.position().is_none() => bad_record(hidden),
+        ("428C9", _) => stop(
+            code::TABLE,
+            plain,
+            "change the column from GENERATED ALWAYS to GENERATED BY DEFAULT",
+        ),
         ("55P03", _) | (_, "40") => retry(code::INTERRUPTED, plain),
         ("25006" | "25P03" | "25P04", _) | (_, "08" | "53" | "57" | "58") => {
             retry(code::CONNECTION, plain)

@@ -38,7 +38,7 @@ fn postgres(kind: T) -> String {
         T::Time(digits) => format!("time({})", digits.min(6)),
         T::Timestamp(digits) => format!("timestamp({})", digits.min(6)),
         T::ZonedTimestamp(digits) => format!("timestamp({}) with time zone", digits.min(6)),
-        T::Interval => "interval".into(),
+        T::Interval(_) => "interval".into(),
         T::Text(Some(length @ 1..65_535)) => format!("varchar({length})"),
         T::Binary(_) => "bytea".into(),
         T::Uuid => "uuid".into(),

@@ -35,7 +35,14 @@ pub(crate) fn fit(
         T::Integer(_) | T::Decimal(_) if matches!(source, T::Integer(_)) => Ok(()),
         T::Integer(_) => check(scale(text) == 0, ROUNDED),
         T::Decimal(Some((_, most))) => check(scale(text) <= i64::from(most), ROUNDED),
-        T::Float32 if source != target => check(survives::<f32>(text), ROUNDED),
+        T::Float32 => {
+            check(source == target || survives::<f32>(text), ROUNDED)?;
+            // MySQL reads a double, which must equal the stored float and be within its range.
+            if is_mysql && let Ok(float) = text.parse::<f32>() {
+                *text = format!("{:e}", f64::from(float));
+            }
+            Ok(())
+        }
         T::Float64 if !matches!(source, T::Float32 | T::Float64) => {
             check(survives::<f64>(text), ROUNDED)
         }
@@ -59,9 +66,17 @@ pub(crate) fn fit(
         T::Date | T::Time(_) | T::Timestamp(_) | T::ZonedTimestamp(_) => {
             fit_time(text, target, is_mysql, truncates_times)
         }
-        T::Interval => fit_fraction(text, 6, truncates_times),
+        T::Interval(digits) => fit_fraction(text, digits as usize, truncates_times),
         _ => Ok(()),
     }
+}
+
+/// Checks the numbers and times in a PostgreSQL array against the type of its items.
+pub(crate) fn fit_items(array: &str, item: T) -> Result<(), Unfit> {
+    let may_round = !matches!(item, T::Text(_) | T::Binary(_) | T::Date);
+    let mut items = array.split(['{', '}', ',', '"']).filter(|it| may_round && !it.is_empty());
+    let fits = |text: &str| fit(&mut text.to_owned(), (T::Unknown, item), Engine::Postgres, false);
+    items.try_for_each(fits).map_err(|_| Unfit::Other("an item would be rounded"))
 }
 
 fn fit_time(text: &mut String, target: T, is_mysql: bool, truncates: bool) -> Result<(), Unfit> {

@@ -8,7 +8,7 @@ mod parse;
 mod tests;
 
 pub(crate) use declare::declare;
-pub(crate) use fit::{Unfit, fit, is_number};
+pub(crate) use fit::{Unfit, fit, fit_items, is_number};
 pub(crate) use parse::{ColumnType, Origin};
 
 /// The kind of target. MariaDB counts as MySQL.
@@ -30,11 +30,11 @@ pub(crate) enum SqlType {
     Float32,
     Float64,
     Date,
-    /// The number of fractional digits, as for the timestamps.
+    /// The number of fractional digits, as for timestamps and intervals.
     Time(u32),
     Timestamp(u32),
     ZonedTimestamp(u32),
-    Interval,
+    Interval(u32),
     /// The most characters, if they are limited.
     Text(Option<u32>),
     /// `\x00ff`, and the most bytes if they are limited.
@@ -69,6 +69,7 @@ impl SqlType {
             (T::Time(a), T::Time(b)) => T::Time(a.max(b)),
             (T::Timestamp(a), T::Timestamp(b)) => T::Timestamp(a.max(b)),
             (T::ZonedTimestamp(a), T::ZonedTimestamp(b)) => T::ZonedTimestamp(a.max(b)),
+            (T::Interval(a), T::Interval(b)) => T::Interval(a.max(b)),
             (T::Text(a), T::Text(b)) => T::Text(longer(a, b)),
             (T::Binary(a), T::Binary(b)) => T::Binary(longer(a, b)),
             _ => return None,

@@ -173,9 +173,9 @@ fn postgres(name: &str, size: Option<u32>, decimal: Option<(u32, u32)>) -> Optio
         "uuid" => T::Uuid,
         "json" | "jsonb" => T::Json,
         "bit" => T::Bits(size.unwrap_or(1)),
-        "interval" => T::Interval,
+        "interval" => T::Interval(digits),
         _ if name.strip_prefix("interval ").is_some_and(|it| it.split(' ').all(is_field)) => {
-            T::Interval
+            T::Interval(digits)
         }
         _ if POSTGRES_OTHERS.contains(&name) => T::Other,
         _ => return None,

@@ -61,7 +61,8 @@ fn a_value_is_never_rounded_or_cut() {
         ("1.55", any, T::Decimal(Some((5, 1))), None),
         ("1e-7", T::Float64, T::Decimal(Some((9, 6))), None),
         ("2.5", any, T::Integer(32), None),
-        ("0.1", any, T::Float32, Some("0.1")),
+        ("5e-1", any, T::Float32, Some("5e-1")),
+        ("00:00:01.789", T::Interval(6), T::Interval(0), None),
         ("16777217", T::Integer(32), T::Float32, None),
         ("9007199254740993", T::Integer(64), T::Float64, None),
         ("äöü", T::Text(None), T::Text(Some(3)), Some("äöü")),
@@ -77,7 +78,7 @@ fn a_value_is_never_rounded_or_cut() {
             Some("2023-12-31 19:30:00.5"),
         ),
         ("2024-01-01T01:00:00.1234567Z", zoned, T::Timestamp(6), None),
-        ("-838:59:59.00", T::Interval, T::Time(0), Some("-838:59:59")),
+        ("-838:59:59.00", T::Interval(2), T::Time(0), Some("-838:59:59")),
     ] {
         for engine in [Engine::Postgres, Engine::MySql] {
             assert_eq!(fitted(text, source, target, engine).as_deref(), expected, "{text}");

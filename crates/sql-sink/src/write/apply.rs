@@ -4,18 +4,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_connector::text::row_data;
-use highwater_connector::{
-    ConnectorError, NEW_KEY_HEADER, OLD_KEY_HEADER, Retry, SinkContext, SinkRecord, TopicPartition,
-};
+use highwater_connector::{ConnectorError, Retry, SinkContext, SinkRecord, TopicPartition};
 
 use super::Entry;
+use super::key_change::join_key_changes;
 use super::progress::Counts;
 use super::tables::Tables;
 use crate::error::{Result, code, unreadable};
 use crate::record::{Action, Cell, Change};
 use crate::settings::{Evolution, Settings, WriteMode};
 use crate::sql::{Binding, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, steps};
-use crate::target::{Checkpoint, Target};
+use crate::target::{Checkpoint, Target, is_own_table};
 use crate::types::Engine;
 
 pub(super) struct Applier {
@@ -28,7 +27,6 @@ pub(super) struct Applier {
     /// The counts of the open transaction.
     counts: Counts,
     is_committed: bool,
-    has_reports: bool,
 }
 
 fn action(entry: &Entry) -> Option<(&Binding, &Action)> {
@@ -59,16 +57,7 @@ impl Applier {
         target: Target,
     ) -> Self {
         let (tables, snapshots, counts) = Default::default();
-        Self {
-            settings,
-            context,
-            target,
-            tables,
-            snapshots,
-            counts,
-            is_committed: true,
-            has_reports: false,
-        }
+        Self { settings, context, target, tables, snapshots, counts, is_committed: true }
     }
 
     /// Binds each change to its table and converts its values. It runs before a transaction begins,
@@ -77,7 +66,11 @@ impl Applier {
         join_key_changes(batch);
         let mut last: Option<Arc<Binding>> = None;
         for entry in batch {
-            let Some(Change { shape, action }) = &mut entry.change else { continue };
+            let Some(Change { shape, action, .. }) = &mut entry.change else { continue };
+            // A source that captures a target also captures the tables of that target's sink.
+            if is_own_table(&shape.table.table) {
+                continue;
+            }
             if last.as_ref().is_none_or(|binding| binding.shape.id != shape.id) {
                 // An empty table is created when its snapshot ends.
                 let creates = match action {
@@ -93,8 +86,9 @@ impl Applier {
                     .bind(session, shape, creates && shape.is_complete, is_open)
                     .await
                 {
-                    Err(error) if error.retry == Retry::Never => {
-                        entry.problem = Some(Box::new(error));
+                    Err(error) if error.retry == Retry::Never && !is_open => {
+                        // It is never tolerated, so the remaining entries are not applied.
+                        entry.problem = Some(Box::new(untolerated(error)));
                         return Ok(());
                     }
                     bound => bound?,
@@ -110,6 +104,7 @@ impl Applier {
     pub(super) async fn begin(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.is_committed, false) {
             self.snapshots.clear();
+            self.target.run(Vec::from_iter(self.foreign_key_checks(true)).as_slice()).await?;
         }
         self.counts = Counts::default();
         let begin = match self.settings.engine() {
@@ -123,10 +118,8 @@ impl Applier {
         &mut self,
         checkpoints: &[(&TopicPartition, &Checkpoint)],
     ) -> Result<Counts> {
-        if std::mem::take(&mut self.has_reports) {
-            self.context.flush_reports().await?;
-        }
-        self.target.commit(checkpoints).await?;
+        self.context.flush_reports().await?;
+        self.target.commit(checkpoints).await.map_err(untolerated)?;
         (self.is_committed, self.tables.may_be_outdated) = (true, true);
         Ok(self.counts)
     }
@@ -143,14 +136,28 @@ impl Applier {
             match self.attempt(entries).await {
                 Ok(()) => {}
                 // Halving ends at single statements in the source's order, which always are valid.
-                Err(error) if error.code == code::RECORD && entries.len() > 1 => {
+                Err(error)
+                    if error.retry == Retry::Never
+                        && entries.len() > 1
+                        && kind(&entries[0]) == Kind::Rows =>
+                {
                     let middle = start + entries.len() / 2;
                     ranges.extend([middle..range.end, start..middle]);
                 }
                 Err(error) if error.code == code::RECORD => {
                     self.reject(&entries[0], error).await.map_err(|error| (start, error))?;
                 }
-                Err(error) => return Err((start, error)),
+                Err(mut error) => {
+                    if let Some(binding) =
+                        entries[0].binding.as_ref().filter(|_| error.code == code::TABLE)
+                    {
+                        error.what = format!(
+                            "table {} cannot be written: {}",
+                            binding.table.name, error.what
+                        );
+                    }
+                    return Err((start, error));
+                }
             }
         }
         Ok(())
@@ -173,10 +180,18 @@ impl Applier {
             }
             Some(Action::Truncate) => {
                 let tables: Vec<_> =
-                    entries.iter().filter_map(action).map(|it| it.0.name.as_str()).collect();
-                statements.extend(self.clear(&tables).into_iter().map(Statement::from));
+                    entries.iter().filter_map(action).map(|it| it.0.rows.as_str()).collect();
+                let cleared = self.target.run(&self.clear(&tables)).await;
+                return cleared.map(drop).map_err(untolerated);
             }
             _ => {
+                let is_incomplete =
+                    |it: &&Change| it.is_partial && matches!(it.action, Action::Insert(_));
+                counts.incomplete = entries
+                    .iter()
+                    .filter_map(|it| it.change.as_ref())
+                    .filter(is_incomplete)
+                    .count() as u64;
                 for step in steps(entries.iter().filter_map(action)) {
                     let keys = self.running_snapshot(step.binding).await?;
                     statements.extend(self.settings.engine().statements(&step, keys.as_ref()));
@@ -189,7 +204,7 @@ impl Applier {
         }
         statements.push("RELEASE SAVEPOINT batch".to_owned().into());
         let changed = match self.target.run(&statements).await {
-            Err(error) if error.code == code::RECORD => {
+            Err(error) if error.retry == Retry::Never => {
                 let undo = ["ROLLBACK TO SAVEPOINT batch", "RELEASE SAVEPOINT batch"];
                 return self
                     .target
@@ -207,16 +222,25 @@ impl Applier {
         Ok(())
     }
 
-    fn clear(&self, tables: &[&str]) -> Vec<String> {
-        self.settings.engine().clear(tables, self.settings.write_mode == WriteMode::SoftDelete)
+    /// Returns the statement that suspends or resumes MySQL's checks.
+    fn foreign_key_checks(&self, is_on: bool) -> Option<Statement<'static>> {
+        let applies = self.settings.engine() == Engine::MySql && self.settings.checks_foreign_keys;
+        applies.then(|| format!("SET foreign_key_checks = {}", u8::from(is_on)).into())
     }
 
-    fn sweeps(&self) -> bool {
-        self.settings.sweeps && self.settings.write_mode != WriteMode::History
+    fn clear(&self, tables: &[&str]) -> Vec<Statement<'static>> {
+        let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
+        let deletes =
+            self.settings.engine().clear(tables, is_soft).into_iter().map(Statement::from);
+        self.foreign_key_checks(false)
+            .into_iter()
+            .chain(deletes)
+            .chain(self.foreign_key_checks(true))
+            .collect()
     }
 
     fn snapshot_keys(&self, binding: &Binding) -> Option<SnapshotKeys> {
-        SnapshotKeys::of(self.settings.engine(), &self.settings.connector, &binding.table)
+        SnapshotKeys::of(self.settings.engine(), &self.settings.connector, binding)
     }
 
     /// Returns the table's stored keys, if it has any.
@@ -233,12 +257,12 @@ impl Applier {
 
     /// Applies a snapshot mark or a gap.
     async fn mark(&mut self, entry: &Entry) -> Result<()> {
-        if let Some(Change { shape, action: Action::Gap }) = &entry.change {
+        if let Some(Change { shape, action: Action::Gap, .. }) = &entry.change {
             self.counts.gaps += 1;
             tracing::warn!(table = %shape.table, offset = entry.record.offset, "the source skipped a change, so the copy may differ");
         }
         let Some((binding, action)) = action(entry) else { return Ok(()) };
-        let (running, sweeps) = (self.running_snapshot(binding).await?, self.sweeps());
+        let (running, sweeps) = (self.running_snapshot(binding).await?, self.settings.sweeps);
         if let Some(keys) = &running {
             if *action == Action::SnapshotEnd && sweeps {
                 let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
@@ -254,11 +278,10 @@ impl Applier {
             let has_no_key = binding.shape.is_complete && binding.shape.key.is_empty();
             let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
                 // Without a key, the snapshot's rows would be added to the old ones.
-                let clear: Vec<_> =
-                    self.clear(&[&binding.name]).into_iter().map(Statement::from).collect();
+                let clear = self.clear(&[&binding.rows]);
                 return self.target.run(&clear).await.map(drop).map_err(untolerated);
             };
-            let has_rows = self.target.execute(keys.record()).await? > 0;
+            let has_rows = self.target.execute(keys.record()).await.map_err(untolerated)? > 0;
             self.snapshots.insert(keys.table_id, has_rows);
         }
         Ok(())
@@ -280,12 +303,16 @@ impl Applier {
 
     /// Applies `errors.tolerance` to a record that cannot be written.
     async fn reject(&mut self, entry: &Entry, mut error: ConnectorError) -> Result<()> {
-        let subject = entry.change.as_ref().map(|Change { shape, action }| {
+        let subject = entry.change.as_ref().map(|Change { shape, action, .. }| {
             let key = action.row().map(|row| shape.key_text(row)).filter(|key| !key.is_empty());
             format!(
                 " for table {}{}",
                 shape.table,
-                key.map(|key| format!(", key {},", row_data(key))).unwrap_or_default()
+                key.map(|key| format!(
+                    ", key {},",
+                    row_data(key.chars().take(200).collect::<String>())
+                ))
+                .unwrap_or_default()
             )
         });
         let (offset, from) = (entry.record.offset, &entry.record.from);
@@ -295,7 +322,6 @@ impl Applier {
             error.what
         );
         self.context.report(&SinkRecord::raw(entry.record.clone()), error).await?;
-        self.has_reports = true;
         match entry.binding.as_deref() {
             Some(binding) => match self.running_snapshot(binding).await? {
                 Some(keys) => self.void_snapshots(Some(&keys)).await,
@@ -306,7 +332,7 @@ impl Applier {
     }
 }
 
-/// An error in deleting a table's rows concerns no single record, so it cannot be skipped.
+/// Changes the code of an error that concerns no single record, so that it cannot be skipped.
 fn untolerated(error: ConnectorError) -> ConnectorError {
     ConnectorError {
         code: if error.code == code::RECORD { code::TABLE } else { error.code },
@@ -329,39 +355,4 @@ fn fit(settings: &Settings, binding: &Binding, action: &mut Action) -> Result<()
         }
     }
     Ok(())
-}
-
-/// On a per-table topic a key change is a delete and a create. If the create lacks an unchanged
-/// value, the two become one update, so that the value survives.
-fn join_key_changes(batch: &mut [Entry]) {
-    let has_header = |entry: &Entry, name| entry.record.headers.iter().any(|it| it.0 == name);
-    for at in 0..batch.len() {
-        let (earlier, [entry, ..]) = batch.split_at_mut(at) else { continue };
-        let is_create = has_header(entry, OLD_KEY_HEADER);
-        let Some(Change { shape, action: Action::Upsert(after) }) =
-            entry.change.as_mut().filter(|_| is_create)
-        else {
-            continue;
-        };
-        let previous = earlier.iter_mut().rev().take(2).find(|it| it.change.is_some());
-        let Some(delete) =
-            previous.filter(|it| has_header(it, NEW_KEY_HEADER) && after.contains(&Cell::Missing))
-        else {
-            continue;
-        };
-        let Some(Change { shape: old, action: Action::Delete(row) }) = &delete.change else {
-            continue;
-        };
-        if old.table == shape.table && old.key == shape.key {
-            let mut before = vec![Cell::Missing; after.len()];
-            shape.key.iter().for_each(|at| before[*at] = row[*at].clone());
-            let action = Action::Update {
-                before: Some(before),
-                after: std::mem::take(after),
-                inserts: true,
-            };
-            (entry.change, delete.change) =
-                (Some(Change { shape: Arc::clone(shape), action }), None);
-        }
-    }
 }

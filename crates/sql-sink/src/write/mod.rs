@@ -5,6 +5,7 @@
 //! table up to its records. Any failure ends the run, and the next run starts from the checkpoints.
 
 mod apply;
+mod key_change;
 mod partition;
 mod progress;
 mod tables;
@@ -30,6 +31,8 @@ struct Entry {
     problem: Option<Box<ConnectorError>>,
     /// Whether the target transaction may commit after this entry.
     is_boundary: bool,
+    /// Identifies the key change that this record is a part of.
+    key_change: Option<String>,
     /// Whether the worker skipped a bad record just before this one.
     follows_skip: bool,
 }
@@ -37,7 +40,16 @@ struct Entry {
 impl Entry {
     fn of(record: LogRecord) -> Self {
         let (hw, change, binding, problem) = (None, None, None, None);
-        Self { record, hw, change, binding, problem, is_boundary: false, follows_skip: false }
+        Self {
+            record,
+            hw,
+            change,
+            binding,
+            problem,
+            is_boundary: false,
+            key_change: None,
+            follows_skip: false,
+        }
     }
 
     /// Returns an entry that moves a partition's checkpoint to `next_offset`.

@@ -70,7 +70,7 @@ impl PartitionState {
             self.starts_generation(hw) || hw.lane.is_some() && self.marks.within(hw).is_none();
         let ends_previous = self.is_open && is_other;
         self.is_open = match hw.lane {
-            Some(_) => is_trail && hw.count.is_none(),
+            Some(_) => is_trail && hw.count.is_none_or(|count| hw.index.saturating_add(1) < count),
             // A restarted source can repeat snapshot rows in the middle of a transaction.
             None => self.is_open && !is_other,
         };
@@ -98,7 +98,7 @@ mod tests {
     fn a_transaction_stays_open_until_its_last_record_or_the_next_one() {
         let mut state = PartitionState::default();
         let mut step = |hw: Hw| (state.advance(&hw, true), state.is_open);
-        assert_eq!(step(hw(Some("a"), "1", 0, None)), (false, true));
+        assert_eq!(step(hw(Some("a"), "1", 0, Some(2))), (false, true));
         assert_eq!(step(hw(None, "0", 0, None)), (false, true));
         assert_eq!(step(hw(Some("a"), "1", 1, Some(2))), (false, false));
         assert_eq!(step(hw(Some("a"), "2", 0, None)), (false, true));

@@ -2,6 +2,8 @@
 
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 
+use crate::record::TableName;
+
 /// Counts since the task started.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
@@ -33,6 +35,8 @@ pub(super) struct Progress {
     pub(super) handled: u64,
     /// Whether the writer has part of a source transaction, and waits for the rest.
     pub(super) is_waiting: bool,
+    /// See `Tables::recreated`.
+    pub(super) recreated: Option<TableName>,
     pub(super) failure: Option<ConnectorError>,
 }
 
@@ -51,6 +55,15 @@ impl Progress {
             ("gaps", gaps),
         ];
         let all = usual.into_iter().chain(rare.into_iter().filter(|(_, count)| *count > 0));
-        all.map(|(name, count)| (name, count.to_string())).collect()
+        let warning = match (&self.recreated, incomplete + not_found + gaps) {
+            (Some(table), _) => Some(format!(
+                "table {table} was dropped in the target, and has only the later changes"
+            )),
+            (None, 0) => None,
+            (None, count) => Some(format!("{count} changes could not be applied completely")),
+        };
+        let repair = "check the copy with highwater verify, and repair it with highwater snapshot";
+        let warning = warning.map(|warning| ("warnings", format!("{warning}; {repair}")));
+        all.map(|(name, count)| (name, count.to_string())).chain(warning).collect()
     }
 }

@@ -1,11 +1,11 @@
 //! Finds the table of each shape, and creates or alters it where the settings allow that.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::error::{Result, code, patch, retry, stop};
 use crate::record::{Shape, TableName};
-use crate::settings::{Evolution, Settings, WriteMode};
+use crate::settings::{Evolution, InsertMode, Settings, WriteMode};
 use crate::sql::{Binding, Table, alterations, creation};
 use crate::target::Target;
 use crate::types::Engine;
@@ -20,6 +20,8 @@ pub(super) struct Tables {
     bindings: HashMap<u64, Arc<Binding>>,
     /// Whether a transaction has committed since a table was described.
     pub(super) may_be_outdated: bool,
+    /// The last table that was dropped in the target and created again.
+    pub(super) recreated: Option<TableName>,
 }
 
 impl Tables {
@@ -52,35 +54,44 @@ impl Tables {
             );
             return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy));
         }
+        let is_new = table.is_none();
         let table = match (table, ddl) {
             (Some(table), None) => table,
-            (table, ddl) => {
-                // DDL would commit the first part of the source transaction.
-                let restarts = is_open && engine == Engine::MySql;
+            (_, ddl) => {
+                // MySQL's DDL would commit the first part of the source transaction, and PostgreSQL
+                // cannot alter a table whose deferred constraints are pending.
+                let restarts = is_open && (engine == Engine::MySql || !is_new);
                 if restarts {
                     target.execute("ROLLBACK").await?;
                 }
-                if let (None, Some(schema)) = (table, &name.schema) {
+                if is_new && let Some(schema) = &name.schema {
                     target.ensure_schema(schema).await?;
                 }
-                target.define(&ddl.unwrap_or_default()).await?;
-                let changed = || {
-                    retry(
+                let is_done = |table: &Table| alterations(settings, "", shape, table).is_none();
+                let table = target.define(name, &ddl.unwrap_or_default(), is_done).await?;
+                if restarts {
+                    return Err(retry(
                         code::INTERRUPTED,
                         format!("table {name} changed, so the transaction starts again"),
-                    )
-                };
+                    ));
+                }
                 self.bindings.retain(|_, binding| binding.table.name != *name);
-                Arc::new(target.describe(name).await?.filter(|_| !restarts).ok_or_else(changed)?)
+                Arc::new(table)
             }
         };
         self.described.insert(name.clone(), Arc::clone(&table));
-        let deletes_rows =
-            settings.write_mode != WriteMode::History && (settings.sweeps || settings.truncates);
-        if let Some(source) = shape.source.as_ref().filter(|_| deletes_rows) {
-            target.reserve(name, source).await?;
+        let is_history = settings.write_mode == WriteMode::History;
+        let deletes_rows = settings.sweeps || settings.truncates && !is_history;
+        if let Some(source) = shape.source.as_ref().filter(|_| deletes_rows)
+            && target.reserve(name, source).await?
+            && is_new
+        {
+            self.recreated = Some(name.clone());
         }
         let binding = Arc::new(Binding::new(engine, shape, &table)?);
+        if shape.is_complete && settings.insert_mode != InsertMode::Insert && !is_history {
+            binding.check_updates(engine)?;
+        }
         if self.bindings.len() >= MAX_BINDINGS {
             self.bindings.clear();
         }
@@ -102,15 +113,18 @@ fn check_names(engine: Engine, shape: &Shape) -> Result<()> {
         Some(name) => format!(
             "the name {name:?} is empty, has a NUL, or exceeds 63 bytes (MySQL: 64 characters)"
         ),
-        None if ["offsets", "tables", "snapshot_keys"]
-            .iter()
-            .any(|own| table.strip_prefix("highwater_") == Some(own)) =>
-        {
-            format!("the name {table} belongs to a table of the sink itself")
+        None => {
+            let mut seen = HashSet::new();
+            let folded = |name: &String| {
+                if engine == Engine::MySql { name.to_lowercase() } else { name.clone() }
+            };
+            let Some(column) = shape.columns.iter().find(|it| !seen.insert(folded(&it.name)))
+            else {
+                return Ok(());
+            };
+            format!("two columns of table {} would both be named {}", shape.table, column.name)
         }
-        None => return Ok(()),
     };
-    let remedy =
-        "choose another name with collection.name.format, or leave the table or the field out";
+    let remedy = "choose another name with collection.name.format, or leave a column out with field.exclude.list";
     Err(stop(code::TABLE, what, remedy))
 }

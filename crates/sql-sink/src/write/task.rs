@@ -18,8 +18,9 @@ use super::partition::PartitionState;
 use super::progress::Progress;
 use super::writer::{BATCH_BYTES, Parcel, Writer};
 use crate::error::{Result, code, retry};
-use crate::record::{Decoded, Decoder};
+use crate::record::{Decoded, Decoder, key_change};
 use crate::settings::Settings;
+use crate::sql::SnapshotKeys;
 use crate::target::{Checkpoints, Target};
 
 /// The time that a call waits for the writer, so that the worker keeps polling its group.
@@ -39,6 +40,9 @@ struct Run {
     partitions: BTreeMap<TopicPartition, PartitionState>,
     /// The partitions that are inside a source transaction. Nothing commits while there is one.
     open: usize,
+    /// The partition whose last record is the delete of a key change, and whether a flush has seen it.
+    /// The delete waits for the create, which may be in another partition.
+    held: Option<(TopicPartition, bool)>,
 }
 
 impl Drop for Run {
@@ -88,6 +92,7 @@ impl SqlSinkTask {
             if is_recreated {
                 tracing::warn!(%partition, "the topic was recreated; the sink reads it from its beginning");
                 (checkpoint.next_offset, checkpoint.last_record) = (None, None);
+                target.execute(SnapshotKeys::discard_all(&self.settings.connector)).await?;
             }
             checkpoint.topic_id = topic_id;
             let start = checkpoint.last_record.map(|(offset, _)| offset).or(checkpoint.next_offset);
@@ -107,11 +112,10 @@ impl SqlSinkTask {
         entries: &mut Vec<Entry>,
     ) -> Result<()> {
         let original = &record.original;
-        let run = self
-            .run
-            .as_mut()
-            .and_then(|run| Some((run.partitions.get_mut(&original.from)?, &mut run.open)));
-        let Some((state, open)) = run else {
+        let run = self.run.as_mut().and_then(|run| {
+            Some((run.partitions.get_mut(&original.from)?, &mut run.open, &mut run.held))
+        });
+        let Some((state, open, held)) = run else {
             return Err(retry(
                 code::INTERRUPTED,
                 format!("partition {} is not open", original.from),
@@ -152,13 +156,16 @@ impl SqlSinkTask {
                 entries.push(Entry::boundary(original.from.clone(), original.offset));
             }
             *open += usize::from(state.is_open);
-            entry = Entry { hw, change: decoded.change, problem, ..entry };
+            let key_change = key_change(record, hw.as_ref());
+            entry = Entry { key_change, hw, change: decoded.change, problem, ..entry };
         }
+        let is_held = entry.key_change.is_some() && decoded.is_delete || is_echo && held.is_some();
+        *held = is_held.then(|| (original.from.clone(), false));
         let skipped = state.skipped.len();
         state.skipped.retain(|offset| *offset > original.offset);
         state.next_offset = Some(original.offset + 1);
         entries.push(Entry {
-            is_boundary: *open == 0,
+            is_boundary: *open == 0 && !is_held,
             follows_skip: state.skipped.len() < skipped,
             ..entry
         });
@@ -168,6 +175,10 @@ impl SqlSinkTask {
 
 impl Run {
     fn send(&mut self, parcel: Parcel) {
+        // An empty parcel would restart the timeout of an open transaction.
+        if parcel.entries.is_empty() {
+            return;
+        }
         self.queued += parcel.entries.len() as u64;
         // A writer that has ended has reported its failure.
         let _ = self.queue.send(parcel);
@@ -209,12 +220,24 @@ impl SinkTask for SqlSinkTask {
         );
         let (writer, room) =
             (tokio::spawn(writer.run(parcels)), Arc::new(Semaphore::new(BATCH_BYTES)));
-        self.run = Some(Run { queue, room, queued: 0, writer, partitions: states, open: 0 });
+        self.run =
+            Some(Run { queue, room, queued: 0, writer, partitions: states, open: 0, held: None });
         Ok(())
     }
 
     fn reads_raw(&self, record: &LogRecord) -> bool {
         Decoder::reads_raw(record)
+    }
+
+    fn skipped(&mut self, record: &LogRecord) {
+        let state = self.run.as_mut().and_then(|run| run.partitions.get_mut(&record.from));
+        if let Some(state) =
+            state.filter(|it| it.next_offset.is_none_or(|next| record.offset >= next))
+        {
+            // One offset is enough for a run of bad records.
+            state.skipped.pop_if(|last| *last + 1 == record.offset);
+            state.skipped.push(record.offset);
+        }
     }
 
     fn moved(&mut self, partition: &TopicPartition, from: i64, to: i64) -> Result<()> {
@@ -250,11 +273,20 @@ impl SinkTask for SqlSinkTask {
         let Some(run) = &mut self.run else { return Ok(SinkOffsets::new()) };
         // The checkpoint passes markers too, or their deletion by retention would look like a loss.
         let mut entries = Vec::new();
+        if let Some((partition, _)) =
+            run.held.take_if(|(_, is_seen)| std::mem::replace(is_seen, true))
+        {
+            let next = run.partitions.get(&partition).and_then(|state| state.next_offset);
+            entries.extend(
+                next.filter(|_| run.open == 0).map(|next| Entry::boundary(partition, next)),
+            );
+        }
+        let may_commit = run.open == 0 && run.held.is_none();
         for (partition, state) in &mut run.partitions {
             let passed = accepted
                 .get(partition)
                 .filter(|it| state.next_offset.is_some_and(|next| **it > next));
-            if let Some(offset) = passed.filter(|_| run.open == 0 && state.skipped.is_empty()) {
+            if let Some(offset) = passed.filter(|_| may_commit && state.skipped.is_empty()) {
                 state.next_offset = Some(*offset);
                 entries.push(Entry::boundary(partition.clone(), *offset));
             }

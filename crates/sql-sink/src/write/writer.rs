@@ -181,7 +181,12 @@ impl Writer {
             progress.committed.extend(
                 stored.iter().filter_map(|(at, it)| Some(((*at).clone(), it.next_offset?))),
             );
+            progress.recreated.clone_from(&self.applier.tables.recreated);
         });
+        self.checkpoints
+            .iter_mut()
+            .filter(|(at, _)| changed.contains(at))
+            .for_each(|it| it.1.commits += 1);
         Ok(())
     }
 }

@@ -158,12 +158,35 @@ pub(crate) fn of_conversion(properties: &Properties) -> Properties {
             all.insert(key.to_owned(), JSON_CONVERTER.to_owned());
             all.insert(format!("{key}.{SCHEMAS}"), "false".to_owned());
         }
-        if is_json(&all[key]) {
+    }
+    keeping_nulls(all)
+}
+
+/// Returns what the converters and transforms of a sink read, if it keeps NULL.
+pub(crate) fn of_sink(properties: &Properties, defaults: &super::DefaultConverters) -> Properties {
+    let mut all = properties.clone();
+    for (role, default) in [(Role::Key, &defaults.key), (Role::Value, &defaults.value)] {
+        let key = converter_key(role);
+        if !is_set(&all, key) && is_json(&default.class) {
+            // The options of a converter that the connector does not name have no effect.
+            all.retain(|name, _| name.strip_prefix(key).is_none_or(|rest| !rest.starts_with('.')));
+            all.insert(key.to_owned(), default.class.clone());
+            all.extend(
+                default.options.iter().map(|(name, it)| (format!("{key}.{name}"), it.clone())),
+            );
+        }
+    }
+    keeping_nulls(all)
+}
+
+fn keeping_nulls(mut all: Properties) -> Properties {
+    for key in [Role::Key, Role::Value].map(converter_key) {
+        if all.get(key).is_some_and(|class| is_json(class)) {
             all.insert(key.to_owned(), JSON_CONVERTER.to_owned());
             all.entry(format!("{key}.{REPLACE_NULL}")).or_insert_with(|| "false".to_owned());
         }
     }
-    for (key, class) in properties {
+    for (key, class) in &all.clone() {
         let prefix = key
             .strip_suffix("type")
             .filter(|it| it.starts_with("transforms.") && it.matches('.').count() == 2);

@@ -6,8 +6,8 @@ use highwater_connector::{Config, Problem, SinkConnector};
 
 use super::conversion_chain::ConversionChain;
 use crate::config::{
-    SinkSettings, TaskSettings, WorkerConfig, client_overrides, keys, record_keys, sink_keys,
-    without_overrides, without_parts,
+    SinkSettings, TaskSettings, WorkerConfig, client_overrides, debezium, keys, record_keys,
+    sink_keys, without_overrides, without_parts,
 };
 use crate::plugins::Properties;
 use crate::secrets::{Redactor, Resolved};
@@ -42,7 +42,11 @@ impl SinkPipeline {
         worker: &WorkerConfig,
     ) -> Result<Self, Vec<Problem>> {
         let Resolved { properties, redactor } = worker.secrets.resolve(given)?;
-        let conversion = ConversionChain::new(&properties, &worker.converters, &redactor);
+        let converted = match connector.keeps_nulls() {
+            true => debezium::of_sink(&properties, &worker.converters),
+            false => properties.clone(),
+        };
+        let conversion = ConversionChain::new(&converted, &worker.converters, &redactor);
         let read = Self::read(name, task, connector.as_ref(), &properties, worker);
         let ((config, settings, sink), conversion) = match (read, conversion) {
             (Ok(read), Ok(conversion)) => (read, Arc::new(conversion)),

@@ -96,6 +96,10 @@ impl SinkTask for Redacting<Box<dyn SinkTask>> {
         self.inner.reads_raw(record)
     }
 
+    fn skipped(&mut self, record: &LogRecord) {
+        self.inner.skipped(record);
+    }
+
     fn moved(
         &mut self,
         partition: &TopicPartition,

@@ -17,9 +17,18 @@ fn binding(name: &str, is_linked: bool, unique_count: usize) -> Binding {
         is_nullable: true,
         is_generated: false,
         can_widen: true,
+        is_identity: false,
     };
     let (columns, keys) = (vec![column("id"), column("n")], vec![vec!["id".to_owned()]]);
-    let table = Table { name: shape.table.clone(), columns, keys, unique_count, is_linked };
+    let table = Table {
+        name: shape.table.clone(),
+        columns,
+        keys,
+        unique_count,
+        is_linked,
+        primary_key: None,
+        is_inherited: false,
+    };
     Binding::new(Engine::Postgres, &shape, &Arc::new(table)).unwrap()
 }
 
@@ -31,6 +40,7 @@ fn action(kind: u8, key: u8, other: u8, number: usize) -> Action {
         1 if key != other => {
             Action::Update { before: Some(row(other)), after: row(key), inserts: true }
         }
+        3 => Action::Insert(row(key)),
         _ => Action::Upsert(row(key)),
     }
 }
@@ -38,7 +48,7 @@ fn action(kind: u8, key: u8, other: u8, number: usize) -> Action {
 #[test]
 fn interleaved_independent_changes_share_statements() {
     let tables = [binding("a", false, 1), binding("b", false, 1)];
-    let actions: Vec<_> = (0..100).map(|key| action(key % 3 * 2, key, 0, 0)).collect();
+    let actions: Vec<_> = (0..100).map(|key| action(key % 3, key, key, 0)).collect();
     assert_eq!(steps(tables.iter().cycle().zip(&actions)).len(), 4);
 }
 

@@ -127,6 +127,7 @@ impl RunningSink {
             Verdict::Skip => {
                 if let Some(record) = self.batch.raw().front() {
                     self.context.skip(record, stage, &class, &error).await?;
+                    self.task.skipped(record);
                 }
                 self.batch.take();
                 self.batch.goes_on();

@@ -184,6 +184,8 @@ impl RunningSink {
             Polled::Assigned(offsets) => {
                 self.context.tracker().open(&offsets);
                 self.task.open(&offsets).await?;
+                // Otherwise a flush would report the group's offsets as accepted.
+                self.rewind();
             }
             Polled::Revoking(partitions) => {
                 // What the sink has not accepted is read by whoever gets the partition.
