@@ -9,6 +9,9 @@ use jiff::Timestamp;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
+/// A failed attempt to create a partition or a segment can leave some inodes free.
+const FEW_INODES: u64 = 8;
+
 const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS` (it frees whole segments, so MS may have to be small), delete \
      a topic with `highwater topic delete TOPIC --yes`";
 
@@ -37,6 +40,10 @@ pub(super) fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
         LogError::TotalLimit { held, most } => (
             format!("the log is full: it holds {held} bytes, and log.total_max_bytes is {most}"),
             format!("{FREE_TOPIC}, or raise log.total_max_bytes and restart the server"),
+        ),
+        _ if usage.volume.and_then(|it| it.free_inodes).is_some_and(|free| free < FEW_INODES) => (
+            "the log is full: its volume has no inodes left, so no file can be created".to_owned(),
+            format!("{FREE_TOPIC}, or remove other files from the volume"),
         ),
         _ => (
             format!(

@@ -41,6 +41,8 @@ pub struct Volume {
     pub total: u64,
     /// Bytes that are free for us.
     pub free: u64,
+    /// Files that can still be created, if the file system has a fixed number of inodes.
+    pub free_inodes: Option<u64>,
 }
 
 /// Held while the data directory is ours; dropping it gives the directory free.
@@ -189,7 +191,8 @@ impl FileSystem for RealFileSystem {
     fn volume(&self, path: &Path) -> Option<Volume> {
         let volume = rustix::fs::statvfs(path).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
-        Some(Volume { total: bytes(volume.f_blocks), free: bytes(volume.f_bavail) })
+        let free_inodes = (volume.f_files > 0).then_some(volume.f_favail);
+        Some(Volume { total: bytes(volume.f_blocks), free: bytes(volume.f_bavail), free_inodes })
     }
 }
 

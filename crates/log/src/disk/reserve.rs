@@ -1,9 +1,10 @@
 //! Disk space that is set aside so that the remedies for a full disk work on a full disk.
 //!
 //! Deleting a topic and lowering its retention both write before they free anything. The reserve is
-//! two empty files with allocated blocks. An operation that finds the disk full removes one or both,
-//! runs again, and allocates them again. Ordinary appends are rejected until the reserve is whole,
-//! because they would take the released space first.
+//! two halves. Each has an empty file with allocated blocks, and further files that hold inodes.
+//! An operation that finds the disk full removes one or both halves, runs again, and
+//! allocates them again. Ordinary appends are rejected until the reserve is whole, because they would
+//! take the released space first.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,9 @@ use super::fs::{FileSystem, OpenMode};
 use crate::LogError;
 
 const FILES: [&str; 2] = ["disk-reserve.1", "disk-reserve.2"];
+
+/// Files without blocks in each half. A new segment needs five inodes before retention frees any.
+const SPARE_INODES: u64 = 8;
 
 /// The reserve grows in steps of this many bytes, so that it keeps what it can get.
 pub(crate) const STEP: u64 = 64 << 10;
@@ -68,10 +72,13 @@ impl Reserve {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// Returns true if the volume has less free space than the reserve holds.
+    /// Returns true if the volume has less free space or fewer free inodes than the reserve holds.
     pub(crate) fn is_volume_low(&self) -> bool {
-        let volume = self.fs.volume(&self.dir).filter(|volume| volume.total > 0);
-        volume.is_some_and(|volume| volume.free < 2 * self.file_bytes)
+        let volume = self.fs.volume(&self.dir).filter(|_| self.file_bytes > 0);
+        volume.is_some_and(|volume| {
+            volume.total > 0 && volume.free < 2 * self.file_bytes
+                || volume.free_inodes.is_some_and(|free| free < 2 * SPARE_INODES)
+        })
     }
 
     /// Runs `operation`, and runs it again with released space if the disk is full.
@@ -99,8 +106,11 @@ impl Reserve {
         state.loans += 1;
         self.is_short.store(true, Ordering::Relaxed);
         for (name, allocated) in FILES.iter().zip(&mut state.allocated).take(files) {
-            // If the file stays, the operation reports the full disk.
-            let _ = atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(name));
+            let path = self.dir.join(name);
+            for file in spares(&path).chain([path.clone()]) {
+                // If the file stays, the operation reports the full disk.
+                let _ = atomic_file::remove_if_there(self.fs.as_ref(), &file);
+            }
             *allocated = 0;
         }
         Loan(self)
@@ -132,6 +142,11 @@ impl Reserve {
         if *allocated >= self.file_bytes {
             return Ok(());
         }
+        for spare in spares(path) {
+            if !self.fs.exists(&spare)? {
+                self.fs.open(&spare, OpenMode::Create)?;
+            }
+        }
         // `Create` would give up the blocks of an existing file.
         let mode = if self.fs.exists(path)? { OpenMode::Write } else { OpenMode::Create };
         let file = self.fs.open(path, mode)?;
@@ -141,6 +156,11 @@ impl Reserve {
         }
         Ok(())
     }
+}
+
+/// Returns the paths of the files that only hold an inode for the half at `path`.
+fn spares(path: &Path) -> impl Iterator<Item = PathBuf> {
+    (0..SPARE_INODES).map(move |number| atomic_file::with_ending(path, &format!(".{number}")))
 }
 
 impl Drop for Loan<'_> {

@@ -22,6 +22,12 @@ const ENOUGH_ROOM: u64 = 1 << 20;
 /// Control topics may exceed the limit by this many bytes.
 const CONTROL_HEADROOM: u64 = 16 << 20;
 
+/// A segment takes at most this fraction of the limit, because retention frees only whole segments.
+const SEGMENT_DIVISOR: u64 = 16;
+
+/// The limit never makes segments smaller than this.
+const MIN_SEGMENT_BYTES: u64 = 1 << 20;
+
 /// The log's use of its disk.
 #[derive(Clone, Debug)]
 pub struct Usage {
@@ -90,6 +96,11 @@ impl Space {
     /// The limit, if there is one.
     pub(crate) fn most(&self) -> Option<u64> {
         Some(self.most.load(Ordering::Relaxed)).filter(|most| *most != ALL)
+    }
+
+    /// Returns the size at which a segment is closed, whatever its topic's `segment.bytes` allows.
+    pub(crate) fn max_segment_bytes(&self) -> u64 {
+        self.most().map_or(ALL, |most| (most / SEGMENT_DIVISOR).max(MIN_SEGMENT_BYTES))
     }
 
     pub(crate) fn set_most(&self, most: Option<u64>) {
@@ -214,7 +225,12 @@ mod tests {
         assert_eq!(since(60_001), None);
         space.rejected(Rejection { at_ms: 70_000, bytes: 20, is_by_disk: true });
         assert_eq!([since(70_001), since(70_000 + RECENT_MS)], [Some(70_001), None]);
-        assert!(space.usage(Some(Volume { total: 1 << 30, free: 0 }), 80_000).full.is_some());
+        assert!(
+            space
+                .usage(Some(Volume { total: 1 << 30, free: 0, free_inodes: None }), 80_000)
+                .full
+                .is_some()
+        );
     }
 
     #[test]

@@ -39,7 +39,12 @@ impl Partition {
             age_ms: writer.active_since_ms.map(|since| now_ms.saturating_sub(since)),
             jitter: self.jitter(active.base_offset),
         };
-        if fill.is_due(bytes, &config.roll) {
+        let mut roll = config.roll;
+        // Housekeeping would otherwise retry an oversized segment on a full disk ten times a second.
+        if bytes > 0 {
+            roll.bytes = roll.bytes.min(self.share.space.max_segment_bytes());
+        }
+        if fill.is_due(bytes, &roll) {
             self.roll_locked(writer)?;
         }
         Ok(())

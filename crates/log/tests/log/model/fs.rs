@@ -28,6 +28,7 @@ struct State {
     life: u64,
     locked: BTreeSet<PathBuf>,
     capacity: Option<usize>,
+    inodes: Option<usize>,
     failing_syncs: u32,
     failing_dir_syncs: u32,
     /// Writes left until one fails half way.
@@ -50,6 +51,7 @@ impl ModelFs {
             life: 0,
             locked: BTreeSet::new(),
             capacity: None,
+            inodes: None,
             failing_syncs: 0,
             failing_dir_syncs: 0,
             failing_write: None,
@@ -85,6 +87,12 @@ impl ModelFs {
     pub fn leave_space(&self, bytes: Option<usize>) {
         let mut state = self.state();
         state.capacity = bytes.map(|bytes| state.used() + bytes);
+    }
+
+    /// Allows no more files and folders than there are now.
+    pub fn use_up_inodes(&self) {
+        let mut state = self.state();
+        state.inodes = Some(state.names());
     }
 
     pub fn fail_syncs(&self, count: u32) {
@@ -210,6 +218,18 @@ impl State {
         used
     }
 
+    fn names(&self) -> usize {
+        let names = |node: &Node| if let Node::Dir(dir) = node { dir.live.len() } else { 0 };
+        self.nodes.iter().map(names).sum()
+    }
+
+    fn take_inode(&self) -> io::Result<()> {
+        if self.inodes.is_some_and(|inodes| self.names() >= inodes) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.take_space(BLOCK)
+    }
+
     fn take_space(&self, bytes: usize) -> io::Result<()> {
         match self.capacity {
             Some(capacity) if self.used() + bytes > capacity => {
@@ -236,7 +256,7 @@ impl FileSystem for ModelFs {
             }
             (Err(error), OpenMode::Create) if error.kind() == io::ErrorKind::NotFound => {
                 state.step()?;
-                state.take_space(BLOCK)?;
+                state.take_inode()?;
                 let (dir, name) = split(path);
                 let node = state.nodes.len();
                 state.dir(dir)?.change(NameChange::Set(name, node));
@@ -254,7 +274,7 @@ impl FileSystem for ModelFs {
         if state.find(path).is_ok() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        state.take_space(BLOCK)?;
+        state.take_inode()?;
         let (dir, name) = split(path);
         let node = state.nodes.len();
         state.dir(dir)?.change(NameChange::Set(name, node));
@@ -319,6 +339,12 @@ impl FileSystem for ModelFs {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         Ok(Box::new(ModelLock { fs: self.clone(), life: state.life, path: path.to_owned() }))
+    }
+
+    fn volume(&self, _path: &Path) -> Option<highwater_log::Volume> {
+        let state = self.state();
+        let free_inodes = Some(state.inodes?.saturating_sub(state.names()) as u64);
+        Some(highwater_log::Volume { total: 0, free: 0, free_inodes })
     }
 
     fn is_locked(&self, path: &Path) -> io::Result<bool> {

@@ -72,10 +72,40 @@ fn control_topics_get_half_of_the_reserve_and_other_topics_none() {
     bench.log.next_producer_id().unwrap();
     while append(&bench.log, "highwater.configs").is_ok() {}
     let written = bench.log.partition("highwater.configs", 0).unwrap().size();
-    assert!((1..=256 << 10).contains(&written), "{written}");
+    // In the model, each of the nine files also takes a block.
+    assert!((1..=(256 + 36) << 10).contains(&written), "{written}");
     // This would be enough for the append, but the reserve comes first.
     bench.fs.leave_space(Some(100_000));
     assert!(append(&bench.log, "new").is_err());
     bench.fs.leave_space(Some(0));
     bench.log.delete_topic("t").unwrap();
+}
+
+#[test]
+fn without_free_inodes_the_log_recovers_and_retention_works() {
+    let Bench { fs, log } = full(0);
+    fs.leave_space(None);
+    fs.use_up_inodes();
+    fs.kill();
+    drop(log);
+    let config = LogConfig { reserve_bytes: 512 << 10, ..config() };
+    let log = Log::open(Arc::new(fs), Path::new("/data"), config).unwrap();
+    append(&log, "highwater.configs").unwrap();
+    log.set_config("t", [("retention.ms".to_owned(), "1".to_owned())].into()).unwrap();
+    assert_eq!(log.make_room(NOW), 1);
+    log.delete_topic("t").unwrap();
+    log.housekeep(NOW);
+    append(&log, "new").unwrap();
+}
+
+#[test]
+fn lower_retention_frees_part_of_a_partition_that_has_filled_the_log() {
+    let config = LogConfig { total_max_bytes: Some(3 << 20), ..config() };
+    let log = Log::open(Arc::new(ModelFs::new(1)), Path::new("/data"), config).unwrap();
+    log.create_topic("t", 1, topic_config(&[("retention.ms", "-1")])).unwrap();
+    while append(&log, "t").is_ok() {}
+    let settings = [("retention.ms", "-1"), ("retention.bytes", "1500000")];
+    log.set_config("t", settings.map(|(key, it)| (key.to_owned(), it.to_owned())).into()).unwrap();
+    assert_eq!(log.make_room(NOW), 1);
+    append(&log, "t").unwrap();
 }
