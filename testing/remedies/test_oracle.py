@@ -126,7 +126,7 @@ class Oracle(PipelineTest):
         offset = self.offset()
         threads = json.loads(offset["threads"]) | {"2": {"resume_scn": last}}
         self.store_offset(json.dumps(offset | {"threads": json.dumps(threads)}))
-        self.paste(self.fails("CDC-7003").replace("--scn SCN", f"--scn {offset['resume_scn'] - 1}"))
+        self.paste(self.fails("CDC-7003").replace("--scn SCN", f"--scn {offset['resume_scn']}"))
         self.flows(after=offset["resume_scn"])
 
     def test_orphan(self) -> None:

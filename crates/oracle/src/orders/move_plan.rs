@@ -64,6 +64,15 @@ pub(crate) fn plan(
     };
     let offset = match (target, scn) {
         (_, Some(scn)) => check(current, at_scn(&stored()?, scn)?)?,
+        // `--scn` arrives as an edit, which looks like none if it names the lowest thread's SCN.
+        (MoveTarget::Offset(offset), _)
+            if let Ok(stored) = stored()
+                && stored.lanes.lowest().address.is_none()
+                && Position::read(offset).is_ok_and(|it| it == stored) =>
+        {
+            let order = OffsetMove { scn: stored.lanes.lowest().scn.0, ..OffsetMove::default() };
+            check(current, order.change(&stored)?.wanted)?
+        }
         (MoveTarget::Offset(offset), _) => check(current, Some(offset.clone()))?,
         (MoveTarget::Previous { offset, is_intact: true }, _) => check(None, Some(offset.clone()))?,
         (MoveTarget::Previous { offset, .. }, _) => {

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{has_reason, invalid, refused};
 use crate::delivery::{OpsEvent, OpsKind};
-use crate::position::{self, Position, Released};
+use crate::position::{self, Position, Released, ResumePoint};
 use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 use crate::{Scn, TransactionKey};
@@ -53,9 +53,11 @@ impl OffsetMove {
     pub(super) fn change(&self, stored: &Position) -> Result<OffsetChange, ConnectorError> {
         let mut current = stored.clone();
         Arc::make_mut(&mut current.base).released = self.still_released(&stored.base.released)?;
-        let (current, mut wanted) = (current.write(), current.write());
-        wanted.set("resume_scn", self.scn);
-        wanted.0.retain(|field, _| field != "resume_rs_id" && field != "resume_ssn");
+        // Editing only the flat fields would move no thread if the SCN is already the lowest one.
+        let mut wanted = current.clone();
+        let resume = ResumePoint { scn: Scn(self.scn), address: None };
+        wanted.lanes.iter_mut().for_each(|lane| lane.resume = resume);
+        let (current, mut wanted) = (current.write(), wanted.write());
         if self.deliver_again {
             wanted.0.retain(|field, _| !field.starts_with("last_commit_"));
             wanted.set("event_index", 0);

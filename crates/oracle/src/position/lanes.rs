@@ -156,7 +156,7 @@ impl Lanes {
         self.lanes.iter()
     }
 
-    pub(super) fn iter_mut(&mut self) -> std::slice::IterMut<'_, Lane> {
+    pub(crate) fn iter_mut(&mut self) -> std::slice::IterMut<'_, Lane> {
         self.lanes.iter_mut()
     }
 
