@@ -85,6 +85,8 @@ pub(crate) fn is_of_cluster(key: &str) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DistributedSettings {
     url: Option<String>,
+    /// The scheme of this server's HTTP listener.
+    scheme: &'static str,
     /// How the others are called.
     tls: ClientTls,
     session_timeout: Duration,
@@ -104,6 +106,7 @@ impl DistributedSettings {
         let topic = |key| config.text(key).trim().to_owned();
         let settings = Self {
             url: url(config)?,
+            scheme: scheme(config),
             tls: tls(config)?,
             session_timeout: config.millis(SESSION),
             heartbeat_interval: config.millis(HEARTBEAT),
@@ -150,7 +153,7 @@ impl DistributedSettings {
 
     /// Tells the worker of a cluster, which listens at `http`.
     pub(crate) fn apply(&self, config: &mut WorkerConfig, http: SocketAddr) {
-        let url = self.url.clone().unwrap_or_else(|| format!("http://{http}"));
+        let url = self.url.clone().unwrap_or_else(|| format!("{}://{http}", self.scheme));
         authority(&url).clone_into(&mut config.worker_id);
         config.configs_topic.clone_from(&self.configs_topic);
         config.offsets_topic.clone_from(&self.offsets_topic);
@@ -179,12 +182,15 @@ fn tls(config: &Config) -> Result<ClientTls, Problem> {
     Ok(ClientTls { authorities: pem(CA), identity, verify_host: true })
 }
 
+fn scheme(config: &Config) -> &'static str {
+    if config.text("http.tls.cert").trim().is_empty() { "http" } else { "https" }
+}
+
 fn url(config: &Config) -> Result<Option<String>, Problem> {
     let given = config.text(URL).trim().trim_end_matches('/');
     if given.is_empty() {
         let advertised = config.text("http.advertise").trim();
-        let scheme = if config.text("http.tls.cert").trim().is_empty() { "http" } else { "https" };
-        return Ok((!advertised.is_empty()).then(|| format!("{scheme}://{advertised}")));
+        return Ok((!advertised.is_empty()).then(|| format!("{}://{advertised}", scheme(config))));
     }
     let is_web = given.starts_with("http://") || given.starts_with("https://");
     let is_host = origin_check::host_name(authority(given)).is_some_and(|host| !host.is_empty());
@@ -219,6 +225,7 @@ mod tests {
         let http = "127.0.0.1:8083".parse().unwrap();
         for (given, url, id, host) in [
             (&[][..], "http://127.0.0.1:8083", "127.0.0.1:8083", None),
+            (&[("http.tls.cert", "c.pem")], "https://127.0.0.1:8083", "127.0.0.1:8083", None),
             (&[("http.advertise", "a:1")], "http://a:1", "a:1", Some("a")),
             (
                 &[("http.advertise", "a:1"), ("http.tls.cert", "c.pem")],

@@ -127,8 +127,8 @@ impl Refusal {
                 format!("{NO_LEADER}: the worker at {url} cannot be reached: {why}")
             }
             Self::CallerUnknownThere { url, caller } => format!(
-                "the worker at {url} must handle this request, but {caller} authenticated with a client \
-                 certificate, which cannot be forwarded"
+                "the worker at {url} must handle this request, but the login of {caller} cannot be \
+                 forwarded: a console session or a client certificate is valid only on this server"
             ),
             Self::Untrusted { url, why } => {
                 format!("IO Error trying to forward REST request: {url}: {why}")

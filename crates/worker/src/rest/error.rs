@@ -145,8 +145,8 @@ impl Refusal {
                 "WORKER_CALLER_UNKNOWN",
                 UNCHANGED,
                 &format!(
-                    "send the request to {url}, or use a token; or set worker.forward_cert and \
-                     worker.forward_users on the servers"
+                    "use the console or the API at {url}; or, use the command line with a token or a password; \
+                     or, set worker.forward_cert, worker.forward_key and worker.forward_users on the servers"
                 ),
             ),
             Self::Untrusted { .. } => parts(
