@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use highwater_net::http::{Client, HttpError};
 use highwater_net::tls::ClientTls;
@@ -38,6 +38,8 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
+/// While a response is outstanding, the server is probed at this interval, and has this long to answer.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// A connection, with or without TLS.
@@ -57,6 +59,9 @@ pub(crate) struct Api {
     is_used: AtomicBool,
     /// Set once the server has accepted a change from this command.
     has_changed: AtomicBool,
+    /// Set while the latest request has timed out.
+    is_silent: AtomicBool,
+    probe_timeout: Duration,
 }
 
 impl Api {
@@ -79,6 +84,8 @@ impl Api {
             headers,
             authority,
             tls: secure.then_some(tls),
+            is_silent: AtomicBool::new(false),
+            probe_timeout: PROBE_TIMEOUT,
             is_used: AtomicBool::new(false),
             has_changed: AtomicBool::new(false),
         })
@@ -102,6 +109,8 @@ impl Api {
             headers,
             authority,
             tls,
+            is_silent: AtomicBool::new(false),
+            probe_timeout: PROBE_TIMEOUT,
             is_used: AtomicBool::new(true),
             has_changed: AtomicBool::new(false),
         })
@@ -169,7 +178,7 @@ impl Api {
             response_timeout: RESPONSE_TIMEOUT,
             max_response_bytes: MAX_RESPONSE_BYTES,
         };
-        let response = client.send(request).await.map_err(|error| self.unanswered(error))?;
+        let response = self.exchange(client, request, is_change).await?;
         let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
         let body = serde_json::from_str(&text).unwrap_or(Value::Null);
         if status.is_success() {
@@ -187,6 +196,48 @@ impl Api {
             }
             _ => error,
         })
+    }
+
+    /// Waits for a response for as long as the server shows that it is alive.
+    async fn exchange(
+        &self,
+        client: Client,
+        request: Request<Bytes>,
+        is_change: bool,
+    ) -> Result<Response<Bytes>, CliError> {
+        // A frozen server would make the change at some later time, when it continues.
+        if is_change && self.is_silent.load(Ordering::Relaxed) {
+            return Err(self.silent("an earlier request timed out").kept(self.unchanged()));
+        }
+        let (response, is_silent) = tokio::select! {
+            response = client.send(request) => {
+                let is_silent = matches!(response, Err(HttpError::ResponseTimeout));
+                (response.map_err(|error| self.unanswered(error)), is_silent)
+            }
+            () = self.until_frozen(&client) => {
+                let seconds = self.probe_timeout.as_secs();
+                (Err(self.silent(&format!("a health check also timed out after {seconds} s"))), true)
+            }
+        };
+        self.is_silent.store(is_silent, Ordering::Relaxed);
+        response.map_err(|error| match error.code == SERVER_SILENT && !is_change {
+            true => error.kept(self.unchanged()),
+            false => error,
+        })
+    }
+
+    /// Returns when the server no longer answers its liveness route.
+    async fn until_frozen(&self, client: &Client) {
+        let client = Client { response_timeout: self.probe_timeout, ..client.clone() };
+        loop {
+            tokio::time::sleep(self.probe_timeout).await;
+            let probe = Request::get(format!("{}/highwater/v1/health/live", self.url));
+            if let Ok(probe) = probe.body(Bytes::new())
+                && matches!(client.send(probe).await, Err(HttpError::ResponseTimeout))
+            {
+                return;
+            }
+        }
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Value, CliError> {
@@ -230,11 +281,24 @@ impl Api {
                 cause
             }
         };
+        self.silent(&cause)
+    }
+
+    fn silent(&self, cause: &str) -> CliError {
         let what = format!("connected to {}, but received no response: {cause}", self.url);
         CliError::new(Exit::Unreachable, SERVER_SILENT, what).kept(UNKNOWN_OUTCOME).remedy(
             "check that --url is a Highwater server (https if it uses TLS), read the server's log, \
                  check the current state with a show or list command, then retry",
         )
+    }
+
+    /// Returns what is kept when the failed request was no change.
+    fn unchanged(&self) -> &'static str {
+        if self.has_changed.load(Ordering::Relaxed) {
+            EARLIER_CHANGES
+        } else {
+            "nothing was changed"
+        }
     }
 
     /// Returns what is kept when a request could not be sent.
@@ -403,6 +467,24 @@ mod tests {
         put("200 OK").await.unwrap();
         drop(listener);
         assert_eq!(api.get("/").await.unwrap_err().kept, EARLIER_CHANGES);
+    }
+
+    #[tokio::test]
+    async fn a_frozen_server_is_noticed_and_receives_no_further_change() {
+        // As for a stopped process, the kernel accepts the connections.
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let cli = Cli::parse_from(["highwater", "--url", &url, "doctor"]);
+        let api = || Api { probe_timeout: Duration::from_millis(50), ..Api::of(&cli).unwrap() };
+        let delete = async |api: &Api| api.call(Method::DELETE, "/connectors/a", None).await;
+        assert_eq!(delete(&api()).await.unwrap_err().kept, UNKNOWN_OUTCOME);
+
+        let api = api();
+        let read = api.get("/connectors/a/status").await.unwrap_err();
+        assert!(read.what.contains("health check"), "{read:?}");
+        for error in [read, delete(&api).await.unwrap_err()] {
+            assert_eq!((&*error.code, &*error.kept), (SERVER_SILENT, "nothing was changed"));
+        }
     }
 
     #[test]

@@ -55,6 +55,11 @@ fn not_made(topic: &str, error: &KafkaError) -> CliError {
         error if error.is(ErrorCode::INVALID_PARTITIONS) => {
             ("LOG_INVALID_PARTITIONS", "choose another value for --partitions")
         }
+        // Other storage errors have the same Kafka code, and leave the outcome open.
+        KafkaError::Refused { detail, .. } if detail.starts_with(": LOG_NO_SPACE") => (
+            "LOG_NO_SPACE",
+            "free space, then retry; highwater topic list shows the size of each topic",
+        ),
         error => return change_failure(error, &show(topic)),
     };
     let what = match error {
