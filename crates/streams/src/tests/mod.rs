@@ -3,7 +3,6 @@
 mod access;
 mod client;
 mod consumers;
-mod documents;
 mod fanout;
 mod gaps_and_snapshots;
 mod golden;
