@@ -10,7 +10,7 @@ same pages, at the same interval. Five consoles follow the topic that is being w
 
 `rate_ratio` is the median of the pairs. It is as noisy as the machine, so the server's CPU for the consoles is
 also measured alone, after a drain: `console_cpu_percent` is its share of all cores.
-`large_overviews_cpu_percent` has no target. It is that share for 20 consoles that all show the 200 connectors.
+`large_overviews_cpu_percent` is that share for 20 consoles that all show the 200 connectors.
 
 The last line is `{"bench":"console","figures":{...},"targets":{...},"met":true}`.
 Exit code: 0 when all targets are met, 1 when one is missed, 2 when something failed.
@@ -46,11 +46,17 @@ from postgres import DATABASE, Postgres
 from rows import CREATE, PER_TRANSACTION, load
 from verdict import main, report, say
 
-TARGETS = {"overview_ms": ("below", 400), "rate_ratio": ("at least", 0.98), "console_cpu_percent": ("below", 2.0)}
+TARGETS = {
+    "overview_ms": ("below", 400),
+    "rate_ratio": ("at least", 0.98),
+    "console_cpu_percent": ("below", 2.0),
+    "large_overviews_cpu_percent": ("below", 2.0),
+}
 NAME = "bench"
 CONSOLES = {"/console/": 10, f"/console/connectors/{NAME}": 5, f"/console/topics/{NAME}": 5}
 LOADS = 11
-CPU_SECONDS = 8
+# A multiple of the intervals at which pages refresh and the server samples its connectors.
+CPU_SECONDS = 10
 
 NOTE_FIRST_FULL_FRAME = """window.drawn = new Promise((resolve) => addEventListener("DOMContentLoaded", () => {
   const rows = document.querySelectorAll("#connectors tbody th").length;

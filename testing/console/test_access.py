@@ -9,6 +9,7 @@ from postgres import CAPTURE_PASSWORD
 TABS = ["status", "tables", "position", "configuration", "history"]
 PAGES = [".", "topics", "streams", "dead-letters", "doctor?run=true", *(f"connectors/secured/{it}" for it in TABS)]
 FORM = {"table": "public.orders", "to": "snapshot", "hash": "0" * 16, "reason": "none", "confirm": "secured"}
+REFRESH = {"Highwater-Refresh": "true"}
 ACTIONS = ["pause", "resume", "restart", "snapshot", "plan", "apply"]
 
 
@@ -26,7 +27,7 @@ class Access(ConsoleTest):
         "viewer": "--role view",
         "operator": "--role operate",
         "reader": "--grant 'read topic secured'",
-        "pauser": "--grant 'alter connector lines'",
+        "pauser": "--grant 'alter connector lines' --grant 'read stream mine'",
         "leaver": "--role view",
     }
 
@@ -76,6 +77,16 @@ class Access(ConsoleTest):
         page.reload()
         expect(button(page, "Log in")).to_be_visible()
 
+    def test_an_action_after_the_end_of_the_session_is_reported_as_not_done(self):
+        page = self.open("connectors/secured/position")
+        page.context.clear_cookies()
+        button(page, "Pause").click()
+        expect(page.locator("main").get_by_role("alert")).to_contain_text("the action was not performed")
+        page.get_by_label("Password or token").fill(self.server.tokens[ADMIN])
+        button(page, "Log in").click()
+        expect(button(page, "Pause")).to_be_visible()
+        self.assert_unchanged()
+
     def test_a_viewer_can_neither_act_nor_read_records(self):
         page = self.open(user="viewer")
         expect(button(page, "New connector")).to_be_disabled()
@@ -110,11 +121,22 @@ class Access(ConsoleTest):
         expect(page.locator("#topics tbody th")).to_have_text(["secured"])
         link(page, "secured").click()
         expect(page.locator("#records")).to_contain_text("first")
-        for path in ("topics/lines", "connectors/secured", "doctor?run=true", "."):
+        for path in ("topics/lines", "connectors/secured", "doctor?run=true"):
             page.goto(path)
             expect(page.locator("main")).to_contain_text("HTTP_NOT_ALLOWED")
+        page.goto(".")
+        expect(page.locator("#connectors")).to_have_text("Your grants cover no connector.")
 
-        page = self.open("connectors/lines", user="pauser")
+        self.server.shell("highwater stream create mine --trail secured && highwater stream create other --trail secured")
+        self.server.shell("highwater status", code=4, user="pauser")
+        page = self.open("streams", user="pauser")
+        expect(page.locator("#streams tbody th")).to_have_text(["mine"])
+        page.goto(".")
+        expect(page.locator("tbody th")).to_have_text(["lines", "mine"])
+        self.assert_accessible(page)
+        self.open()
+        self.assertNotIn("connector-secured", page.request.get(".", headers=REFRESH).text())
+        link(page, "lines").click()
         button(page, "Pause").click()
         expect(page.locator("#heading .pill")).to_have_text("paused")
         self.assertEqual(post(page, "connectors/secured/pause", {}).status, 403)
@@ -158,7 +180,7 @@ class RowData(ConsoleTest):
         pages = {user: self.open(user=user) for user in (ADMIN, "viewer")}
         for path in (".", "connectors/people", "connectors/people/history", "doctor?run=true"):
             for user, page in pages.items():
-                text = page.request.get(path).text()
+                text = page.request.get(path, headers=REFRESH).text()
                 self.assertIn("PG_RECORD_TOO_LARGE", text)
                 self.assertEqual(("private-key" in text, "⟦" in text), (user == ADMIN, False), (path, user))
         for user in pages:

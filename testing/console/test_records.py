@@ -35,6 +35,15 @@ class Records(ConsoleTest):
         link(page, "fast-0@20000").click()
         expect(page.locator(".record pre")).to_have_text(["line 20000"])
 
+    def test_the_tail_is_not_live_without_answers(self):
+        self.server.create("stalled", self.server.file_source("stalled", "first\n"))
+        self.wait_for_record("stalled", "first")
+        self.tolerated.append("ERR_INTERNET_DISCONNECTED")
+        page = self.open("topics/stalled")
+        for is_offline, state in ((True, "Not live."), (False, "Live.")):
+            page.context.set_offline(is_offline)
+            expect(page.locator("#tail-state")).to_have_text(state)
+
     def test_search_says_what_it_read_and_continues(self):
         lines = "".join(f"{'needle & thread' if number % 10 == 0 else 'hay'} {number}\n" for number in range(600))
         self.server.create("stack", self.server.file_source("stack", lines))

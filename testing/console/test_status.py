@@ -4,6 +4,7 @@ import json
 
 import processes
 from console_test import ConsoleTest, Shop, expect, fact, wait_until
+from instance import Instance
 
 
 class Status(ConsoleTest):
@@ -59,3 +60,26 @@ class Watch(ConsoleTest):
         wait_until("the JSON has the failure", lambda: documents()[-1].get("counts") == {"failed": 1})
         wait_until("the text has the failure", lambda: "FILE_LINE_TOO_LONG" in text.read_text())
         self.assertNotIn("\x1b", text.read_text())
+
+
+class UnreachableKafka(ConsoleTest):
+    def test_status_and_the_page_name_kafka_until_it_answers(self):
+        # The class's server is the Kafka cluster of a second one.
+        broker, folder = self.server, self.server.folder / "worker"
+        folder.mkdir()
+        worker = Instance(folder)
+        worker.home.flags = lambda: ["--kafka", broker.kafka]
+        worker.home.address = broker.kafka
+        worker.configure('\n'.join(f'worker.{it}_topic = "own.{it}"' for it in ("configs", "offsets", "status")))
+        self.addCleanup(worker.kill)
+        worker.start()
+        self.server = worker
+        page = self.open()
+        worker.shell("highwater status")
+
+        broker.kill()
+        expect(page.locator("#attention")).to_contain_text("Kafka does not answer")
+        self.assertRegex(worker.shell("highwater status", code=1), f"KAFKA_UNREACHABLE.*{broker.kafka}")
+        broker.start()
+        expect(page.locator("#attention")).to_be_hidden()
+        worker.shell("highwater status")

@@ -38,6 +38,8 @@ function load(url, timeout, form) {
     request.open(form ? "POST" : "GET", url);
     request.responseType = "document";
     request.timeout = timeout;
+    // The server may answer a refresh with what it has just rendered for another visitor.
+    if (!form) request.setRequestHeader("Highwater-Refresh", "true");
     request.onloadend = () => resolve(request);
     request.send(form);
   });
@@ -100,6 +102,12 @@ function problem({ status, responseXML: page }) {
   return status === 200 ? "" : `The server reports: ${page.getElementById("failure")?.textContent ?? status}.`;
 }
 
+function showTailState() {
+  const [label, isStale] = [byId("tail-state"), root.classList.contains("is-stale")];
+  const text = isFrozen ? "Frozen." : isStale ? "Not live." : "Live.";
+  if (label && label.textContent !== text) label.textContent = text;
+}
+
 /**
  * @param {string} reason
  * @param {Date} lastAnswer
@@ -108,6 +116,7 @@ function showStale(reason, lastAnswer) {
   const banner = byId("stale");
   const text = reason && `${reason} This page shows the state at ${lastAnswer.toISOString().slice(11, 19)} UTC.`;
   root.classList.toggle("is-stale", Boolean(reason));
+  showTailState();
   // Screen readers repeat an alert each time that it is written.
   if (!banner || banner.textContent === text) return;
   banner.hidden = !reason;
@@ -172,8 +181,9 @@ async function loadResult(url, form) {
   const page = request.responseXML;
   if (page?.body.dataset.section === "connectors") return location.assign(request.responseURL);
   if (page?.body.dataset.csrf) update(page);
-  const unknown = form && !page ? " The connector may or may not have been created." : "";
-  result.replaceChildren(...(page?.getElementById("result")?.childNodes ?? [problem(request) + unknown]));
+  const outcome = page ? " The connector was not created." : " The connector may or may not have been created.";
+  const isExplained = !form || (page && page.body.dataset.section !== "login");
+  result.replaceChildren(...(page?.getElementById("result")?.childNodes ?? [problem(request) + (isExplained ? "" : outcome)]));
   if (form) result.focus();
   else announce("The checks have finished.");
 }
@@ -184,7 +194,7 @@ function freeze(frozen) {
   if (!button) return;
   isFrozen = frozen;
   button.textContent = frozen ? "Release" : "Freeze";
-  byId("tail-state")?.replaceChildren(frozen ? "Frozen." : "Live.");
+  showTailState();
 }
 
 function switchTheme() {

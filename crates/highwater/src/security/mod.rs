@@ -14,4 +14,5 @@ pub(crate) use access::{Asking, HttpAccess};
 pub(crate) use http::{FORWARD_USERS, HttpSecurity, OpenHttpSecurity};
 pub(crate) use kafka::{KafkaSecurity, OpenKafkaSecurity};
 pub(crate) use origin_check::Refusal;
+pub(crate) use roles::sees_row_data;
 pub(crate) use user_store::UserStore;

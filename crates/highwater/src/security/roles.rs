@@ -4,7 +4,7 @@
 //! otherwise, so that a route that is new is closed and not open.
 
 use axum::http::Method;
-use highwater_access::{Operation, Resource};
+use highwater_access::{Operation, Pass, Resource};
 
 /// What a request asks.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,6 +47,12 @@ impl Target {
     }
 }
 
+/// Returns whether a user sees the row data in errors. One message can quote any table, so no grant on a
+/// single topic or table is enough.
+pub(crate) fn sees_row_data(pass: &Pass) -> bool {
+    pass.sight().is_none()
+}
+
 /// What a name stands for that only the body says: a grant for all of them is needed.
 const ANY: &str = "*";
 
@@ -66,7 +72,9 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
         // The console identifies its visitor itself, and its REST calls are checked here.
         ["console", ..] if path.starts_with("/console") => return Asked::Nothing,
         ["highwater", "v1", "ticket"] => return Asked::Login,
-        ["highwater", "v1", "topics"] if looks => return Asked::Login,
+        ["highwater", "v1", "topics"] | ["highwater", "v1", "overview", "granted"] if looks => {
+            return Asked::Login;
+        }
         ["highwater", "v1", "topics", name, ..] if looks => {
             (Operation::Read, Target::Topic((*name).to_owned()))
         }

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::visit::{self, Visit, text};
 use super::{Console, HOME, render};
+use crate::output::segment;
 use crate::security::{Asking, sessions};
 
 pub(super) const PATH: &str = "/console/login";
@@ -52,8 +53,21 @@ fn destination(fields: &Map<String, Value>) -> &str {
     if next.starts_with(HOME) && next.bytes().all(|it| it.is_ascii_graphic()) { next } else { HOME }
 }
 
+/// Redirects to the login. `page` is the URL of a GET, and `None` for a form that was sent to `path`.
+pub(super) fn required(page: Option<&str>, path: &str) -> Response {
+    let query = match (page, path.rsplit_once('/')) {
+        (Some(page), _) => format!("next={}", segment(page)),
+        (None, Some((_, "logout"))) => return Redirect::to(PATH).into_response(),
+        (None, Some((connector, _))) if connector.starts_with("/console/connectors/") => {
+            format!("next={}&undone=true", segment(connector))
+        }
+        (None, _) => format!("next={}&undone=true", segment(path)),
+    };
+    Redirect::to(&format!("{PATH}?{query}")).into_response()
+}
+
 fn page(status: StatusCode, fields: &Map<String, Value>, error: Option<&str>) -> Response {
-    let data = json!({ "next": destination(fields), "name": text(fields, "name"), "error": error });
+    let data = json!({ "next": destination(fields), "name": text(fields, "name"), "error": error, "undone": text(fields, "undone") });
     render::page(status, "login.html", &json!({ "section": "login" }), &data)
 }
 

@@ -6,6 +6,7 @@ mod connector;
 mod create;
 mod filters;
 mod login;
+mod overview;
 mod pages;
 mod render;
 mod visit;
@@ -47,13 +48,14 @@ pub(crate) struct Console {
     pub(crate) sessions: Sessions,
     /// Whether the listener has TLS.
     pub(crate) is_secure: bool,
+    pub(crate) overview: overview::SharedOverview,
 }
 
 impl Console {
     pub(crate) fn router(self) -> Router {
         Router::new()
             .route("/console", get(async || Redirect::to(HOME)))
-            .route(HOME, get(pages::overview))
+            .route(HOME, get(overview::show))
             .route("/console/assets/{file}", get(render::asset))
             .route(login::PATH, get(login::form).post(login::submit))
             .route("/console/logout", post(login::log_out))

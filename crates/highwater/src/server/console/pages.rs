@@ -2,24 +2,15 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use highwater_access::{Operation, Resource};
 use serde_json::{Value, json};
 
+use super::overview;
 use super::visit::{Page, Visit};
 use crate::error_pages;
 use crate::output::{items, plain, segment};
 
-const OVERVIEW: &str = "/highwater/v1/overview";
-
 /// The newest dead letters that are shown for each connector.
 const DEAD_LETTERS: usize = 10;
-
-pub(super) async fn overview(visit: Visit) -> Page {
-    let mut data = visit.get(OVERVIEW).await?;
-    data["query"] = visit.fields.clone().into();
-    data["may_create"] = visit.pass.allows(Operation::Create, Resource::Connector("*")).into();
-    Ok(visit.page("overview.html", &data))
-}
 
 pub(super) async fn topics(visit: Visit) -> Page {
     let mut data = visit.get("/highwater/v1/topics").await?;
@@ -41,7 +32,12 @@ pub(super) async fn topic(visit: Visit) -> Page {
 }
 
 pub(super) async fn streams(visit: Visit) -> Page {
-    Ok(visit.page("streams.html", &visit.get("/highwater/v1/streams").await?))
+    let path = if overview::sees_server(&visit) {
+        "/highwater/v1/streams"
+    } else {
+        overview::route(&visit)
+    };
+    Ok(visit.page("streams.html", &visit.get(path).await?))
 }
 
 pub(super) async fn stream(visit: Visit) -> Page {
@@ -50,7 +46,7 @@ pub(super) async fn stream(visit: Visit) -> Page {
 }
 
 pub(super) async fn dead_letters(visit: Visit) -> Page {
-    let overview = visit.get(OVERVIEW).await?;
+    let overview = visit.get(overview::route(&visit)).await?;
     let mut queues = Vec::new();
     for connector in items(&overview["connectors"]) {
         if let Some(topic) = connector["dead_letter_topic"].as_str() {

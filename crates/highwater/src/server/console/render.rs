@@ -71,19 +71,26 @@ pub(super) fn value(json: &Json) -> Value {
     }
 }
 
-/// Renders a template with the members of `data`, and with `frame`.
-pub(super) fn page(status: StatusCode, template: &str, frame: &Json, data: &Json) -> Response {
+/// Renders a template with the members of `data`, and with `frame`. A failure is logged.
+pub(super) fn html(template: &str, frame: &Json, data: &Json) -> Option<String> {
     let members = data.as_object().into_iter().flatten().map(|(key, it)| (key.as_str(), it));
     let context =
         Value::from_pairs(members.chain([("frame", frame)]).map(|(key, it)| (key, value(it))));
-    match ENVIRONMENT.get_template(template).and_then(|it| it.render(context)) {
-        Ok(html) => (status, Html(html)).into_response(),
-        Err(error) => {
-            tracing::error!(template, "a console page could not be rendered: {error:#}");
-            let text = "This page could not be rendered. The server's log has the cause.";
-            (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
-        }
-    }
+    let html = ENVIRONMENT.get_template(template).and_then(|it| it.render(context));
+    html.inspect_err(|error| {
+        tracing::error!(template, "a console page could not be rendered: {error:#}")
+    })
+    .ok()
+}
+
+pub(super) fn page(status: StatusCode, template: &str, frame: &Json, data: &Json) -> Response {
+    html(template, frame, data).map_or_else(failed, |html| (status, Html(html)).into_response())
+}
+
+/// Returns the answer for a page that could not be rendered.
+pub(super) fn failed() -> Response {
+    let text = "This page could not be rendered. The server's log has the cause.";
+    (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()
 }
 
 pub(super) async fn asset(Path(name): Path<String>) -> Response {

@@ -6,13 +6,12 @@ use std::time::Instant;
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::{Method, StatusCode, header};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use highwater_access::{Pass, Principal};
 use serde_json::{Map, Value, json};
 use tower_service::Service as _;
 
 use super::{Console, login, render};
-use crate::output::segment;
 use crate::security::Asking;
 
 const FORM_EXPIRED: &str = "CONSOLE_FORM_EXPIRED";
@@ -44,6 +43,8 @@ pub(super) struct Visit {
     params: Map<String, Value>,
     /// The query of a GET, or the form of a POST.
     pub(super) fields: Map<String, Value>,
+    /// Whether an open page is refreshing itself.
+    pub(super) is_refresh: bool,
     /// The data of the layout that all pages share.
     frame: Arc<Value>,
 }
@@ -74,10 +75,10 @@ impl FromRequest<Arc<Console>> for Visit {
         let has_session = session.is_some();
         let pass = match session {
             Some(pass) => pass,
-            None => console.access.who(&asking).await.map_err(|_| {
-                let next = segment(url.as_deref().unwrap_or(super::HOME));
-                Redirect::to(&format!("{}?next={next}", login::PATH)).into_response()
-            })?,
+            None => {
+                let pass = console.access.who(&asking).await;
+                pass.map_err(|_| login::required(url.as_deref(), head.uri.path()))?
+            }
         };
         let params = RawPathParams::from_request_parts(&mut head, &()).await;
         let params = params.iter().flatten().map(|(key, value)| (key.to_owned(), value.into()));
@@ -92,8 +93,10 @@ impl FromRequest<Arc<Console>> for Visit {
             "host": head.headers.get(header::HOST).and_then(|host| host.to_str().ok()),
             "secure": console.is_secure,
         }));
+        let is_refresh = head.headers.contains_key("highwater-refresh");
         let fields = fields(Request::from_parts(head, body)).await;
-        let visit = Self { console: Arc::clone(console), pass, cookie, params, fields, frame };
+        let visit =
+            Self { console: Arc::clone(console), pass, cookie, params, fields, is_refresh, frame };
         if is_safe || console.sessions.accepts_form(&owner, visit.field("csrf")) {
             return Ok(visit);
         }
@@ -114,6 +117,12 @@ impl Visit {
     /// Returns a field of the query or form, or "".
     pub(super) fn field(&self, name: &str) -> &str {
         text(&self.fields, name)
+    }
+
+    /// Returns the server's URL as the visitor has entered it.
+    pub(super) fn origin(&self) -> String {
+        let scheme = if self.console.is_secure { "https" } else { "http" };
+        format!("{scheme}://{}", self.frame["host"].as_str().unwrap_or_default())
     }
 
     /// Calls a REST route as the visitor.

@@ -139,7 +139,8 @@ pub(crate) fn router(
         .fallback(async move |request: Request<Body>| gate.through(request).await)
         .layer(guard.clone());
     let Some(ConsoleSetup { sessions, is_secure }) = console else { return api };
-    let pages = Console { api: api.clone(), access, sessions, is_secure }.router();
+    let overview = Default::default();
+    let pages = Console { api: api.clone(), access, sessions, is_secure, overview }.router();
     pages.route_layer(guard).merge(api).layer(middleware::from_fn(console::redirect_browsers))
 }
 

@@ -8,6 +8,8 @@ use highwater_cdc::skip::SKIP_ROWS;
 use highwater_connector::text::{ROW_DATA_HIDDEN, ROW_DATA_START, hide_row_data, show_row_data};
 use serde_json::Value;
 
+use crate::security::sees_row_data;
+
 /// Marks a response that holds records, which must not be altered. Its route has checked the grant.
 #[derive(Clone, Copy)]
 pub(crate) struct Verbatim;
@@ -49,8 +51,7 @@ pub(crate) async fn filter_response(response: Response, pass: Option<&Pass>) -> 
         return Response::from_parts(head, Body::from(bytes));
     }
     let Ok(mut document) = serde_json::from_str(&text) else { return failed() };
-    // One message can quote any table, so no grant on a single topic or table is enough.
-    filter(&mut document, pass.is_some_and(|pass| pass.sight().is_none()));
+    filter(&mut document, pass.is_some_and(sees_row_data));
     head.headers.remove(header::CONTENT_LENGTH);
     Response::from_parts(head, document.to_string().into())
 }

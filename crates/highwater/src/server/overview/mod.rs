@@ -12,7 +12,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
+use highwater_access::{Operation, Pass, Resource};
 use highwater_kafka::Bootstrap;
 use highwater_log::Log;
 use highwater_streams::Streams;
@@ -49,6 +50,7 @@ pub(crate) fn router(
     tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
     Router::new()
         .route("/highwater/v1/overview", get(server))
+        .route("/highwater/v1/overview/granted", get(granted))
         .route("/highwater/v1/connectors/{name}/overview", get(connector))
         .with_state(overview)
 }
@@ -60,8 +62,22 @@ async fn keep_sampling(overview: Weak<Overview>) {
 }
 
 async fn server(State(overview): State<Arc<Overview>>) -> Json<Value> {
+    let log = overview.log.json().await;
+    report(&overview, log, |_| true)
+}
+
+/// Reports only the connectors and streams that the user may describe.
+async fn granted(
+    State(overview): State<Arc<Overview>>,
+    Extension(pass): Extension<Pass>,
+) -> Json<Value> {
+    report(&overview, Value::Null, |resource| pass.allows(Operation::Describe, resource))
+}
+
+fn report(overview: &Overview, log: Value, is_shown: impl Fn(Resource<'_>) -> bool) -> Json<Value> {
     let now = Timestamp::now();
-    let summaries = overview.worker.summaries();
+    let mut summaries = overview.worker.summaries();
+    summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
     // Connectors that are well keep their place while they change between moving and idle.
     connectors.sort_by_key(|(state, _)| Health::Moving.min(*state));
@@ -69,8 +85,8 @@ async fn server(State(overview): State<Arc<Overview>>) -> Json<Value> {
     for (state, _) in &connectors {
         *counts.entry(*state).or_default() += 1;
     }
-    let streams = overview.streams.status();
-    let log = overview.log.json().await;
+    let mut streams = overview.streams.status();
+    streams.retain(|it| it["name"].as_str().is_some_and(|name| is_shown(Resource::Stream(name))));
     let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
         || streams.iter().chain([&log]).any(|it| it["error"].is_object());
     Json(json!({

@@ -1,0 +1,60 @@
+//! The overview page. Its cost grows with the number of connectors, so open pages share a recent rendering.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_access::{Operation, Resource};
+use parking_lot::Mutex;
+use serde_json::json;
+
+use super::render;
+use super::visit::{Page, Visit};
+use crate::output::items;
+use crate::security::sees_row_data;
+
+/// A refresh can show content of this age. Loading the page always renders it.
+const MAX_AGE: Duration = Duration::from_secs(1);
+
+/// The latest content of the whole server's overview, without and with the row data in errors.
+#[derive(Default)]
+pub(crate) struct SharedOverview([Mutex<Option<(Instant, Arc<str>)>>; 2]);
+
+/// Returns the route that lists everything that the visitor may see.
+pub(super) fn route(visit: &Visit) -> &'static str {
+    if sees_server(visit) { "/highwater/v1/overview" } else { "/highwater/v1/overview/granted" }
+}
+
+pub(super) fn sees_server(visit: &Visit) -> bool {
+    visit.pass.allows(Operation::Describe, Resource::Cluster)
+}
+
+pub(super) async fn show(visit: Visit) -> Page {
+    let SharedOverview([masked, whole]) = &visit.console.overview;
+    let has_row_data = sees_row_data(&visit.pass);
+    let shared = if has_row_data { whole } else { masked };
+    let shared = Some(shared).filter(|_| sees_server(&visit) && visit.field("q").is_empty());
+    let recent = shared.and_then(|it| it.lock().clone());
+    let content = match recent.filter(|(at, _)| visit.is_refresh && at.elapsed() < MAX_AGE) {
+        Some((_, content)) => content,
+        None => {
+            let at = Instant::now();
+            let mut data = visit.get(route(&visit)).await?;
+            // The visitor's role may have changed meanwhile.
+            let shared = shared.filter(|_| sees_row_data(&visit.pass) == has_row_data);
+            // An empty overview prints the address that this visitor uses.
+            let shared = shared.filter(|_| !items(&data["connectors"]).is_empty());
+            data["query"] = visit.fields.clone().into();
+            data["origin"] = visit.origin().into();
+            let content: Arc<str> = match render::html("overview_content.html", &json!({}), &data) {
+                Some(html) => html.into(),
+                None => return Ok(render::failed()),
+            };
+            if let Some(shared) = shared {
+                *shared.lock() = Some((at, Arc::clone(&content)));
+            }
+            content
+        }
+    };
+    let may_create = visit.pass.allows(Operation::Create, Resource::Connector("*"));
+    Ok(visit.page("overview.html", &json!({ "content": &*content, "may_create": may_create })))
+}
