@@ -143,6 +143,17 @@ class Moves(unittest.TestCase):
         self.assertLessEqual(set(places[earlier:]), set(places[:earlier]))
         return plan
 
+    def assert_undoes_start_over(self) -> None:
+        """Starts a stopped connector over, undoes that, and resumes the connector."""
+        before = self.offset()
+        self.highwater(self.plan("snapshot")["command"])
+        self.assertNotEqual(self.offset(), before)
+        undo = self.plan("previous")
+        self.assertEqual((undo["skipped"]["records"], undo["needs"]["allow_skip"]), ("0", None))
+        self.highwater(undo["command"])
+        self.assertEqual(self.offset(), before)
+        self.highwater(f"connector resume {self.name}")
+
     def lines(self, count: int) -> dict[str, str]:
         """Writes lines of 10 bytes, and returns the configuration of their source."""
         path = self.folder / "files" / self.name
@@ -238,6 +249,13 @@ class Moves(unittest.TestCase):
         self.expect("later")
         self.assertNotIn("skipped", json.dumps(self.records()))
 
+        # A start-over can be undone until the task runs.
+        self.highwater(f"connector stop {self.name}")
+        sql("INSERT INTO t VALUES (20, 'during the undo')")
+        self.assert_undoes_start_over()
+        self.expect("during the undo")
+        self.assertNotIn("skipped", json.dumps(self.records()))
+
         # The plan replaces a slot that exists.
         self.highwater(self.plan("snapshot")["command"])
         self.expect("skipped")
@@ -274,6 +292,11 @@ class Moves(unittest.TestCase):
         for to, again in ((f"{file}:{position}", "3"), (gtids, "5"), (time, "3")):
             self.assertEqual(self.assert_repeats(to)["again"]["records"], again)
         self.assertEqual(self.plan("previous")["again"]["records"], "0")
+        earlier = len(self.records())
+        server.run("INSERT INTO d.t VALUES (987654321)")
+        self.assert_undoes_start_over()
+        self.expect("987654321")
+        self.assertEqual(len(self.records()), earlier + 1)
         purge = f"PURGE BINARY LOGS TO '{file}'; SHOW BINARY LOGS"
         self.wait("the first log is purged", lambda: server.run(purge).startswith(file))
         for to in (f"{file[:-1]}0:4", "2001-01-01T00:00:00Z"):
