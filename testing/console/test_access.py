@@ -127,7 +127,8 @@ class Access(ConsoleTest):
         page.goto(".")
         expect(page.locator("#connectors")).to_have_text("Your grants cover no connector.")
 
-        self.server.shell("highwater stream create mine --trail secured && highwater stream create other --trail secured")
+        for stream in ("mine", "other"):
+            self.server.shell(f"highwater stream create {stream} --trail secured")
         self.server.shell("highwater status", code=4, user="pauser")
         page = self.open("streams", user="pauser")
         expect(page.locator("#streams tbody th")).to_have_text(["mine"])

@@ -4,7 +4,7 @@ import json
 
 import processes
 from console_test import ConsoleTest, Shop, expect, fact, wait_until
-from instance import Instance
+from instance import ADMIN, Instance
 
 
 class Status(ConsoleTest):
@@ -63,18 +63,21 @@ class Watch(ConsoleTest):
 
 
 class UnreachableKafka(ConsoleTest):
+    # Only an administrator can use the internal topics.
+    users = {ADMIN: "--role admin"}
+
     def test_status_and_the_page_name_kafka_until_it_answers(self):
         # The class's server is the Kafka cluster of a second one.
         broker, folder = self.server, self.server.folder / "worker"
         folder.mkdir()
         worker = Instance(folder)
-        worker.home.flags = lambda: ["--kafka", broker.kafka]
+        worker.home.flags = lambda: ["--kafka", broker.kafka, "--kafka-config", f"{broker.folder}/kafka.properties"]
         worker.home.address = broker.kafka
-        worker.configure('\n'.join(f'worker.{it}_topic = "own.{it}"' for it in ("configs", "offsets", "status")))
+        worker.configure("\n".join(f'worker.{it}_topic = "own.{it}"' for it in ("configs", "offsets", "status")))
         self.addCleanup(worker.kill)
         worker.start()
-        self.server = worker
-        page = self.open()
+        page = self.open(f"{worker.url}/console/", user=None)
+        self.tolerated.append(f"foreign request: {worker.url}/")
         worker.shell("highwater status")
 
         broker.kill()

@@ -182,8 +182,8 @@ async function loadResult(url, form) {
   if (page?.body.dataset.section === "connectors") return location.assign(request.responseURL);
   if (page?.body.dataset.csrf) update(page);
   const outcome = page ? " The connector was not created." : " The connector may or may not have been created.";
-  const isExplained = !form || (page && page.body.dataset.section !== "login");
-  result.replaceChildren(...(page?.getElementById("result")?.childNodes ?? [problem(request) + (isExplained ? "" : outcome)]));
+  const note = form && (!page || page.body.dataset.section === "login") ? outcome : "";
+  result.replaceChildren(...(page?.getElementById("result")?.childNodes ?? [problem(request) + note]));
   if (form) result.focus();
   else announce("The checks have finished.");
 }
