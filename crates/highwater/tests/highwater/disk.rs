@@ -19,6 +19,7 @@ use highwater_kafka::{
 };
 
 use crate::power_loss::Disk;
+use crate::process::{highwater, text};
 
 const TOPICS: [&str; 3] = ["one", "two", "three"];
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -284,4 +285,16 @@ async fn a_full_disk_refuses_reads_on_and_takes_records_again() {
         let known = known.map(|(at, value)| (("one", at as i64), value.clone())).collect();
         assert_eq!(lost(&disk, &known, "").await, Vec::<String>::new(), "{call}");
     }
+}
+
+#[test]
+fn a_topic_that_does_not_fit_on_the_disk_is_reported_as_not_created() {
+    let disk = Disk::new();
+    let server = Server::start(&disk, "").unwrap();
+    fs::write(disk.full(), "create").unwrap();
+    let mut command = highwater(&["topic", "create", "new", "--kafka", &server.kafka]);
+    let output = command.output().unwrap();
+    let said = text(&output);
+    assert_eq!(output.status.code(), Some(3), "{said}");
+    assert!(said.contains("error LOG_NO_SPACE") && said.contains("nothing was changed"), "{said}");
 }
