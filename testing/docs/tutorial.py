@@ -132,13 +132,13 @@ def follow(page, postgres_port, postgres_folder):
 
 
 def main():
-    """Follows all pages."""
+    """Follows the pages that the arguments name, or all."""
     database = subprocess.Popen(
         [POSTGRES, "hold"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
     )
     try:
         port, _, postgres_folder = database.stdout.readline().split()
-        failed = [page for page in sorted(os.listdir(PAGES)) if follow(page, port, postgres_folder)]
+        failed = [page for page in sys.argv[1:] or sorted(os.listdir(PAGES)) if follow(page, port, postgres_folder)]
     finally:
         database.stdin.close()
         database.wait()

@@ -18,7 +18,7 @@ import database as mysql  # noqa: E402
 from server import build  # noqa: E402
 
 # Only a failing test waits this long.
-TIMEOUT = 180
+TIMEOUT = 60
 PASSWORD = "secret"
 NUMBERS = itertools.count()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("PG", "HIGHWATER_"))}

@@ -18,6 +18,7 @@ from engines import ENVIRONMENT, PASSWORD, TIMEOUT, Schema, binary, mysql_server
 import processes
 from kafka import Embedded
 from server import Server
+from test_verify import TYPES, of
 
 TABLES = """CREATE TABLE orders (id int PRIMARY KEY, n int, note varchar(20)); CREATE TABLE other (id int PRIMARY KEY);
     INSERT INTO orders VALUES (1, 0, 'é'), (2, 0, NULL);"""
@@ -89,6 +90,9 @@ class Replicate(unittest.TestCase):
     def follow(self, engines):
         source, target = self.pair(*engines)
         copy = f"{source.name}.orders" if engines == ("mysql", "postgres") else "orders"
+        for number, (*types, values) in enumerate(TYPES):
+            rows = ", ".join(f"({at}, {of(source, it)})" for at, it in enumerate((*values, "NULL")))
+            source.run(f"CREATE TABLE t{number} (id int PRIMARY KEY, v {of(source, types)}); INSERT INTO t{number} VALUES {rows}")
         printed = self.replicate(source, target)
         self.paste("Verify", printed, "--recheck 0s")
         self.shell(f"highwater connector pause {source.name}-sink && highwater connector stop {source.name}")
@@ -124,12 +128,15 @@ class Replicate(unittest.TestCase):
     def test_a_new_sink_gets_the_rows_that_the_trail_no_longer_has(self):
         source, target = self.pair("postgres", "postgres")
         self.shell(f"highwater capture {source.url()} --count 0")
+        # Without a replica identity, this table is not captured.
+        source.run("CREATE TABLE keyless (id int)")
         offsets = f"/connectors/{source.name}/offsets"
         processes.wait_until("the snapshot ends", TIMEOUT, lambda: "streaming" in str(self.server.rest("GET", offsets)))
         self.assertIn("captures other tables", self.replicate(source, target, "--tables other", exit_code=3))
         printed = self.replicate(source, target)
         self.assertEqual(self.shell(f"highwater topic read {source.name}").count("snapshot_end"), 4)
-        self.paste("Verify", printed, "--recheck 0s")
+        self.assertIn("not copied", printed)
+        self.paste("Verify", printed, "--recheck 0s --tables orders,other")
 
     def test_the_source_is_never_its_own_target(self):
         for engine in ("postgres", "mysql"):

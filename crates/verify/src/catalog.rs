@@ -87,7 +87,7 @@ impl Database {
             engines: [source.engine, self.engine],
             source_database: source.name.clone(),
             default_schema,
-            format: format.map(str::to_owned),
+            format: format.map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned),
         })
     }
 

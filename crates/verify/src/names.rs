@@ -48,7 +48,7 @@ impl TargetNames {
         let Some(format) = &self.format else {
             return match self.engines {
                 [_, Engine::Postgres] => named(schema, table.clone()),
-                [Engine::Postgres, _] if schema != "public" => {
+                [Engine::Postgres, _] if !matches!(schema.as_str(), "public" | "dbo") => {
                     named(&self.default_schema, format!("{schema}_{table}"))
                 }
                 _ => named(&self.default_schema, table.clone()),

@@ -55,6 +55,12 @@ impl Endpoint {
                 .to_owned());
         }
         let url = DatabaseUrl::parse(text)?;
+        if role == "target" && url.parameters.iter().any(|(name, _)| name == "currentSchema") {
+            return Err(
+                "it has currentSchema; name the schema in the format of the table names instead"
+                    .to_owned(),
+            );
+        }
         let address = Address::of(&url, environment)?;
         let (engine, mut keys) = match address {
             Address::Postgres(_) => (Engine::Postgres, postgres::url_keys(&url, environment)?),

@@ -28,9 +28,14 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         table_format: arguments.table_format.clone(),
         ignored_columns: arguments.ignore_columns.clone(),
     };
-    if options.table_format.as_ref().is_some_and(|format| format.contains("${topic}")) {
-        return Err(CliError::usage("--table-format cannot contain ${topic}")
-            .remedy("write the topic's name in its place"));
+    let is_known = |rest: &str| {
+        ["db}", "schema}", "table}"].iter().any(|it| rest.starts_with(&format!("source.{it}")))
+    };
+    if options.table_format.iter().any(|format| !format.split("${").skip(1).all(is_known)) {
+        return Err(CliError::usage(
+            "--table-format can contain only ${source.db}, ${source.schema} and ${source.table}",
+        )
+        .remedy("replace any other placeholder with its value"));
     }
     let [mut source, mut target] = Endpoint::both(&arguments.urls)?;
     let mut source = source.connect(options.statement_timeout).await?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_verify::{Cause, Database, Engine, TableName};
+use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde_json::Value;
 
 use super::SINK_URL;
@@ -34,8 +34,7 @@ fn rejected(what: &str, remedy: &str) -> CliError {
 
 /// Returns the host, port and database to which a SQL sink writes.
 pub(super) fn sink_place(config: &Value) -> Option<[String; 3]> {
-    let url = config[SINK_URL].as_str()?;
-    let url = format!("{url}{}user=any", if url.contains('?') { '&' } else { '?' });
+    let url = format!("{}?user=any", config[SINK_URL].as_str()?.split('?').next()?);
     Some(Endpoint::new("target", &url, &|_| None).ok()?.place().map(str::to_owned))
 }
 
@@ -82,26 +81,20 @@ pub(super) fn no_cycle(
     Ok(())
 }
 
-/// Checks the target, and changes nothing in either database.
+/// Checks the target, and changes nothing in either database. Returns the source's selected tables.
 pub(super) async fn target(
     source: &mut Database,
     target: &mut Database,
     setup: &Setup<'_>,
-) -> Result<(), CliError> {
-    let format = setup.format.map(|it| {
-        it.replace("${topic}", setup.config["topic.prefix"].as_str().unwrap_or_default())
-    });
-    let names = target.target_names(source, format.as_deref()).await?;
+) -> Result<Vec<Listed>, CliError> {
+    let names = target.target_names(source, setup.format).await?;
     let all = source.tables().await?;
     let tables = selected(setup.config, &all)?;
     let own = names.unqualified(OFFSETS);
     let mut copies = BTreeMap::from([(own.clone(), None)]);
     for table in &tables {
         let copy = names.of(&table.name);
-        // A format may merge tables on purpose.
-        if let Some(other) = copies.insert(copy.clone(), Some(&table.name))
-            && (other.is_none() || format.is_none())
-        {
+        if let Some(other) = copies.insert(copy.clone(), Some(&table.name)) {
             let other = other.map_or_else(|| "the sink's offsets".to_owned(), ToString::to_string);
             return Err(rejected(
                 &format!("{other} and {} would both be written to {copy}", table.name),
@@ -145,7 +138,7 @@ pub(super) async fn target(
             ));
         }
     }
-    Ok(())
+    Ok(tables)
 }
 
 /// Returns true if the source is a physical standby, and the target has the same origin.

@@ -9,7 +9,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use axum::http::Method;
-use highwater_verify::Database;
+use highwater_connector::qualified_name;
+use highwater_verify::{Database, Listed, TableName};
 use serde_json::{Map, Value, json};
 
 use super::api::{Api, segment};
@@ -18,6 +19,7 @@ use super::args::replicate::ReplicateArguments;
 use super::capture::plan::{PASSWORD, Plan, Request, TABLES};
 use super::capture::{self, RETRY, existing};
 use super::connector::configs;
+use super::connector::outcome::failure;
 use super::doctor;
 use super::endpoint::Endpoint;
 use crate::error::{CliError, Exit};
@@ -41,7 +43,7 @@ pub(crate) async fn run(
         Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
     let plan = Plan::new(&request, &capture::variable)?;
     let sink = format!("{}-sink", plan.name);
-    let mut pipeline = Pipeline { arguments, plan, sink, source, target };
+    let mut pipeline = Pipeline { arguments, plan, sink, source, target, tables: Vec::new() };
     let is_done = Cell::new(false);
     let foreground = (!arguments.detach).then_some(&arguments.foreground);
     capture::with_server(cli, foreground, plugins, async |api, _, is_foreground| {
@@ -65,6 +67,8 @@ struct Pipeline<'a> {
     sink: String,
     source: Endpoint,
     target: Endpoint,
+    /// The source's selected tables, once the databases have been checked.
+    tables: Vec<Listed>,
 }
 
 fn path(connector: &str, rest: &str) -> String {
@@ -79,6 +83,20 @@ fn name_taken(what: String, alternative: &str) -> CliError {
 /// Returns true if the connector has stored a position, possibly before it was deleted and recreated.
 async fn has_offset(api: &Api, name: &str) -> Result<bool, CliError> {
     Ok(!items(&api.get(&path(name, "/offsets")).await?["offsets"]).is_empty())
+}
+
+/// Returns a sink's `table.name.format`, with the trail's name in place of its placeholders.
+fn table_format(sink: &Value) -> Option<String> {
+    let (format, trail) = (sink[TABLE_FORMAT].as_str()?, sink["topics"].as_str()?);
+    Some(format.replace("${topic}", &trail.replace('.', "_")).replace("${source.name}", trail))
+}
+
+/// Returns true if a sink's trail exists, and has had a record.
+async fn has_records(api: &Api, sink: &str) -> Result<bool, CliError> {
+    match progress::trail_end(api, sink).await {
+        Err(error) if error.code == "REQUEST_INVALID" => Ok(false),
+        end => Ok(end?.0 > 0),
+    }
 }
 
 async fn create_stopped(api: &Api, name: &str, config: &Value) -> Result<(), CliError> {
@@ -98,11 +116,16 @@ impl Pipeline<'_> {
             existing(api.get(&path(&self.sink, "/config")).await)?,
         ];
         let mut database = self.check(api, &stored).await?;
+        let is_checked = database.is_some();
         if self.arguments.until_caught_up && database.is_none() {
             database = Some(self.connect_source().await?);
         }
         let source = capture::checked_config(api, &mut self.plan, stored[0].as_ref()).await?;
-        let sink = self.sink_config(&source, stored[1].as_ref())?;
+        let mut sink = self.sink_config(&source, stored[1].as_ref())?;
+        // Only a password that has just logged in may replace the stored one.
+        if let (false, Some(stored)) = (is_checked, &stored[1]) {
+            sink.clone_from(stored);
+        }
         let findings = configs::check(api, &self.sink, &sink, true).await?.unwrap_or_default();
         doctor::prerequisites(&findings, RETRY).map_err(|error| CliError {
             what: error.what.replacen("the source", "the target", 1),
@@ -129,7 +152,8 @@ impl Pipeline<'_> {
         Ok(database)
     }
 
-    /// Checks both databases, unless the pipeline exists as requested. Returns the source's session.
+    /// Checks both databases, and returns the source's session. Returns `None` without a check if the
+    /// pipeline exists as requested and its sink has neither failed nor been stopped.
     async fn check(
         &mut self,
         api: &Api,
@@ -141,7 +165,12 @@ impl Pipeline<'_> {
             old.as_ref().is_some_and(|old| capture::changed_keys(new, old, password).is_empty())
         };
         if is_same(&config, stored, PASSWORD) && is_same(&sink, stored_sink, SINK_PASSWORD) {
-            return Ok(None);
+            let status = api.get(&path(&self.sink, "/status")).await?;
+            if status["connector"]["state"] != "STOPPED"
+                && failure(&self.sink, &status, RETRY).is_none()
+            {
+                return Ok(None);
+            }
         }
         let name = &self.plan.name;
         if stored.as_ref().is_some_and(|it| it[TABLES] != config[TABLES]) && stored_sink.is_none() {
@@ -152,16 +181,16 @@ impl Pipeline<'_> {
         checks::no_cycle(&connectors, &self.source, &self.target)?;
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
         let mut source = self.connect_source().await?;
-        let format = sink[TABLE_FORMAT].as_str();
-        let is_same_format = |it: &Value| it[TABLE_FORMAT].as_str() == format;
+        let format = table_format(&sink);
+        let is_same_format = |it: &Value| table_format(it) == format;
         let earlier = stored.as_ref().filter(|_| stored_sink.as_ref().is_some_and(is_same_format));
         let setup = checks::Setup {
             config: &config,
             earlier,
-            format,
+            format: format.as_deref(),
             may_overwrite: self.arguments.overwrite,
         };
-        checks::target(&mut source, &mut target, &setup).await?;
+        self.tables = checks::target(&mut source, &mut target, &setup).await?;
         Ok(Some(source))
     }
 
@@ -213,7 +242,7 @@ impl Pipeline<'_> {
         if stored[0].is_none()
             && stored[1].is_none()
             && !has_history
-            && progress::trail_end(api, &self.sink).await?.0 > 0
+            && has_records(api, &self.sink).await?
         {
             for connector in [&self.sink, name] {
                 api.call(Method::DELETE, &path(connector, ""), None).await?;
@@ -240,7 +269,9 @@ impl Pipeline<'_> {
         let [old_source, old_sink] =
             [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
         capture::start(api, name, (source, PASSWORD), old_source).await.map_err(kept)?;
-        if has_history && is_sink_new {
+        let has_rows =
+            !matches!(source["snapshot.mode"].as_str(), Some("no_data" | "never" | "schema_only"));
+        if has_history && is_sink_new && has_rows && !self.tables.is_empty() {
             self.snapshot_again(api).await.map_err(kept)?;
         }
         capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
@@ -248,19 +279,32 @@ impl Pipeline<'_> {
 
     /// Requests a snapshot for a new sink, because retention may have deleted the first one.
     async fn snapshot_again(&self, api: &Api) -> Result<(), CliError> {
-        let path = progress::snapshots_path(&self.plan.name);
-        let report = api.get(&path).await?;
-        let is_due = |it: &&Value| it["state"] != "waiting" && it["state"] != "reading";
+        let (name, path) = (&self.plan.name, progress::snapshots_path(&self.plan.name));
+        output::note(&format!(
+            "connector {name} has run before; reading its tables again for the new target"
+        ));
+        // A partitioned table stands for its partitions.
+        let is_listed = |name: &TableName| self.tables.iter().any(|it| it.name == *name);
+        let roots = self.tables.iter().filter(|it| !it.ancestors.iter().any(is_listed));
         let tables: Vec<_> =
-            items(&report["tables"]).iter().filter(is_due).map(|it| &it["table"]).collect();
-        if !tables.is_empty() {
-            output::note(&format!(
-                "connector {} has run before; reading its tables again for the new target",
-                self.plan.name
-            ));
-            api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await?;
+            roots.map(|it| qualified_name(&it.name.schema, &it.name.table)).collect();
+        let request = async |tables: &[String]| {
+            api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await.map(drop)
+        };
+        let mut result = request(&tables).await;
+        // One table that the connector does not capture, such as an unpublished one, fails the whole request.
+        if result.as_ref().is_err_and(|error| matches!(error.exit, Exit::Refused | Exit::NotFound))
+        {
+            for table in tables.chunks(1) {
+                match request(table).await {
+                    Err(error) if matches!(error.exit, Exit::Refused | Exit::NotFound) => {
+                        output::note(&format!("warning  a table is not copied: {}", error.what))
+                    }
+                    requested => result = Ok(requested?),
+                }
+            }
         }
-        Ok(())
+        result
     }
 
     fn removal(&self, api: &Api, sink: &Value) -> String {
@@ -280,9 +324,7 @@ impl Pipeline<'_> {
         if !self.arguments.tables.is_empty() {
             verify += &format!(" --tables {}", shell_word(&self.arguments.tables.join(",")));
         }
-        verify.extend(
-            sink[TABLE_FORMAT].as_str().map(|it| format!(" --table-format {}", shell_word(it))),
-        );
+        verify.extend(table_format(sink).map(|it| format!(" --table-format {}", shell_word(&it))));
         let facts = [
             ("Status", format!("highwater status{}", capture::url_flag(api))),
             ("Verify", verify),
