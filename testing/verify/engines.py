@@ -18,7 +18,7 @@ import database as mysql  # noqa: E402
 from server import build  # noqa: E402
 
 # Only a failing test waits this long.
-TIMEOUT = 60
+TIMEOUT = 180
 PASSWORD = "secret"
 NUMBERS = itertools.count()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("PG", "HIGHWATER_"))}
@@ -26,7 +26,7 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 
 @functools.cache
 def binary() -> Path:
-    return Path(build()).resolve()  # type: ignore[no-untyped-call]
+    return Path(build()).resolve()
 
 
 @functools.cache
@@ -73,7 +73,9 @@ class Schema:
         return [*mysql_server().command(self.name), "--unbuffered"]
 
     def run(self, sql: str) -> str:
-        done = subprocess.run(self.client(), input=sql, env=ENVIRONMENT, capture_output=True, text=True, timeout=TIMEOUT)
+        done = subprocess.run(
+            self.client(), input=sql, env=ENVIRONMENT, capture_output=True, text=True, timeout=TIMEOUT
+        )
         if done.returncode:
             raise RuntimeError(done.stderr[-2000:])
         return done.stdout.strip()

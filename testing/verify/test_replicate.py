@@ -92,7 +92,8 @@ class Replicate(unittest.TestCase):
         copy = f"{source.name}.orders" if engines == ("mysql", "postgres") else "orders"
         for number, (*types, values) in enumerate(TYPES):
             rows = ", ".join(f"({at}, {of(source, it)})" for at, it in enumerate((*values, "NULL")))
-            source.run(f"CREATE TABLE t{number} (id int PRIMARY KEY, v {of(source, types)}); INSERT INTO t{number} VALUES {rows}")
+            create = f"CREATE TABLE t{number} (id int PRIMARY KEY, v {of(source, types)})"
+            source.run(f"{create}; INSERT INTO t{number} VALUES {rows}")
         printed = self.replicate(source, target)
         self.paste("Verify", printed, "--recheck 0s")
         self.shell(f"highwater connector pause {source.name}-sink && highwater connector stop {source.name}")
@@ -115,8 +116,9 @@ class Replicate(unittest.TestCase):
     def test_a_second_run_keeps_the_tables_and_passwords(self):
         source, target = self.pair("postgres", "postgres")
         flags = "--sink-set 'table.name.format=copy_${source.table}' --sink-set write.mode=soft_delete"
-        printed = self.replicate(source, target, f"--tables orders {flags} --detach")
-        self.assertNotIn("replacing", self.replicate(source.url("postgres"), target.url("postgres"), "--detach"))
+        self.replicate(source, target, f"--tables 'ord*' {flags} --detach")
+        printed = self.replicate(source.url("postgres"), target.url("postgres:wrong"), "--detach")
+        self.assertNotIn("replacing", printed)
         source.run("DELETE FROM orders WHERE id = 2")
         lines = self.replicate(source, target, "--until-caught-up --output json 2>/dev/null").splitlines()
         self.assertTrue(json.loads(lines[-1])["caught_up"])
@@ -143,7 +145,10 @@ class Replicate(unittest.TestCase):
             source, target = self.pair(engine, engine)
             self.assertIn("captures", self.replicate(source, source.url(host="localhost"), "--overwrite", 3))
             self.assert_nothing_was_created(source)
-        for flags in (f"--tables 'orders,{target.name}.*'", f"--sink-set 'table.name.format={source.name}.x_${{source.table}}'"):
+        for flags in (
+            f"--tables 'orders,{target.name}.*'",
+            f"--sink-set 'table.name.format={source.name}.x_${{source.table}}'",
+        ):
             self.assertIn("captures", self.replicate(source, target, flags, 3))
         twin = Schema.create("mysql")
         twin.run(TABLES)
@@ -154,7 +159,11 @@ class Replicate(unittest.TestCase):
         mysql_server().run("CREATE USER writer IDENTIFIED BY 'w'")
         for engine in ("postgres", "mysql"):
             source, target = self.pair("postgres", engine)
-            target.run("CREATE ROLE writer LOGIN PASSWORD 'w'" if engine == "postgres" else f"GRANT SELECT ON {target.name}.* TO writer")
+            target.run(
+                "CREATE ROLE writer LOGIN PASSWORD 'w'"
+                if engine == "postgres"
+                else f"GRANT SELECT ON {target.name}.* TO writer"
+            )
             self.assertIn("LOGIN_REFUSED", self.replicate(source, target.url("writer:x"), exit_code=4))
             self.replicate(source, target.url() + "x", exit_code=6)
             printed = self.replicate(source, target.url("writer:w"), exit_code=4)
@@ -166,7 +175,9 @@ class Replicate(unittest.TestCase):
 
     def test_an_old_trail_is_not_replayed(self):
         source, target = self.pair("postgres", "postgres")
-        self.shell(f"highwater capture {source.url()} --count 1 && highwater connector delete {source.name} --drop-slot")
+        self.shell(
+            f"highwater capture {source.url()} --count 1 && highwater connector delete {source.name} --drop-slot"
+        )
         printed = self.replicate(source, target, exit_code=3)
         self.shell(re.search("highwater topic delete .*", printed)[0])
         self.paste("Verify", self.replicate(source, target), "--recheck 0s")
@@ -177,7 +188,9 @@ class Replicate(unittest.TestCase):
         command = [binary(), "replicate", source.url(), target.url(), "--data-dir", self.folder / "foreground"]
         command += ["--http-listen", f"127.0.0.1:{http}", "--kafka-listen", f"127.0.0.1:{kafka}"]
         for flags, exit_code in (([], 0), (["--until-caught-up"], 1)):
-            with subprocess.Popen([*command, *flags], env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as child:
+            with subprocess.Popen(
+                [*command, *flags], env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+            ) as child:
                 lines = list(itertools.takewhile(lambda line: "Ctrl-C" not in line, child.stdout))
                 child.send_signal(signal.SIGINT)
                 self.assertEqual(child.wait(TIMEOUT), exit_code, [*lines, child.stdout.read()])

@@ -15,7 +15,9 @@ PAIRS = list(itertools.product(("postgres", "mysql"), repeat=2))
 CROSS = [("postgres", "mysql"), ("mysql", "postgres")]
 
 # Adjacent doubles with the longest texts.
-NEIGHBOURS = [repr(it) for one in (-1.2345678901234568e-300, -1.2345678901234568e-12) for it in (one, math.nextafter(one, 0))]
+NEIGHBOURS = [
+    repr(it) for one in (-1.2345678901234568e-300, -1.2345678901234568e-12) for it in (one, math.nextafter(one, 0))
+]
 
 # PostgreSQL's type, MySQL's type, and values that all differ. A pair has the literals of both engines.
 TYPES = [
@@ -179,7 +181,11 @@ class Verify(unittest.TestCase):
         for engines in CROSS:
             source, target = self.pair(engines)
             names = ("soft", "narrow", "twice", "nulls", "absent")
-            source.run("".join(f"CREATE TABLE {it} (id int PRIMARY KEY, v int); INSERT INTO {it} VALUES (1, 1);" for it in names))
+            source.run(
+                "".join(
+                    f"CREATE TABLE {it} (id int PRIMARY KEY, v int); INSERT INTO {it} VALUES (1, 1);" for it in names
+                )
+            )
             target.run("""
                 CREATE TABLE soft (__deleted boolean, more int, v bigint, id bigint PRIMARY KEY);
                 INSERT INTO soft VALUES (false, 7, 1, 1), (true, 7, 2, 2);
@@ -192,12 +198,14 @@ class Verify(unittest.TestCase):
             self.assertEqual(keys(tables["twice"]) + keys(tables["nulls"]), [("extra", "1"), ("extra", None, "1")])
             self.verify(source, target, "--tables", "soft,narrow", "--ignore-columns", "narrow.v", exit_code=0)
             target.run("UPDATE soft SET __deleted = true")
-            self.assertEqual(keys(self.verify(source, target, "--tables", "soft", exit_code=1)["soft"]), [("missing", "1")])
+            self.assertEqual(
+                keys(self.verify(source, target, "--tables", "soft", exit_code=1)["soft"]), [("missing", "1")]
+            )
 
     def test_odd_names_and_values_stay_text(self):
         source, target = self.pair(CROSS[0])
-        source.run('''CREATE SCHEMA "S s"; CREATE TABLE "S s"."a""`'.\\" ("k""`" text PRIMARY KEY, h int);
-            INSERT INTO "S s"."a""`'.\\" VALUES ('\\''); --', 1), (E'\\x1b[2J', 2)''')
+        source.run("""CREATE SCHEMA "S s"; CREATE TABLE "S s"."a""`'.\\" ("k""`" text PRIMARY KEY, h int);
+            INSERT INTO "S s"."a""`'.\\" VALUES ('\\''); --', 1), (E'\\x1b[2J', 2)""")
         target.run("""CREATE TABLE `S s_a"``'.\\` (`K"``` varchar(20) PRIMARY KEY, h int);
             INSERT INTO `S s_a"``'.\\` VALUES ('\\\\''); --', 5), (CONCAT('a', CHAR(0)), 2)""")
         (table,) = self.verify(source, target, exit_code=1).values()
@@ -215,7 +223,9 @@ class Verify(unittest.TestCase):
         self.assertEqual(list(self.verify(source, target, "--tables", "p", exit_code=0)), ["p"])
 
     def test_lag_is_not_reported(self):
-        source, target = self.pair(CROSS[1], "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)")
+        source, target = self.pair(
+            CROSS[1], "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)"
+        )
         change = "UPDATE t SET v = 5 WHERE id = 1; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (3, 3)"
         source.run(change)
         command = verify_command(source.url(), target.url(), "--json", "--recheck", "2m")
@@ -229,15 +239,19 @@ class Verify(unittest.TestCase):
 
     def test_a_row_that_always_changes(self):
         """A view gives the target a new value for each read, which the source never has."""
-        source, target = self.pair(PAIRS[0], "CREATE TABLE t (id int PRIMARY KEY, hot bigint, cold int); INSERT INTO t VALUES (1, 0, 1)")
+        source, target = self.pair(
+            PAIRS[0], "CREATE TABLE t (id int PRIMARY KEY, hot bigint, cold int); INSERT INTO t VALUES (1, 0, 1)"
+        )
         target.run("""ALTER TABLE t RENAME TO stored;
-            CREATE VIEW t AS SELECT id, -(extract(epoch FROM clock_timestamp()) * 1e6)::bigint AS hot, cold FROM stored""")
+            CREATE VIEW t AS SELECT id, -(1 + random() * 1e15)::bigint AS hot, cold FROM stored""")
         done = run(verify_command(source.url(), target.url(), "--json", "--recheck", "200ms"))
         table = tables_of(done.stdout)["t"]
         self.assertEqual((done.returncode, table["result"], keys(table)), (1, "incomplete", [("unsettled", "1")]))
         self.assertEqual(json.loads(done.stderr)["error"]["code"], "VERIFY_INCOMPLETE")
         target.run("UPDATE stored SET cold = 2")
-        self.assertEqual(keys(self.verify(source, target, "--recheck", "200ms", exit_code=1)["t"]), [("different", "1", "cold")])
+        self.assertEqual(
+            keys(self.verify(source, target, "--recheck", "200ms", exit_code=1)["t"]), [("different", "1", "cold")]
+        )
 
     def test_what_was_not_compared_is_never_equal(self):
         source, target = self.pair(CROSS[0], "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int)")

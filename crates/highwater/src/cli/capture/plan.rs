@@ -168,6 +168,19 @@ pub(crate) fn pattern(name: &str, has_wildcards: bool) -> String {
     name.chars().flat_map(|letter| escape(letter).into_iter().chain([letter])).collect()
 }
 
+/// Returns the value of `--tables` from which a list of patterns was made.
+pub(crate) fn tables_of(list: &str) -> String {
+    let (mut letters, mut tables) = (list.chars().peekable(), String::new());
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => tables.extend(letters.next()),
+            '.' if letters.peek() == Some(&'*') => {}
+            _ => tables.push(letter),
+        }
+    }
+    tables
+}
+
 fn writes_trail(config: &Map<String, Value>) -> bool {
     let is = |key: &str, value: &str| {
         config.get(key).and_then(Value::as_str).map(|it| it.trim().eq_ignore_ascii_case(value))

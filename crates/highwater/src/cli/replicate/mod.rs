@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::replicate::ReplicateArguments;
-use super::capture::plan::{PASSWORD, Plan, Request, TABLES};
+use super::capture::plan::{PASSWORD, Plan, Request, TABLES, tables_of};
 use super::capture::{self, RETRY, existing};
 use super::connector::configs;
 use super::connector::outcome::failure;
@@ -132,7 +132,7 @@ impl Pipeline<'_> {
             ..error
         })?;
         self.start(api, [&source, &sink], &stored).await?;
-        let text = self.summary(api, &sink, stored[1].is_some(), is_foreground);
+        let text = self.summary(api, [&source, &sink], stored[1].is_some(), is_foreground);
         match format {
             Output::Text => output::line(&text)?,
             Output::Json => output::note(&text),
@@ -309,21 +309,27 @@ impl Pipeline<'_> {
 
     fn removal(&self, api: &Api, sink: &Value) -> String {
         let (name, at) = (&self.plan.name, capture::url_flag(api));
-        let release = if self.plan.is_mysql { "" } else { " --drop-slot" };
+        // MySQL has no slot, but the flag also deletes the offset, which is useless without the trail.
         let steps = [
             format!("connector delete {}", self.sink),
-            format!("connector delete {name}{release}"),
+            format!("connector delete {name} --drop-slot"),
             format!("topic delete {} --yes", shell_word(&output::plain(&sink["topics"]))),
         ];
         steps.map(|step| format!("highwater {step}{at}")).join(" && ")
     }
 
-    fn summary(&self, api: &Api, sink: &Value, is_resumed: bool, is_foreground: bool) -> String {
+    fn summary(
+        &self,
+        api: &Api,
+        [config, sink]: [&Value; 2],
+        is_resumed: bool,
+        is_foreground: bool,
+    ) -> String {
         let [source, target] = [&self.source, &self.target].map(|it| shell_word(&it.url(true)));
         let mut verify = format!("highwater verify {source} {target}");
-        if !self.arguments.tables.is_empty() {
-            verify += &format!(" --tables {}", shell_word(&self.arguments.tables.join(",")));
-        }
+        let given = Some(self.arguments.tables.join(",")).filter(|it| !it.is_empty());
+        let tables = given.or_else(|| config[TABLES].as_str().map(tables_of));
+        verify.extend(tables.map(|it| format!(" --tables {}", shell_word(&it))));
         verify.extend(table_format(sink).map(|it| format!(" --table-format {}", shell_word(&it))));
         let facts = [
             ("Status", format!("highwater status{}", capture::url_flag(api))),
