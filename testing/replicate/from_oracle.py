@@ -20,6 +20,7 @@ from oracle_database import Database, build
 from oracle_truth import read_lines, read_tables, write_books
 
 ACTIONS, RATE, FAULTS_ONE_IN = 12_000, 400, 300
+# Without LobPieces: a LOB write that was rolled back leaves an update without effect, which the history does not have.
 QUIRKS = [
     "LateStrands", "ZeroAddress", "PartialXid", "SplitStatements", "ArrayDeletes", "ZeroXid", "ReusedXid",
     "MissingStart", "IndexOrganised", "LogSwitchInRead",
@@ -158,7 +159,7 @@ class FromOracle(Replication):
         rows = {
             (name, image(row, KEYS[name])): row for name, first in self.source_tables("first").items() for row in first
         }
-        for transaction in read_lines(self.folder, "history"):
+        for transaction in sorted(read_lines(self.folder, "history"), key=lambda it: it["scn"]):
             for change in transaction["changes"]:
                 table = change["table"].removeprefix("SHOP.")
                 old = rows.pop((table, image(change["before"], KEYS[table]))) if change["before"] else None
