@@ -1,0 +1,113 @@
+"""DDL and permissions."""
+
+from dataclasses import replace
+
+from .context import Context
+from .database import Commit, Database, change_type
+from .errors import SqlError
+from .query_parser import Node
+from .storage import Column, Table
+from .writes import initial, row_scope
+
+
+def require_admin(context: Context) -> None:
+    if not context.may_on_server("control server"):
+        raise SqlError(15247, "User does not have permission to perform this action.")
+
+
+def define(context: Context, node: Node, text: str) -> None:
+    """Runs a statement at once. The double does not roll DDL back."""
+    server, database = context.server, context.database
+    context.require_owner(database)
+    match node:
+        case "create_database", name:
+            require_admin(context)
+            if name.lower() in server.databases:
+                raise SqlError(1801, f"Database '{name}' already exists.")
+            number = max(4, *(it.id for it in server.databases.values())) + 1
+            server.databases[name.lower()] = Database(number, name, server.now())
+        case "drop_database", name:
+            del server.databases[server.database(name).name.lower()]
+            server.disconnect(name.lower())
+        case "alter_database", name, option, is_on:
+            options = server.database(name).options
+            (options.add if is_on else options.discard)(option)
+        case "create_login", name, password:
+            require_admin(context)
+            server.logins[name.lower()] = password
+        case "drop_login", name:
+            require_admin(context)
+            server.logins.pop(name.lower(), None)
+        case "create_user", name:
+            if name.lower() not in server.logins:
+                raise SqlError(15007, f"'{name}' is not a valid login or you do not have permission.")
+            database.users.add(name.lower())
+        case "create_role", name:
+            database.roles.setdefault(name.lower(), set())
+        case "alter_role", role, is_added, name:
+            if role.lower() not in database.roles or name.lower() not in database.users:
+                raise SqlError(15151, f"Cannot alter the role '{role}' or find the principal '{name}'.")
+            members = database.roles[role.lower()]
+            (members.add if is_added else members.discard)(name.lower())
+        case "grant", *arguments:
+            grant(context, *arguments)
+        case "create_schema", name:
+            database.schemas[name] = max(database.schemas.values()) + 1
+        case "create_table", path, columns, key:
+            scope = row_scope(context, columns)[0]
+            columns = [replace(it, type=scope.value(it.computed).type) if it.computed else it for it in columns]
+            context.locate(path)[0].create_table(("dbo", *path)[-2], path[-1], columns, key, server.now())
+        case "create_index", name, path, columns:
+            table = context.table(path)[1]
+            table.unique[name], table.modified = columns, server.now()
+        case action, path, *arguments:
+            alter(context, action, *context.table(path), arguments, text)
+
+
+def grant(context: Context, is_granted: bool, permission: str, is_schema: bool, path: tuple[str, ...], to: str) -> None:
+    database, permission, to = context.database, permission.replace(" performance", ""), to.lower()
+    if permission == "view server state":
+        if database.name != "master":
+            raise SqlError(4621, "Permissions at the server scope can only be granted in the database master.")
+        (context.server.grants.add if is_granted else context.server.grants.discard)((to, permission))
+        return
+    if to not in database.users and to not in database.roles:
+        raise SqlError(15151, f"Cannot find the user '{to}', because it does not exist or you do not have permission.")
+    if is_schema and path[0] not in database.schemas:
+        raise SqlError(15151, f"Cannot find the schema '{path[0]}', because it does not exist.")
+    scope = path[0].lower() if is_schema else context.table(path)[1].id if path else ""
+    (database.grants.add if is_granted else database.grants.discard)((to, permission, scope))
+
+
+def alter(
+    context: Context, action: str, database: Database, table: Table, arguments: list[Column | str], text: str
+) -> None:
+    """Changes, empties or drops a table."""
+    context.lock(table, is_whole=True)
+    instances, now = database.instances_of(table), context.server.now()
+    match action, arguments:
+        case "drop_table", _:
+            for instance in instances:
+                database.disable_table(instance)
+            del database.tables[table.schema.lower(), table.name.lower()]
+            return
+        case "truncate", _:
+            if instances:
+                raise SqlError(
+                    4711, f"Cannot truncate table '{table.name}' because it is enabled for Change Data Capture."
+                )
+            table.keys, table.versions = [], {}
+        case "add_column", [Column() as column]:
+            table.last_column_id += 1
+            value = None if column.is_nullable else initial(context, table, column)()
+            table.rewrite([*table.columns, replace(column, id=table.last_column_id)], lambda row: (*row, value))
+        case "drop_column", [str(name)]:
+            at = table.position(name)
+            table.rewrite(table.columns[:at] + table.columns[at + 1 :], lambda row: row[:at] + row[at + 1 :])
+        case "alter_column", [Column() as column]:
+            at = table.position(column.name)
+            change_type(table, at, replace(table.columns[at], type=column.type, is_nullable=column.is_nullable))
+    database.commits += 1
+    table.modified, table.altered = max(now, table.modified + 100_000), database.commits
+    if instances:
+        database.log.append(Commit(database.next_lsn(is_commit=True), now, now, [], (table, table.columns, text)))
