@@ -1,4 +1,5 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
+.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -12,12 +13,14 @@ help:
 	@echo "KAFKA=apache make demo  the same on Apache Kafka; KAFKA=apache-sasl: over TLS and with a SCRAM login"
 	@echo "make demo-mysql    the same for MariaDB; MYSQL_RELEASE=8.4 make demo-mysql: for that MySQL, which needs micromamba"
 	@echo "make demo-oracle   the same for the Oracle source, on a SIMULATED Oracle with two redo threads"
+	@echo "make demo-sqlserver  the same for the SQL Server source, on a SIMULATED server"
 	@echo "make demo-servicenow  capture a SIMULATED ServiceNow into the log and a stream, and write back through the sink"
 	@echo "make demo-replicate  replicate one database into another, kill -9 all three, and compare the tables and"
 	@echo "                   every applied change; FROM=postgres, mysql or oracle (SIMULATED), TO=postgres or mysql"
 	@echo "make test          what CI runs: lints, tests with fixed seeds, the demos, the tutorials, the release checks"
 	@echo "make test-full     the same with new seeds and more cases, plus comparisons with peers, mutation tests and overload tests"
 	@echo "make test-oracle-server URL=host:port/service ORACLE_USER=name  test the Oracle source against your own Oracle server"
+	@echo "make test-sqlserver-server URL=sqlserver://user@host  test the SQL Server source against your own server"
 	@echo "make soak          full-length tests of the log, sources and streams (two or three days); SHARE=100 make soak runs 1/100"
 	@echo "make mutants-log   remove each sync and truncation from the log in turn; a test must detect each removal"
 	@echo "make mutants-oracle  break each rule of the Oracle source in turn; a test must detect each one"
@@ -28,12 +31,14 @@ help:
 	@echo "make compat-connect  compare Kafka Connect's and Highwater's responses; ON=apache runs each on Apache Kafka"
 	@echo "make compat-debezium  compare Debezium's records with Highwater's for the same configurations; CASES=a,b selects cases"
 	@echo "make compat-debezium-mysql  the same for MySQL 9.6, or the release in MYSQL_RELEASE"
+	@echo "make compat-debezium-sqlserver  the same for a SIMULATED SQL Server"
 	@echo "make compat-debezium-jdbc  compare the tables that Debezium's JDBC sink and the SQL sink write; CASES=a,b selects cases"
 	@echo "make compat-pipelines  compare file pipelines in Kafka Connect and Highwater, byte for byte"
 	@echo "make compat-streams TEMPLATE=DIR  test clients generated from a checkout of oracle-samples/websocket-client-template"
 	@echo "make bench-log     benchmark the embedded log against Apache Kafka, in the same run"
 	@echo "make bench-worker  benchmark file-to-topic and topic-to-file against Kafka Connect's worker"
 	@echo "make bench-oracle  measure the Oracle source's cost per change, and its decoder against Debezium's, in the same run"
+	@echo "make bench-sqlserver  measure the cost per change against Debezium Engine, on a SIMULATED SQL Server"
 	@echo "make bench-servicenow  measure requests, bytes, memory and speed of the source and sink, on a SIMULATED instance"
 	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
 	@echo "make bench-console  measure the console's overview with 200 connectors, and what 20 open consoles cost capture"
@@ -56,6 +61,10 @@ demo-oracle:
 	@testing/install/install.sh
 	@python3 testing/demo/oracle_demo.py
 
+demo-sqlserver:
+	@testing/install/install.sh test
+	@python3 testing/sqlserver/sqlserver_demo.py
+
 demo-servicenow:
 	@testing/install/install.sh
 	@python3 testing/demo/servicenow_demo.py
@@ -75,6 +84,10 @@ test-full:
 test-oracle-server:
 	@testing/install/install.sh test
 	@python3 testing/oracle/real_server.py
+
+test-sqlserver-server:
+	@testing/install/install.sh test
+	@python3 testing/sqlserver/check.py --server
 
 docs:
 	@testing/install/install.sh
@@ -117,6 +130,9 @@ bench-postgres: release-build
 bench-mysql: release-build
 	@$(RELEASE) python3 testing/mysql/bench.py
 
+bench-sqlserver: release-build
+	@$(RELEASE) python3 testing/sqlserver/sqlserver_bench.py
+
 bench-log: release-build
 	@$(RELEASE) python3 testing/bench/log.py
 
@@ -153,6 +169,10 @@ compat-debezium-mysql:
 compat-debezium-jdbc:
 	@testing/install/install.sh test
 	@python3 testing/replicate/jdbc_referee.py
+
+compat-debezium-sqlserver:
+	@testing/install/install.sh test compat
+	@python3 testing/sqlserver/sqlserver_referee.py
 
 compat-pipelines:
 	@testing/install/install.sh test compat

@@ -271,6 +271,8 @@ class Reader:
     """The parts of the comparison that depend on the kind of database."""
 
     position = staticmethod(source.lsn)
+    tell_truth = staticmethod(tell_truth)
+    judge_snapshots = staticmethod(judge_snapshots)
 
     def history(self, folder, catalog):
         """Returns the committed transactions in commit order."""
@@ -294,10 +296,10 @@ def compare(folder, reader=Reader()):
         for name, s in delivery.snapshots.items()
         if name in catalog
     }
-    truth = tell_truth(history, catalog, points)
+    truth = reader.tell_truth(history, catalog, points)
     reappended = count_reappended(os.path.join(folder, "trail.txt"))
     verdict = Verdict()
-    judge_snapshots(delivery, truth, catalog, verdict)
+    reader.judge_snapshots(delivery, truth, catalog, verdict)
     judge_changes(delivery, truth, verdict)
     result = {
         "transactions": len(history),

@@ -57,7 +57,8 @@ class Session:
 
     def run(self, sql: str) -> list[tuple[Any, ...]]:
         """Runs a batch, and returns the rows of all its results."""
-        cursor, rows = self.connection.cursor(), []
+        cursor = self.connection.cursor()
+        rows: list[tuple[Any, ...]] = []
         try:
             cursor.execute(sql)
             while True:
@@ -74,8 +75,9 @@ class Session:
 
     def enable(self, table: str, instance: str = "", role: str = "", schema: str = "dbo") -> None:
         """Creates a capture instance."""
+        instance = instance or f"{schema}_{table}"
         self.run(f"""EXEC sys.sp_cdc_enable_table @source_schema = {text(schema)}, @source_name = {text(table)},
-            @role_name = {text(role) if role else "NULL"}, @capture_instance = {text(instance or f"{schema}_{table}")}""")
+            @role_name = {text(role) if role else "NULL"}, @capture_instance = {text(instance)}""")
 
     def switch(self, **switches: object) -> None:
         """Sets switches of the double."""

@@ -10,6 +10,8 @@ from runner import REPOSITORY, Part, Result
 
 TESTING = REPOSITORY / "testing"
 PYTHON = sys.executable
+# The prefix of the SQL Server demo's scripts, relative to testing/demo.
+SQLSERVER = "../sqlserver/sqlserver_"
 
 
 def commands(name: str, *steps: Sequence[str], full: bool = False, alone: bool = False) -> Part:
@@ -111,6 +113,7 @@ BUILT = [
     Part("demo-oracle", partial(demos.passes_and_notices_damage, prefix="oracle_")),
     Part("replicate/postgres", partial(demos.passes, prefix=demos.REPLICATE)),
     Part("replicate/to-mysql", partial(demos.passes, prefix=demos.REPLICATE, TO="mysql")),
+    Part("demo-sqlserver", partial(demos.passes, prefix=SQLSERVER)),
     Part("demo-servicenow", partial(demos.passes_and_notices_damage, prefix="servicenow_")),
     commands("tutorial", script("docs/tutorial.py")),
     commands("released", *(script(f"released/{name}.py") for name in ("stored", "resume", "surface", "python_client"))),
@@ -138,6 +141,7 @@ BUILT = [
     commands("oracle-snapshot", script("demo/oracle_snapshot.py")),
     commands("oracle-recovery", unit_tests("oracle/tests", "test_offsets_and_recovery.py")),
     commands("oracle-debezium", unit_tests("oracle/tests", "test_debezium.py")),
+    commands("sqlserver", script("sqlserver/check.py", "--short")),
     commands("servicenow", script("servicenow/check.py")),
     commands("webhooks", script("webhooks/check.py")),
     Part("debezium-short", partial(debezium, arguments=["--short"])),
@@ -160,6 +164,11 @@ BUILT = [
     Part("replicate/damage", demos.replication_notices_damage, full=True),
     commands("debezium-jdbc", script("replicate/jdbc_referee.py"), full=True),
     commands("debezium-mysql", script("mysql/referee.py"), full=True),
+    commands("sqlserver-long", script("sqlserver/check.py", "--long"), full=True),
+    commands("sqlserver-rehearsal", script("sqlserver/check.py", "--rehearse"), full=True),
+    commands("debezium-sqlserver", script("sqlserver/sqlserver_referee.py"), full=True),
+    Part("demo-sqlserver-damage", partial(demos.passes_and_notices_damage, prefix=SQLSERVER), full=True),
+    Part("demo-sqlserver-exactly-once", partial(demos.passes, prefix=SQLSERVER, DEMO_EXACTLY_ONCE="1"), full=True),
     commands("node18", ["env", "HW_NODE=18", *script("streams/libraries/check.py", "-k", "typescript")], full=True),
     commands("patterns", script("streams/patterns.py"), full=True),
     commands("oracle-drivers", script("oracle/drivers.py"), full=True),

@@ -1,8 +1,10 @@
 """System views, with a subset of the columns that Microsoft documents for each."""
 
+import json
 from collections.abc import Callable, Iterable, Iterator
 
 from .context import Context
+from .convert import converter
 from .database import Database
 from .errors import SqlError
 from .sqltypes import DEFAULT_COLLATION, LEGACY_LARGE, MAX, Type
@@ -204,3 +206,23 @@ def statements(context: Context, _database: Database) -> Iterable[Row]:
 @view("sim.hooks", "database_name, pattern nvarchar(4000)")
 def hooks(context: Context, _database: Database) -> Iterable[Row]:
     return [(hook.database, hook.pattern.pattern) for hook in context.server.hooks]
+
+
+@view("sim.log", "id int, commit_lsn binary(10), seqval binary(10), table_name, old nvarchar(max), new nvarchar(max)")
+def log(_context: Context, database: Database) -> Iterator[Row]:
+    def image(columns: list[Column], row: Row | None) -> str:
+        cells = zip(columns, row or (), strict=False)
+        return json.dumps({it.name: value if value is None else exact_text(it.type)(value) for it, value in cells})
+
+    changes = ((commit.lsn, change) for commit in database.kept_log for change in commit.changes)
+    for number, (lsn, it) in enumerate(changes):
+        yield number, lsn, it.seqval, it.table.name, image(it.columns, it.old), image(it.columns, it.new)
+
+
+def exact_text(kind: Type) -> Callable[[object], str]:
+    """Returns the conversion to text that loses no digits."""
+    return (
+        repr
+        if kind.name == "float"
+        else converter(kind, Type("nvarchar", MAX), True, 2 if "money" in kind.name else 121)
+    )

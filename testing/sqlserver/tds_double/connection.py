@@ -171,7 +171,10 @@ class Connection:
         else:
             raise malformed(f"message type {kind} is unknown")
         if session.hook and session.hook.run == "hang":
-            self.answer(*self.transport.read())
+            # The interrupted request gets a message of its own before the attention is acknowledged.
+            attention = self.transport.read()
+            self.transport.write([done(status=FAILED)])
+            self.answer(*attention)
         else:
             self.transport.write(self.tokens(outcomes, kind == RPC, returned))
 

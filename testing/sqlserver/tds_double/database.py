@@ -77,6 +77,8 @@ class Database:
         self.commits = 0
         self.lsn = 0x27 << 48 | 0x100 << 16
         self.log: deque[Commit] = deque()
+        # Commits stay here after the capture job has read them, once the switch `keep_log` is on.
+        self.kept_log: list[Commit] = []
         self.instances: dict[str, Instance] = {}
         self.ddl_history: list[Row] = []
         self.scans: deque[Scan] = deque(maxlen=32)
@@ -113,7 +115,7 @@ class Database:
         self.tables[schema.lower(), name.lower()] = table
         return table
 
-    def commit(self, transaction: Transaction, now: int) -> None:
+    def commit(self, transaction: Transaction, now: int, is_kept: bool = False) -> None:
         """Makes a transaction visible, and logs it if it changed a captured table."""
         self.commits += 1
         transaction.committed = self.commits
@@ -121,6 +123,7 @@ class Database:
             lsn = self.next_lsn(is_commit=True)
             if transaction.changes:
                 self.log.append(Commit(lsn, transaction.began, now, transaction.changes))
+                self.kept_log += [replace(self.log[-1])] if is_kept else []
         transaction.written, transaction.changes, transaction.locks = [], [], []
 
     def instances_of(self, table: Table) -> list[Instance]:

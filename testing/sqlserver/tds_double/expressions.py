@@ -220,7 +220,8 @@ class Scope:
 
                 def contains() -> bool | None:
                     wanted, keys = first.get(), [second.get() for source.row in rows()]
-                    return None if wanted is None else wanted in keys or (None if None in keys else False)
+                    is_found = wanted is not None and wanted in keys
+                    return is_found or (None if wanted is None or None in keys else False)
 
                 return contains
         raise SqlError(4145, "An expression of non-boolean type specified where a condition is expected.", 15)

@@ -218,7 +218,7 @@ def jdbc_columns(context: Context, name: str | None, owner: str | None) -> Resul
             rows.append((
                 context.database.name, table.schema, table.name, column.name, JDBC_TYPES.get(kind.name, -3),
                 kind.name + " identity" * column.is_identity, size, length, scale if has_scale else None, None,
-                int(column.is_nullable), None, None, None, None, None, ordinal, next(flags), None, None, None, None, *flags,
+                int(column.is_nullable), *[None] * 5, ordinal, next(flags), *[None] * 4, *flags,
             ))  # fmt: skip
     columns = """TABLE_CAT, TABLE_SCHEM, TABLE_NAME, COLUMN_NAME, DATA_TYPE smallint, TYPE_NAME, COLUMN_SIZE int,
         BUFFER_LENGTH int, DECIMAL_DIGITS smallint, NUM_PREC_RADIX smallint, NULLABLE smallint, REMARKS, COLUMN_DEF,

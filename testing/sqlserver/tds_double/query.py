@@ -223,7 +223,8 @@ class Query:
             yield from [None] if not where or where() else []
             return
         source, test, is_last, is_matched = sources[level], self.tests[level], level + 1 == len(sources), False
-        for source.key, source.row in source.read(*key_range(self.seeks[level]), step):
+        rows = source.read(*key_range(self.seeks[level]), step)
+        for source.key, source.row in rows:
             if not test or test():
                 is_matched = True
                 if not is_last:

@@ -335,6 +335,6 @@ class QueryParser:
             path = self.path()
             source = ("call", path, self.enclosed(self.sum)) if self.sees("(") else ("name", path)
         alias = self.name() if source[0] == "query" and not self.sees("as") else ""
-        alias = alias or (self.name() if self.accept("as") or self.sees_name() else source[1][-1])
+        alias = alias or (self.name() if self.accept("as") or self.sees_name() else path[-1])
         names = self.enclosed(self.name) if source[0] == "query" and self.sees("(") else []
         return From(source, alias, names, self.enclosed(lambda: self.expect(*HINTS)) if self.accept("with") else [])

@@ -1,0 +1,69 @@
+"""The cases of the comparison with Debezium, and the accepted differences."""
+
+from dataclasses import dataclass, field
+
+from comparison import Listed
+from sqlserver_types import TYPES, create, insert
+
+
+@dataclass(frozen=True)
+class Case:
+    """A database whose tables are all captured. `setup` runs before the snapshot, and `changes` after it."""
+
+    name: str
+    setup: str
+    changes: str
+    config: dict[str, str] = field(default_factory=dict)
+
+
+# Debezium leaves out the last two. The double does not send UTF-8 to mssql-jdbc, as a real server would.
+COMPARED = [it for it in TYPES if not it.endswith(("UTF8", "hierarchyid", "sql_variant"))]
+
+
+def every_type(name: str, config: dict[str, str]) -> Case:
+    """Returns a case with every type in the snapshot, and in inserts, an update and a delete."""
+    changes = insert("types", COMPARED, 11) + "UPDATE types SET c_int = 8 WHERE id = 13; DELETE types WHERE id = 3;"
+    return Case(name, create("types", COMPARED) + insert("types", COMPARED, 1), changes, config)
+
+
+TABLES = """
+    CREATE TABLE items (id int PRIMARY KEY, name nvarchar(20) NOT NULL, version rowversion);
+    CREATE TABLE pairs (b varchar(9), a uniqueidentifier, n int, PRIMARY KEY (a, b));
+    INSERT INTO items (id, name) VALUES (1, 'one'), (2, 'two'), (3, 'three');"""
+CHANGES = """
+    BEGIN TRAN; INSERT INTO items (id, name) VALUES (4, 'four');
+    INSERT INTO pairs VALUES ('x', '00112233-4455-6677-8899-AABBCCDDEEFF', 1);
+    UPDATE items SET name = 'again' WHERE id < 3; COMMIT;
+    UPDATE items SET id = 10 WHERE id = 4; UPDATE items SET id = id + 1; UPDATE pairs SET n = 2; DELETE pairs;"""
+CASES = [
+    every_type("types", {}),
+    every_type("types_as_text", {"decimal.handling.mode": "string", "binary.handling.mode": "hex"}),
+    every_type("types_for_connect", {"decimal.handling.mode": "double", "time.precision.mode": "connect"}),
+    Case("changes", TABLES, CHANGES),
+    Case(
+        "filtered",
+        TABLES,
+        CHANGES,
+        {"column.exclude.list": "dbo.items.version", "skipped.operations": "u", "tombstones.on.delete": "false"},
+    ),
+    Case(
+        "instances",
+        "CREATE TABLE grown (id int PRIMARY KEY); INSERT INTO grown VALUES (1);",
+        """INSERT INTO grown VALUES (2); ALTER TABLE grown ADD more int; INSERT INTO grown VALUES (3, NULL);
+        EXEC sys.sp_cdc_enable_table 'dbo', 'grown', @role_name = NULL, @capture_instance = 'second';
+        INSERT INTO grown VALUES (4, 4);""",
+        {"table.change.handling.mode": "warn"},
+    ),
+    Case(
+        "takeover",
+        "CREATE TABLE counted (id int PRIMARY KEY, n int); INSERT INTO counted VALUES (1, 0);",
+        """INSERT INTO counted VALUES (2, 0); BEGIN TRAN; INSERT INTO counted VALUES (3, 0);
+        UPDATE counted SET n = 1 WHERE id = 3; UPDATE counted SET id = 4 WHERE id = 3; COMMIT;
+        UPDATE counted SET id = id + 10 WHERE id < 3;""",
+    ),
+]
+
+# The fields of an entry are the case, the topic, the path, Debezium's value, Highwater's value and the reason. `*`
+# matches any text and `|` separates alternatives. An entry that no longer occurs fails the run of all cases.
+LISTED: list[Listed] = [
+]  # fmt: skip

@@ -1,0 +1,115 @@
+"""Lost connections, a stopped capture job, restores, logins and TLS."""
+
+import processes
+from harness import PAGE, READER, SourceTest, certificate
+from sqlserver_pipeline import TIMEOUT
+
+
+class Switched(SourceTest):
+    def test_dropped_connections_lose_and_repeat_nothing(self):
+        rows = ", ".join(f"({n}, REPLICATE('x', 500))" for n in range(60))
+        self.table("t", "id int PRIMARY KEY, body varchar(500)", rows)
+        self.on_statement(r"FROM \[dbo\]\.\[t\] WHERE", "disconnect", after_rows=15)
+        self.start({"incremental.snapshot.chunk.size": "20", "streaming.fetch.size": "20"})
+        self.on_statement(PAGE + ".*dbo_t_CT", "disconnect", skip=1, after_rows=15)
+        self.sql("UPDATE t SET body = 'y'")
+        self.assertEqual(self.ids("ru"), [f"{op}{n}" for op in "ru" for n in range(60)])
+        self.assertTrue(self.hooks_ran())
+
+    def test_a_stopped_capture_job_does_not_look_idle(self):
+        self.table("t", "id int PRIMARY KEY")
+        self.start({"capture.stall.timeout.ms": "1000"})
+        self.sql("EXEC sim.fail_capture 2628, 'String or binary data would be truncated'; INSERT INTO t VALUES (1)")
+        self.connector.wait("the status reports it", lambda: "capture job" in self.cli("status"))
+        self.connector.wait("the doctor reports it", lambda: "SQLSERVER_CAPTURE_STOPPED" in self.cli("doctor"))
+        self.assertIn("2628", self.cli("doctor"))
+        self.sql("EXEC sys.sp_cdc_start_job")
+        self.assertEqual(self.ids(), ["c1"])
+        self.connector.wait("the report ends", lambda: "capture job" not in self.cli("status"))
+
+    def restore_after_changes(self, settings=None):
+        self.table("t", "id int PRIMARY KEY", "(1)")
+        self.start(settings)
+        self.sql(f"EXEC sim.backup '{self.name}', '{self.name}'; INSERT INTO t VALUES (2)")
+        self.stop()
+        self.sql(f"EXEC sim.restore '{self.name}', '{self.name}'")
+
+    def test_a_restored_database_is_refused(self):
+        self.restore_after_changes()
+        self.connector.resume()
+        self.assertIn("SQLSERVER_OTHER_DATABASE", self.connector.failure())
+
+    def test_a_restored_database_that_has_passed_the_position_is_refused(self):
+        self.restore_after_changes()
+        # The same statements get the same LSNs again.
+        self.sql("INSERT INTO t VALUES (3)")
+        for _ in range(3):
+            self.captured()
+        self.connector.resume()
+        self.assertIn("SQLSERVER_OTHER_DATABASE", self.connector.failure())
+
+    def test_a_wrong_password_is_not_retried(self):
+        self.assertIn("SQLSERVER_LOGIN", self.refusal({"database.password": "Wrong-password-1"}))
+        self.assertLessEqual(len(self.statements()), 3)
+
+    def test_a_table_without_a_grant_is_not_skipped(self):
+        self.table("t", "id int PRIMARY KEY")
+        self.sql(f"REVOKE SELECT ON SCHEMA::dbo FROM {READER}; GRANT SELECT ON zz_marker TO {READER}")
+        self.assertIn("SQLSERVER_PERMISSION", self.refusal({"table.include.list": "dbo.t,dbo.zz_marker"}))
+
+    def test_tls(self):
+        authority, cert, key = certificate()
+        self.use_own_double("--cert", cert, "--key", key, "--force-tls")
+        tls = {"driver.encrypt": "true", "driver.hostNameInCertificate": "localhost", "driver.trustStore": authority}
+        self.start(tls)
+        for wrong in ({"driver.trustStore": certificate()[0]}, {"driver.hostNameInCertificate": "other.test"}):
+            self.use(self.address)
+            self.assertIn("SQLSERVER_LOGIN", self.refusal(tls | wrong))
+
+    def test_no_password_is_sent_to_a_server_without_tls(self):
+        self.assertIn(
+            "SQLSERVER_LOGIN", self.refusal({"driver.encrypt": "true", "database.password": "Wrong-password-1"})
+        )
+        self.assertEqual(self.statements(), [])
+
+
+class Long(SourceTest):
+    restore_after_changes = Switched.restore_after_changes
+
+    def test_when_needed_reads_a_restored_database_again(self):
+        self.restore_after_changes({"snapshot.mode": "when_needed"})
+        self.connector.resume()
+        self.markers += 100
+        self.connector.wait("the table is read again", lambda: self.ids("rc") == ["r1", "c2", "r1"])
+
+    def test_a_restore_under_a_running_connector_is_noticed(self):
+        self.table("t", "id int PRIMARY KEY")
+        self.start()
+        self.sql(f"EXEC sim.backup '{self.name}', '{self.name}'; INSERT INTO t VALUES (1)")
+        self.records()
+        self.sql(f"EXEC sim.restore '{self.name}', '{self.name}';" + "INSERT t VALUES (2); DELETE t;" * 5)
+        self.assertIn("SQLSERVER_OTHER_DATABASE", self.connector.failure())
+
+    def test_another_database_of_the_same_name_is_refused(self):
+        self.start()
+        self.stop()
+        self.use_own_double()
+        name, self.name = self.name, self.connector.name
+        for _ in range(10):
+            self.captured()
+        self.sql(f"EXEC sim.backup '{name}', 'other'; EXEC sim.restore '{self.name}', 'other'")
+        self.server.rest("PUT", f"/connectors/{self.name}/config", self.config())
+        self.connector.resume()
+        self.assertIn("SQLSERVER_OTHER_DATABASE", self.connector.failure())
+
+    def test_a_stopped_agent_is_reported_without_the_grant_for_the_scan_view(self):
+        self.use_own_double(filler_interval=0.2)
+        self.sql(f"REVOKE VIEW DATABASE STATE FROM {READER}")
+        self.start({"capture.stall.timeout.ms": "1000"})
+        self.session.switch(agent=0)
+        processes.wait_until("the doctor reports it", TIMEOUT, lambda: "capture job" in self.cli("doctor"))
+
+    def test_encryption_of_the_login_only(self):
+        _, cert, key = certificate()
+        self.use_own_double("--cert", cert, "--key", key)
+        self.start({"driver.encrypt": "false"})
