@@ -85,7 +85,7 @@ def sort_in(delivery, number, record, catalog):
         delivery.snapshots[table].note_position(record, catalog.get(table))
         delivery.snapshots[table].ended = True
     elif op == "DDL":
-        delivery.ddl.setdefault(record["xid"], set()).add(event_index(record))
+        delivery.ddl.setdefault(record.get("xid"), set()).add(event_index(record))
     elif op in CHANGES and table in catalog:
         read = read_record(number, record, catalog[table])
         carry(read, catalog[table], delivery.tables[table])

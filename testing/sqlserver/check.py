@@ -11,6 +11,7 @@ settings, as in ?trustServerCertificate=true. The user must be a sysadmin. The t
 each test, all named highwater_test_*, and drop them.
 """
 
+import atexit
 import os
 import sys
 import tempfile
@@ -39,7 +40,8 @@ def main() -> int:
         return run(ANY_SERVER)
     if sys.argv[1:] == ["--rehearse"]:
         with tempfile.TemporaryDirectory(prefix="highwater-sqlserver-") as folder:
-            at = Double(folder).address
+            atexit.register((double := Double(folder)).stop)
+            at = double.address
             os.environ["HW_SQLSERVER_URL"] = f"sqlserver://{at.user}:{at.password}@{at.host}:{at.port}?encrypt=false"
             return run(ANY_SERVER)
     return run({"": SHORT + LONG, "--short": SHORT, "--long": LONG}.get("".join(sys.argv[1:]), sys.argv[1:]))

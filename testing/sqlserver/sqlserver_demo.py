@@ -83,6 +83,7 @@ class SqlServerDemo(Demo):
         self.session.run(f"""
             DECLARE @customers int = {CUSTOMERS}, @orders int = {ORDERS}, @lines_each int = {self.lines_each};
             ALTER DATABASE {DATABASE} SET ALLOW_SNAPSHOT_ISOLATION ON;
+            EXEC sp_configure 'max text repl size', -1; RECONFIGURE;
             {(HERE / "sqlserver_schema.sql").read_text(encoding="utf-8")}""")
         sqlserver_truth.dump_tables(self.session, Path(self.folder), "initial")
         for table in (*CAPTURED, "ledger"):

@@ -1,6 +1,7 @@
 """A Highwater server and its SQL Server connectors, seen through REST and kcat."""
 
 import json
+import os
 import subprocess
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -12,7 +13,7 @@ import processes
 from server import Server
 
 Found = TypeVar("Found")
-TIMEOUT = 120
+TIMEOUT = int(os.environ.get("COMPAT_TIMEOUT", "120"))
 
 
 def embedded_server(binary: str, folder: Path) -> Server:

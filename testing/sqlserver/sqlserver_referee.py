@@ -81,9 +81,9 @@ class Debezium:
 
 def normalise(case: Case, records: Sequence[RawRecord]) -> list[Record]:
     """Returns a case's records as masked documents. A streamed record keeps its commit time and its LSNs."""
-    kept = []
+    kept, own = [], [*OWN_TOPICS, f"{case.name}.state"]
     for raw in records:
-        if raw.topic.split(".")[0] != case.name or raw.topic.removeprefix(f"{case.name}.") in OWN_TOPICS:
+        if raw.topic.split(".")[0] != case.name or raw.topic.removeprefix(f"{case.name}.") in own:
             continue
         record = document(raw, {}) | {"key_bytes": raw.key and raw.key.decode()}
         record["headers"] = [[name, None] for name, _ in raw.headers]
@@ -113,8 +113,8 @@ class Referee:
         stack.callback(self.double.stop)
         stack.callback(self.highwater.stop)
         self.highwater.start()
-        # Debezium's snapshot has no ORDER BY.
-        self.double.admin.switch(scramble=0, capture_interval=0, time_zone="Asia/Kolkata")
+        # Debezium's snapshot has no ORDER BY. Release 3.6.1 reports a transaction's begin time, and 3.6.3 its end.
+        self.double.admin.switch(scramble=0, begin_at_commit=1, capture_interval=0, time_zone="Asia/Kolkata")
         self.sessions = {case.name: self.double.address.create_database(case.name) for case in cases}
         for case in cases:
             session = self.sessions[case.name]

@@ -23,7 +23,11 @@ COMPARED = [it for it in TYPES if not it.endswith(("UTF8", "hierarchyid", "sql_v
 def every_type(name: str, config: dict[str, str]) -> Case:
     """Returns a case with every type in the snapshot, and in inserts, an update and a delete."""
     changes = insert("types", COMPARED, 11) + "UPDATE types SET c_int = 8 WHERE id = 13; DELETE types WHERE id = 3;"
-    return Case(name, create("types", COMPARED) + insert("types", COMPARED, 1), changes, config)
+    setup = create("types", COMPARED) + insert("types", COMPARED, 1)
+    # Nanoseconds cannot hold these years. Debezium delivers an overflowed number, and Highwater stops.
+    for wide, narrow in (("0001-01-01 00:00:00.0000000'", "1678"), ("9999-12-31 23:59:59.9999999'", "2261")):
+        setup, changes = (it.replace(wide, narrow + wide[4:]) for it in (setup, changes))
+    return Case(name, setup, changes, config)
 
 
 TABLES = """
@@ -65,5 +69,17 @@ CASES = [
 
 # The fields of an entry are the case, the topic, the path, Debezium's value, Highwater's value and the reason. `*`
 # matches any text and `|` separates alternatives. An entry that no longer occurs fails the run of all cases.
-LISTED: list[Listed] = [
+LISTED = [
+    Listed(
+        "types*", "*.types", "*.before.c_varchar_max|*.before.c_nvarchar_max|*.before.c_varbinary_max", "null", "*",
+        "Debezium delivers null for an unchanged large column in the old row. Highwater takes it from the new row.",
+    ),
+    Listed(
+        "types*", "*.types", "*.c_datetimeoffset_7", '"0000-12-30T*"', '"0001-01-01T*"',
+        "Debezium moves a datetimeoffset in the year 1 by two days, the difference from the Julian calendar.",
+    ),
+    Listed(
+        "*", "*", "*.source.snapshot", '"first"', '"last_in_data_collection"',
+        "The only row of the first table has both properties. Highwater reports the end of the table.",
+    ),
 ]  # fmt: skip

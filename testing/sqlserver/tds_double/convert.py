@@ -188,7 +188,7 @@ def to_text(value: Any, source: Type, target: Type, style: int | None) -> str:
     if isinstance(value, bytes):
         if style in (1, 2):
             return ("0x" if style == 1 else "") + value.hex().upper()
-        return value.decode("utf-16-le" if target.is_unicode else "cp1252", "replace")
+        return value.decode("utf-16-le", "surrogatepass") if target.is_unicode else value.decode("cp1252", "replace")
     if isinstance(value, float):
         return re.sub(
             r"e([+-])(\d\d)$", r"e\g<1>0\2", format(value, {1: ".7e", 2: ".15e", 3: ".16e"}.get(style or 0, "g"))

@@ -13,7 +13,19 @@ from .convert import EXACT, converter
 from .errors import SqlError, unsupported
 from .functions import FUNCTIONS
 from .query_parser import Node, Select
-from .sqltypes import BIGINT, INT, INTEGER_BYTES, MAX, TEXT, Type, collation_named, common_type, sort_key, unchanged
+from .sqltypes import (
+    BIGINT,
+    INT,
+    INTEGER_BYTES,
+    MAX,
+    MINUTE,
+    TEXT,
+    Type,
+    collation_named,
+    common_type,
+    sort_key,
+    unchanged,
+)
 from .storage import Column, Key, Row, Table
 
 Getter = Callable[[], Any]
@@ -164,6 +176,11 @@ class Scope:
             kind = values[0].type
             kind = replace(kind, size=MAX if kind.size == MAX else 4000 if kind.is_unicode else 8000)
             return values[0].map(replace(kind, size=MAX), lambda text: text * values[1].get()).to(kind)
+        if name == "todatetimeoffset" and len(values) == 2:
+            # The result has the precision of the argument.
+            kind = Type("datetimeoffset", scale=3 if values[0].type.name == "datetime" else values[0].type.scale)
+            offset = values[1].to(INT).get
+            return values[0].to(kind).map(kind, lambda it: (it[0] - offset() * MINUTE, offset()))
         if not (function := FUNCTIONS.get(name)):
             if len(path) > 1:
                 raise SqlError(4121, f'Cannot find the user-defined function or aggregate "{name}".')

@@ -134,7 +134,6 @@ FUNCTIONS = {
         VARIANT, [VARIANT, SYSNAME], lambda value, name: text_variant({"basetype": value[0].name}.get(name.lower()))
     ),
     "type_name": pure(SYSNAME, [INT], TYPE_NAMES.get),
-    "todatetimeoffset": pure(OFFSET, [DATETIME2, INT], lambda ticks, offset: (ticks - offset * MINUTE, offset)),
     "datepart tzoffset": pure(INT, [OFFSET], lambda value: value[1]),
     "len": pure(BIGINT, [LARGE], lambda value: len(value.rstrip(" "))),
     "sys.fn_cdc_get_max_lsn": Function(LSN, [], max_lsn),

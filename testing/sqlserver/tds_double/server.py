@@ -33,6 +33,7 @@ class Switches:
     shared_seqvals: int = 0
     command_ids_per_table: int = 0
     scramble: int = 1
+    begin_at_commit: int = 0
     keep_log: int = 0
     engine_edition: int = 3
 

@@ -195,7 +195,9 @@ class Session(Context):
         """Commits what has not been undone. A transaction may write only to the current database."""
         server = self.server
         if self.transaction.written:
-            self.database.commit(self.transaction, server.now(), bool(server.switches.keep_log))
+            now = server.now()
+            self.transaction.began = now if server.switches.begin_at_commit else self.transaction.began
+            self.database.commit(self.transaction, now, bool(server.switches.keep_log))
         server.transactions.discard(self.transaction)
         server.lock.notify_all()
         if self.login == ADMIN and not server.switches.capture_interval:

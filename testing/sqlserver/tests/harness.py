@@ -23,6 +23,7 @@ URL = os.environ.get("HW_SQLSERVER_URL", "")
 READER, PASSWORD = f"highwater_test_{secrets.token_hex(4)}", f"Aa1-{secrets.token_hex(12)}"
 # Matches the connector's query for a page of changes.
 PAGE = r"__\$update_mask"
+WORKER = "[worker]\noffset_flush_interval_ms = 100\n"
 FOLDER = Path(tempfile.mkdtemp(prefix="highwater-sqlserver-"))
 atexit.register(shutil.rmtree, FOLDER, ignore_errors=True)
 
@@ -38,7 +39,9 @@ def add_reader(address):
 
 @cache
 def shared_address():
-    address = add_reader(Address.parse(URL) if URL else Double(new_folder()).address)
+    if not URL:
+        atexit.register((double := Double(new_folder())).stop)
+    address = add_reader(Address.parse(URL) if URL else double.address)
     atexit.register(lambda: address.session().run(f"DROP LOGIN {READER}"))
     return address
 
@@ -52,6 +55,7 @@ def binary():
 def shared_server():
     server = embedded_server(binary(), new_folder())
     atexit.register(server.kill)
+    server.configure(WORKER)
     server.start()
     return server
 
@@ -90,10 +94,10 @@ class SourceTest(unittest.TestCase):
             double.admin.switch(**switches)
         self.use(add_reader(double.address))
 
-    def use_own_server(self, configuration=""):
+    def use_own_server(self, exactly_once="disabled"):
         self.server = embedded_server(binary(), new_folder())
         self.addCleanup(self.server.kill)
-        self.server.configure(configuration)
+        self.server.configure(f'{WORKER}exactly_once_source_support = "{exactly_once}"\n')
         self.server.start()
 
     def new_database(self):

@@ -67,6 +67,7 @@ class AnyServer(SourceTest):
     def test_a_snapshot_on_request(self):
         self.table("t", "id int PRIMARY KEY", "(1), (2)")
         self.start()
+        self.connector.wait("the tables are stored", lambda: self.connector.offset().get("state"))
         output = self.cli("snapshot", self.name, "dbo.t", "--where", "id > 1")
         self.connector.wait(f"the row arrives after {output}", lambda: self.ids("r") == ["r1", "r2", "r2"])
 
@@ -151,7 +152,7 @@ class Switched(SourceTest):
         registry.start()
         self.addCleanup(registry.stop)
         self.table("t", "id int PRIMARY KEY, amount money", "(21, 1.5)")
-        self.create({"topic.routing": "table", **registry.converter("highwater")})
+        self.create({"topic.routing": "table", "debezium.defaults": "true", **registry.converter("highwater")})
         value = self.connector.wait(
             "it arrives", lambda: self.connector.kcat(f"{self.name}.{self.name}.dbo.t", "-f", "%s")
         )
@@ -192,7 +193,7 @@ class Long(SourceTest):
         self.assertEqual(self.connector.kcat(self.name, "-f", "%k\n").count(b'{"id":'), rows + self.markers)
 
     def test_a_snapshot_resumes_after_a_kill(self):
-        self.use_own_server('[worker]\nexactly_once_source_support = "enabled"\n')
+        self.use_own_server(exactly_once="enabled")
         self.table("t", "id int PRIMARY KEY", ", ".join(f"({n})" for n in range(100)))
         self.on_statement(r"FROM \[dbo\]\.\[t\] WHERE", "hang", skip=4)
         self.create({"incremental.snapshot.chunk.size": "10"})

@@ -55,7 +55,13 @@ class Switched(SourceTest):
     def test_a_table_without_a_grant_is_not_skipped(self):
         self.table("t", "id int PRIMARY KEY")
         self.sql(f"REVOKE SELECT ON SCHEMA::dbo FROM {READER}; GRANT SELECT ON zz_marker TO {READER}")
-        self.assertIn("SQLSERVER_PERMISSION", self.refusal({"table.include.list": "dbo.t,dbo.zz_marker"}))
+        self.assertIn("grant SELECT", self.refusal({"table.include.list": "dbo.t,dbo.zz_marker"}))
+
+    def test_a_captured_table_that_the_login_cannot_see_is_reported(self):
+        self.table("t", "id int PRIMARY KEY", instance="hidden_instance")
+        self.sql(f"REVOKE SELECT ON SCHEMA::dbo FROM {READER}; GRANT SELECT ON zz_marker TO {READER}")
+        self.start()
+        self.assertIn("hidden_instance", self.cli("doctor"))
 
     def test_tls(self):
         authority, cert, key = certificate()

@@ -107,29 +107,43 @@ class Switched(SourceTest):
         self.sql("UPDATE t SET n = 2")
         self.assertEqual(self.changes(), [("u", {"id": 1, "n": 1}, {"id": 1, "n": 2})])
 
-    def test_s2_shifted_keys_arrive_once_across_kills(self):
-        """debezium/debezium#7728. The seqval falls while the command id rises."""
+    def shift_keys_across_kills(self, is_time_to_kill):
+        """Kills the server twice inside one transaction, in which the seqval falls while the command id rises."""
         self.use_own_double(shared_seqvals=1)
-        self.use_own_server('[worker]\nexactly_once_source_support = "enabled"\n')
-        self.table("t", "id int PRIMARY KEY", ", ".join(f"({n})" for n in range(1, 7)))
-        self.start({"streaming.fetch.size": "2", "exactly.once.support": "required"})
-        self.stop()
+        # The rows are large, so that the connector writes some before it has read all.
+        self.table("t", "id int PRIMARY KEY, body varchar(max)", ", ".join(f"({n}, NULL)" for n in range(1, 21)))
+        self.sql("UPDATE t SET body = REPLICATE(CAST('x' AS varchar(max)), 60000)")
+        self.start({"streaming.fetch.size": "2"})
+        self.on_statement(PAGE + ".*dbo_t_CT", "hang", skip=8)
         self.sql("UPDATE t SET id = id + 1")
-        self.captured()
-        self.on_statement(PAGE + ".*dbo_t_CT", "hang", skip=2)
-        self.connector.resume()
-        stored = []
-        for _ in range(2):
+        for is_first in (True, False):
             self.connector.wait("a page hangs", self.hooks_ran)
-            self.connector.wait(
-                "a part is stored", lambda: self.connector.offset().get("event_index") not in [None, *stored]
-            )
-            stored.append(self.connector.offset()["event_index"])
+            self.connector.wait("a part is written", is_time_to_kill)
             self.server.kill()
-            if len(stored) < 2:
-                self.on_statement(PAGE + ".*dbo_t_CT", "hang", skip=2)
+            if is_first:
+                self.on_statement(PAGE + ".*dbo_t_CT", "hang", skip=8)
             self.server.start()
-        self.assertEqual(self.ids(), [f"d{n}" for n in range(1, 7)] + [f"c{n}" for n in range(2, 8)])
+        self.assertEqual(self.ids(), [f"d{n}" for n in range(1, 21)] + [f"c{n}" for n in range(2, 22)])
+
+    def test_s2_a_restart_delivers_the_rest_of_a_transaction(self):
+        """debezium/debezium#7728"""
+        self.use_own_server()
+        stored = [0]
+
+        def is_stored():
+            index = self.connector.offset().get("event_index", 0)
+            written = sum(it.op in ("d", "c") and "body" in str(it.value) for it in self.connector.records())
+            if stored[-1] < index == written:
+                stored.append(index)
+                return True
+            return False
+
+        self.shift_keys_across_kills(is_stored)
+
+    def test_s2_exactly_once(self):
+        self.use_own_server(exactly_once="enabled")
+        uncommitted = ("-X", "isolation.level=read_uncommitted", "-f", "%s")
+        self.shift_keys_across_kills(lambda: b'"op":"d"' in self.connector.kcat(self.name, *uncommitted))
 
     def test_s5_cleanup_between_the_statements_of_a_window(self):
         """apache/flink-cdc#2462. Cleanup runs before the first page, before a later one, and during a scan."""

@@ -49,6 +49,13 @@ class AnyServer(SourceTest):
             self.assertNotIn("twice", (before or {}) | (after or {}))
             self.assertIsNotNone((before or {}).get("old", "absent"))
 
+    def test_half_of_a_surrogate_pair_does_not_block_the_connector(self):
+        """SQL Server stores such text, for example after LEFT has cut an emoji."""
+        self.table("t", "id int PRIMARY KEY, short nvarchar(9), long nvarchar(max)")
+        self.start()
+        self.sql("INSERT INTO t VALUES (1, CAST(0x61003DD8 AS nvarchar(9)), CAST(0x61003DD8 AS nvarchar(9)))")
+        self.assertEqual(self.changes(), [("c", None, {"id": 1, "short": "a\ufffd", "long": "a\ufffd"})])
+
     def test_a_snapshot_pages_by_every_type_of_key(self):
         for kind, values in KEYS.items():
             rows = ", ".join(f"({value}, {part})" for value in values for part in (1, 2))
