@@ -205,6 +205,7 @@ impl ValueModes {
             (TimeMode::Iso, _) => TimeUnit::Iso,
             (TimeMode::Connect, _) => TimeUnit::Connect,
             (TimeMode::Nanos, _)
+            | (TimeMode::Adaptive, Time { precision: 7.. })
             | (TimeMode::Adaptive | TimeMode::AdaptiveMicros, Timestamp { precision: 7.. }) => {
                 TimeUnit::Nanos
             }

@@ -11,6 +11,7 @@ use highwater_oracle_driver::Driver;
 use highwater_postgres::PostgresConnector;
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource};
 use highwater_sql_sink::SqlSinkConnector;
+use highwater_sqlserver::SqlServerConnector;
 use highwater_worker::Plugin;
 
 use crate::settings::Settings;
@@ -24,6 +25,7 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
     vec![
         Plugin::Source(Arc::new(PostgresConnector::new())),
         Plugin::Source(Arc::new(MySqlConnector::default())),
+        Plugin::Source(Arc::new(SqlServerConnector::default())),
         Plugin::Source(Arc::new(OracleConnector::new(Arc::new(Driver::default())))),
         Plugin::Sink(Arc::new(SqlSinkConnector::new())),
         Plugin::Sink(Arc::new(SqlSinkConnector::debezium())),

@@ -34,6 +34,7 @@ const CRATES: &[&str] = &[
     "highwater_postgres",
     "highwater_protocol",
     "highwater_servicenow",
+    "highwater_sqlserver",
     "highwater_streams",
     "highwater_transforms",
     "highwater_worker",
@@ -115,8 +116,10 @@ pub(crate) fn env_filter(directives: &str) -> EnvFilter {
     let moved = directives.split(',').filter_map(|directive| {
         MOVED.iter().find_map(|(old, new)| Some(format!("{new}{}", directive.strip_prefix(old)?)))
     });
-    // They come first, so that a directive that names the present path replaces them.
-    EnvFilter::new(moved.chain([directives.to_owned()]).collect::<Vec<_>>().join(","))
+    // They come first, so that a directive that names the present path replaces them. SQL Server's
+    // driver logs rows, and error messages that may quote values.
+    let last = [directives.to_owned(), "tiberius=off".to_owned()];
+    EnvFilter::new(moved.chain(last).collect::<Vec<_>>().join(","))
 }
 
 /// Whether it can be the path of a module. Anything else could say more to the filter than one level.

@@ -1,0 +1,95 @@
+//! Merges the pages of several change tables into events, in the order of their keys.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+
+use crate::position::RowKey;
+use crate::position::operation::{AFTER, BEFORE, DELETE, INSERT};
+use crate::schema::ChangeRow;
+
+/// An event has up to two rows, and the row after them shows whether the transaction has ended.
+const LOOKAHEAD: usize = 3;
+
+/// An insert, an update or a delete.
+#[derive(Debug)]
+pub(crate) struct Event {
+    /// The index of its table.
+    pub(crate) table: usize,
+    pub(crate) before: Option<ChangeRow>,
+    pub(crate) after: Option<ChangeRow>,
+    /// The key of its last row.
+    pub(crate) key: RowKey,
+    /// Whether it ends its transaction.
+    pub(crate) is_last: bool,
+}
+
+#[derive(Default)]
+struct Queue {
+    rows: VecDeque<ChangeRow>,
+    is_complete: bool,
+}
+
+/// The merge of one window of whole transactions.
+pub(crate) struct Merge {
+    queues: Vec<Queue>,
+    /// The first row of each queue that has one.
+    heads: BinaryHeap<Reverse<(RowKey, usize)>>,
+    /// The tables that need another page.
+    starved: Vec<usize>,
+    joins: bool,
+}
+
+impl Merge {
+    /// With `joins`, a delete and the insert of the same log record become one update (rule R2).
+    pub(crate) fn new(tables: usize, joins: bool) -> Self {
+        let queues = (0..tables).map(|_| Queue::default()).collect();
+        Self { queues, heads: BinaryHeap::new(), starved: (0..tables).rev().collect(), joins }
+    }
+
+    /// Returns a table whose next page must be added before there can be another event.
+    pub(crate) fn starved(&self) -> Option<usize> {
+        self.starved.last().copied()
+    }
+
+    /// Adds a page of the table that [`Self::starved`] returned.
+    pub(crate) fn add(&mut self, rows: Vec<ChangeRow>, is_last: bool) {
+        let Some(table) = self.starved.pop() else { return };
+        let queue = &mut self.queues[table];
+        if queue.rows.is_empty() {
+            self.heads.extend(rows.first().map(|row| Reverse((row.key, table))));
+        }
+        queue.rows.extend(rows);
+        queue.is_complete = is_last;
+        self.starved.extend((!is_last && queue.rows.len() < LOOKAHEAD).then_some(table));
+    }
+
+    /// Returns the next event, or `None` if a page is needed or the window has ended.
+    ///
+    /// # Errors
+    /// The table and the key of a row that has an unknown operation, or is half of an update.
+    pub(crate) fn next(&mut self) -> Result<Option<Event>, (usize, RowKey)> {
+        let head = if self.starved.is_empty() { self.heads.pop() } else { None };
+        let Some(Reverse((first, table))) = head else { return Ok(None) };
+        let (queue, others) = (&mut self.queues[table], self.heads.peek().map(|it| it.0.0));
+        let row = queue.rows.pop_front();
+        let second = queue.rows.front().map(|it| it.key).filter(|it| it.lsn == first.lsn);
+        // A row of another table between the two would be lost by a restart after the second.
+        let is_joined = |second: RowKey| {
+            self.joins && second.seqval == first.seqval && others.is_none_or(|it| it > second)
+        };
+        let (before, after) = match (first.operation, second) {
+            (BEFORE, Some(it)) if it.operation == AFTER => (row, queue.rows.pop_front()),
+            (DELETE, Some(it)) if it.operation == INSERT && is_joined(it) => {
+                (row, queue.rows.pop_front())
+            }
+            (DELETE, _) => (row, None),
+            (INSERT, _) => (None, row),
+            _ => return Err((table, first)),
+        };
+        self.heads.extend(queue.rows.front().map(|row| Reverse((row.key, table))));
+        self.starved.extend((!queue.is_complete && queue.rows.len() < LOOKAHEAD).then_some(table));
+        let key = after.as_ref().map_or(first, |row| row.key);
+        let is_last = self.heads.peek().is_none_or(|next| next.0.0.lsn != key.lsn);
+        Ok(Some(Event { table, before, after, key, is_last }))
+    }
+}

@@ -1,0 +1,267 @@
+//! Reads one window of transactions from the change tables, page by page.
+
+use std::sync::Arc;
+
+use highwater_cdc::debezium::Signal;
+use highwater_cdc::settings::Skipped;
+use highwater_cdc::{Op, Origin};
+use highwater_connector::Position;
+use tiberius::ColumnData;
+
+use super::{Engine, PAGE_BYTES};
+use crate::delivery::{Event, Merge, SourceBlock, Table};
+use crate::error::{Result, code, lost_position};
+use crate::position::operation::{DELETE, INSERT};
+use crate::position::{Anchor, Lsn, Partial, RowKey};
+use crate::preflight::instances::next_switch;
+use crate::schema::{ChangeRow, Values};
+use crate::server::sql::{self, After};
+use crate::server::{Failure, Fields, history};
+
+/// The most change tables that one statement asks for their newest change.
+const TABLES_PER_QUERY: usize = 200;
+
+/// The transaction whose events are being delivered.
+#[derive(Default)]
+struct Transaction {
+    lsn: Lsn,
+    position: String,
+    id: String,
+    anchor: Option<Anchor>,
+    /// The commit time on the server's clock, and in UTC.
+    times: (i64, i64),
+    events: u64,
+    /// Debezium's `change_lsn` and `event_serial_no` of the last event.
+    change: Option<(Lsn, u64)>,
+}
+
+impl Engine {
+    /// Returns true if more changes are waiting.
+    pub(super) async fn read_window(&mut self) -> Result<bool> {
+        let (anchor, first) = (self.offset.anchor, self.offset.first_unread());
+        let (from, most) =
+            (anchor.map_or(first, |it| it.lsn), self.settings.window_transactions + 1);
+        let mut commits = history::commits(&mut self.session.connection, from, most).await?;
+        if anchor.is_some() && commits.first() != anchor.as_ref() {
+            self.check_history().await?;
+        }
+        let is_full = commits.len() == most;
+        commits.retain(|it| it.lsn >= first);
+        let Some(newest) = commits.last().map(|it| it.lsn) else { return Ok(false) };
+        let upper = next_switch(&self.session.catalog, first).map_or(newest, |it| it.min(newest));
+        commits.retain(|it| it.lsn <= upper);
+        if !self.read_changes(&commits, upper).await? {
+            return Ok(true);
+        }
+        self.offset.pass(upper);
+        self.offset.anchor = commits.last().copied().or(self.offset.anchor);
+        self.adopt_tables(false).await?;
+        Ok(is_full || upper < newest)
+    }
+
+    /// Returns false if the catalog changed, so that the rest of the window must be read again.
+    async fn read_changes(&mut self, commits: &[Anchor], upper: Lsn) -> Result<bool> {
+        let tables = match self.changed_tables().await {
+            Ok(tables) => tables,
+            Err(failure) => return self.recover(failure).await,
+        };
+        let mut cursors: Vec<_> = tables.iter().map(|table| self.resume_point(table)).collect();
+        // Debezium's consumers expect the two halves as they are stored.
+        let Skipped { insert, update, delete, .. } = self.settings.skipped;
+        let joins = !(self.settings.options.has_defaults || insert || update || delete);
+        let (mut merge, mut transaction) = (Merge::new(tables.len(), joins), None);
+        loop {
+            while let Some(index) = merge.starved() {
+                let budget = PAGE_BYTES / tables.len();
+                match self.read_page(&tables[index], &mut cursors[index], (upper, budget)).await {
+                    Ok((rows, is_last)) => merge.add(rows, is_last),
+                    Err(failure) => return self.recover(failure).await,
+                }
+            }
+            // Cleanup raises the low bound before it deletes, so pages that pass this check are whole.
+            if self.follow_catalog().await? {
+                return Ok(false);
+            }
+            while let Some(event) = merge.next().map_err(|(at, key)| unpaired(&tables[at], key))? {
+                transaction.take_if(|it: &mut Transaction| it.lsn != event.key.lsn);
+                let open =
+                    transaction.get_or_insert_with(|| self.transaction(event.key.lsn, commits));
+                self.deliver(&tables[event.table], &event, open)?;
+                self.flush_if_full().await?;
+            }
+            if merge.starved().is_none() {
+                return Ok(true);
+            }
+            self.has_backlog = true;
+            self.report();
+        }
+    }
+
+    /// A capture instance may be disabled at any time, which drops its change table.
+    async fn recover(&mut self, failure: Failure) -> Result<bool> {
+        if failure.is_missing() && self.follow_catalog().await? {
+            return Ok(false);
+        }
+        Err(self.session.database.cdc_failure(failure))
+    }
+
+    /// Returns the tables that have unread changes.
+    async fn changed_tables(&mut self) -> Result<Vec<Arc<Table>>, Failure> {
+        let (all, mut changed) = (Vec::from_iter(self.tables.values().cloned()), Vec::new());
+        if all.len() < 2 {
+            return Ok(all);
+        }
+        for tables in all.chunks(TABLES_PER_QUERY) {
+            let query = sql::newest_changes(tables.iter().map(|it| it.instance.name.as_str()));
+            let rows = self.session.connection.all(query).await?;
+            let rows = rows.iter().filter(|row| row.lsn(1) >= Some(self.offset.first_unread()));
+            changed
+                .extend(rows.filter_map(|row| tables.get(usize::try_from(row.number(0)?).ok()?)));
+        }
+        Ok(changed.into_iter().cloned().collect())
+    }
+
+    fn resume_point(&self, table: &Table) -> After {
+        let Some(Partial::After(key, _)) = self.offset.partial else {
+            return After::Transaction(self.offset.first_unread().previous());
+        };
+        // Rows with the same command id and seqval are ordered by table, and then by operation.
+        let operation = match table.instance.id.cmp(&key.instance) {
+            std::cmp::Ordering::Less => i32::MAX,
+            std::cmp::Ordering::Equal => key.operation,
+            std::cmp::Ordering::Greater => 0,
+        };
+        After::Row(RowKey { operation, ..key })
+    }
+
+    async fn read_page(
+        &mut self,
+        table: &Table,
+        cursor: &mut After,
+        (upper, budget): (Lsn, usize),
+    ) -> Result<(Vec<ChangeRow>, bool), Failure> {
+        let top = table.page_rows(self.settings.page_rows, budget);
+        let query = sql::changes((&table.instance.name, &table.change_list), (*cursor, upper), top);
+        let page = self.session.connection.page(query, top, budget).await?;
+        table.observe(&page);
+        let rows = page.rows.into_iter().map(|values| change_row(table.instance.id, values));
+        let mut rows = rows.collect::<Option<Vec<_>>>().ok_or_else(|| Failure {
+            number: None,
+            message: format!("a row of capture instance {} has no key", table.instance.name),
+        })?;
+        *cursor = rows.last().map_or(*cursor, |row| After::Row(row.key));
+        let skipped = self.settings.skipped;
+        rows.retain(|row| match row.key.operation {
+            DELETE => !skipped.delete,
+            INSERT => !skipped.insert,
+            _ => !skipped.update,
+        });
+        Ok((rows, page.is_last))
+    }
+
+    fn transaction(&self, lsn: Lsn, commits: &[Anchor]) -> Transaction {
+        let commit = commits.get(commits.partition_point(|it| it.lsn < lsn)).or(commits.last());
+        let time = commit.map_or(self.session.clock.now, |it| it.time);
+        let (events, change) = match self.offset.partial {
+            Some(Partial::After(key, events)) if key.lsn == lsn => (events, self.offset.change),
+            _ => (0, None),
+        };
+        Transaction {
+            lsn,
+            position: lsn.sortable(),
+            id: lsn.to_string(),
+            anchor: commit.copied().filter(|it| it.lsn == lsn).or(self.offset.anchor),
+            times: (time, self.session.clock.utc(time)),
+            events,
+            change,
+        }
+    }
+
+    fn deliver(&mut self, table: &Table, event: &Event, open: &mut Transaction) -> Result<()> {
+        let (before, after, key) = (event.before.as_ref(), event.after.as_ref(), event.key);
+        let earlier = open.change.filter(|it| it.0 == key.seqval).map_or(0, |it| it.1);
+        let change =
+            (key.seqval, earlier + u64::from(before.is_some()) + u64::from(after.is_some()));
+        (open.change, open.events) = (Some(change), open.events + 1);
+        let is_taken_over =
+            self.offset.partial == Some(Partial::Debezium) && self.offset.lsn == key.lsn;
+        let mut next = self.offset.clone();
+        (next.lsn, next.change, next.anchor) = (key.lsn, open.change, open.anchor);
+        next.partial = (!event.is_last).then_some(Partial::After(key, open.events));
+        if is_taken_over && Some(change) <= self.offset.change {
+            if Some(change) == self.offset.change {
+                self.offset = next;
+            }
+            return Ok(());
+        }
+        if table.is_signal_table || table.layout.key.is_empty() {
+            self.observe_change(table, event, open.times.0);
+            (next.state, next.is_first) = (self.offset.state, self.offset.is_first);
+            next.reading.clone_from(&self.offset.reading);
+        }
+        let op = match (before, after) {
+            (Some(old), Some(new)) => Op::Update {
+                before: Some(table.change_image(old, after)),
+                after: table.change_image(new, before),
+                key_changed: table
+                    .schema
+                    .key_columns()
+                    .any(|(at, _)| old.values.get(at) != new.values.get(at)),
+            },
+            (Some(old), None) => Op::Delete(table.change_image(old, None)),
+            (None, Some(new)) => Op::Create(table.change_image(new, None)),
+            (None, None) => return Ok(()),
+        };
+        let origin = Origin {
+            lane: Some(&self.settings.login.database),
+            position: &open.position,
+            index: open.events - 1,
+            count: event.is_last.then_some(open.events),
+            xid: Some(&open.id),
+            time_us: open.times.1,
+            ..Origin::default()
+        };
+        let (source, from) =
+            (SourceBlock { commit: key.lsn, change: open.change }, self.output.records.len());
+        let position = |is_last| -> Arc<dyn Position> {
+            Arc::new(if is_last { next.clone() } else { self.offset.clone() })
+        };
+        self.output.change((table, op), (origin, source), position)?;
+        if let Some(record) = self.output.records[from..].last_mut() {
+            record.boundary = event.is_last;
+        }
+        self.offset = next;
+        Ok(())
+    }
+
+    /// Acts on a row of the signal table, or on a change that a table's snapshot may already contain.
+    fn observe_change(&mut self, table: &Table, event: &Event, time: i64) {
+        self.check_overlap(table, time);
+        if let (true, None, Some(row)) = (table.is_signal_table, &event.before, &event.after) {
+            let fields = Fields(row.values.clone());
+            let [id, kind, data] = [0, 1, 2].map(|at| fields.text(at).unwrap_or_default());
+            self.take_signal(Signal::of_row(&id, &kind, &data));
+        }
+        self.save();
+    }
+}
+
+fn change_row(instance: i32, values: Values) -> Option<ChangeRow> {
+    let fields = Fields(values);
+    let (lsn, command, seqval) = (fields.lsn(0)?, fields.int(1), fields.lsn(2)?);
+    let (key, mut values) =
+        (RowKey { lsn, command, seqval, instance, operation: fields.int(3)? }, fields.0);
+    let mask = match values.drain(..values.len().min(5)).nth(4)? {
+        ColumnData::Binary(Some(mask)) => mask.into_owned(),
+        _ => Vec::new(),
+    };
+    Some(ChangeRow { key, mask, values })
+}
+
+fn unpaired(table: &Table, key: RowKey) -> highwater_connector::ConnectorError {
+    let what = format!(
+        "capture instance {} has a row with operation {} at LSN {} that is not part of a whole change",
+        table.instance.name, key.operation, key.lsn
+    );
+    lost_position(code::VALUE, what)
+}

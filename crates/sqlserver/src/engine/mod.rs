@@ -1,0 +1,180 @@
+//! The loop of one database: windows of changes, and snapshot chunks between them.
+
+mod changes;
+mod signals;
+mod snapshots;
+mod start;
+mod status;
+mod tables;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use highwater_cdc::task::Signals;
+use highwater_connector::{
+    ConnectorError, Position, SkippedRow, SourceItem, SourceOffset, TaskStore,
+};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use crate::delivery::state::State;
+use crate::delivery::{Output, Table};
+use crate::error::{Result, transient};
+use crate::position::Offset;
+use crate::preflight::Session;
+use crate::server::history::Clock;
+use crate::server::{Connection, capture_job};
+use crate::settings::{Settings, SnapshotMode};
+pub(crate) use start::is_lost_position;
+pub(crate) use status::Status;
+
+/// The longest time between two checks of the catalog and the capture job in an idle database.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Records are passed to the worker when they reach this size.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// The memory for the pages of all change tables, and for a chunk of a snapshot.
+const PAGE_BYTES: usize = 16 << 20;
+
+/// A message from the engine to its task.
+pub(crate) enum Message {
+    Items(Vec<SourceItem>, Vec<SkippedRow>),
+    /// Store this offset, and answer when the log has it.
+    Store(SourceOffset, oneshot::Sender<()>),
+    Failed(ConnectorError),
+}
+
+/// The links between the engine and its task.
+pub(crate) struct Channels {
+    pub(crate) messages: mpsc::Sender<Message>,
+    pub(crate) status: watch::Sender<Status>,
+    /// The state topic's sequence number in the stored offset.
+    pub(crate) stored: Arc<AtomicU64>,
+}
+
+pub(crate) struct Engine {
+    settings: Arc<Settings>,
+    session: Session,
+    /// The connection for snapshots, while there are any.
+    reader: Option<Connection>,
+    tables: BTreeMap<String, Arc<Table>>,
+    /// The position after the newest record.
+    offset: Offset,
+    /// The position that the worker has last received.
+    sent: Offset,
+    state: State,
+    output: Output,
+    store: Arc<dyn TaskStore>,
+    channels: Channels,
+    signals: Vec<(String, Signals)>,
+    /// Warnings about the tables, as of the last change of the catalog.
+    warnings: Vec<String>,
+    /// The reason that the capture job appears to be stopped.
+    stall: Option<String>,
+    has_backlog: bool,
+}
+
+impl Engine {
+    pub(crate) async fn run(mut self) {
+        let Err(error) = self.repeat().await;
+        // Every record so far is valid, and its position spares the next run some work.
+        let _ = self.flush().await;
+        let _ = self.channels.messages.send(Message::Failed(error)).await;
+    }
+
+    async fn repeat(&mut self) -> Result<Infallible> {
+        let settings = Arc::clone(&self.settings);
+        let streams = settings.snapshot != SnapshotMode::InitialOnly;
+        let [mut next_poll, mut next_check, mut next_heartbeat] = [Instant::now(); 3];
+        let is_due = |next: &mut Instant, interval| {
+            let now = Instant::now();
+            (*next <= now).then(|| *next = now + interval).is_some()
+        };
+        loop {
+            if streams && is_due(&mut next_check, CHECK_INTERVAL.min(settings.stall_timeout / 2)) {
+                self.check().await?;
+            }
+            if streams && (is_due(&mut next_poll, settings.poll_interval) || self.has_backlog) {
+                self.has_backlog = self.read_window().await?;
+            }
+            let mut is_busy = self.has_backlog;
+            if self.offset.partial.is_none() {
+                self.take_signals().await?;
+                is_busy |= self.read_chunk().await?;
+            }
+            if let Some((topic, interval)) = &settings.options.heartbeat
+                && is_due(&mut next_heartbeat, *interval)
+            {
+                self.output.heartbeat(topic, self.position());
+            }
+            self.save();
+            self.flush().await?;
+            self.report();
+            if !is_busy {
+                tokio::time::sleep(settings.poll_interval.min(Duration::from_millis(250))).await;
+            }
+        }
+    }
+
+    async fn check(&mut self) -> Result<()> {
+        let Session { connection, database, clock, .. } = &mut self.session;
+        *clock = Clock::read(connection, &self.settings).await?;
+        let stall = capture_job::read(connection, (database, clock), &self.settings).await?.stall;
+        match (&self.stall, &stall) {
+            (None, Some(why)) => tracing::warn!("the capture job is not running: {why}"),
+            (Some(_), None) => tracing::info!("the capture job is running again"),
+            _ => {}
+        }
+        self.stall = stall;
+        self.check_history().await
+    }
+
+    fn position(&self) -> Arc<dyn Position> {
+        Arc::new(self.offset.clone())
+    }
+
+    /// Writes the changes of the state. The position of the next record covers them.
+    fn save(&mut self) {
+        let stored = self.channels.stored.load(Ordering::Relaxed);
+        let entries = self.state.save(self.output.factory.generation, stored);
+        if !entries.is_empty() {
+            let position = self.position();
+            self.output.state(entries, &position);
+            (self.offset.state, self.offset.is_first) = (Some(self.state.mark()), false);
+        }
+    }
+
+    async fn flush_if_full(&mut self) -> Result<()> {
+        if self.output.bytes >= BATCH_BYTES { self.flush().await } else { Ok(()) }
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        let mut items: Vec<_> = self.output.records.drain(..).map(SourceItem::Record).collect();
+        if self.offset.partial.is_none() && (self.sent != self.offset || !items.is_empty()) {
+            items.push(SourceItem::Idle(self.position()));
+            self.sent = self.offset.clone();
+        }
+        self.output.bytes = 0;
+        let skipped = std::mem::take(&mut self.output.skipped);
+        if items.is_empty() && skipped.is_empty() {
+            return Ok(());
+        }
+        self.send(Message::Items(items, skipped)).await
+    }
+
+    /// Waits until the log has all records so far, and the offset.
+    async fn checkpoint(&mut self) -> Result<()> {
+        self.flush().await?;
+        let (done, stored) = oneshot::channel();
+        self.send(Message::Store(self.offset.offset(), done)).await?;
+        stored.await.map_err(|_| transient("the task was stopped"))
+    }
+
+    async fn send(&mut self, message: Message) -> Result<()> {
+        self.channels.messages.send(message).await.map_err(|_| transient("the task was stopped"))
+    }
+}

@@ -1,0 +1,52 @@
+//! The error codes of this connector, and the errors that several parts share.
+
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
+
+/// Stable codes. `highwater explain CODE` describes each.
+#[expect(missing_docs, reason = "each code has a page in the manual")]
+pub mod code {
+    pub const CONFIG: &str = "SQLSERVER_CONFIG";
+    pub const CONNECTION: &str = "SQLSERVER_CONNECTION";
+    pub const LOGIN: &str = "SQLSERVER_LOGIN";
+    pub const PERMISSION: &str = "SQLSERVER_PERMISSION";
+    pub const CDC_DISABLED: &str = "SQLSERVER_CDC_DISABLED";
+    pub const CAPTURE_STOPPED: &str = "SQLSERVER_CAPTURE_STOPPED";
+    pub const CLEANED: &str = "SQLSERVER_CHANGES_CLEANED";
+    pub const OTHER_DATABASE: &str = "SQLSERVER_OTHER_DATABASE";
+    pub const OFFSET: &str = "SQLSERVER_OFFSET_UNREADABLE";
+    pub const TABLE_CHANGED: &str = "SQLSERVER_TABLE_CHANGED";
+    pub const VALUE: &str = "SQLSERVER_VALUE_UNREADABLE";
+    pub const ADVICE: &str = "SQLSERVER_ADVICE";
+    pub const TOO_LARGE: &str = "RECORD_TOO_LARGE";
+}
+
+pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
+
+pub(crate) fn patch(setting: &str) -> String {
+    format!("highwater connector patch {CONNECTOR_NAME} {setting}")
+}
+
+/// Returns an error that is retried.
+pub(crate) fn transient(what: impl Into<String>) -> ConnectorError {
+    ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
+}
+
+pub(crate) fn wrong_config(what: impl Into<String>) -> ConnectorError {
+    let remedy = "fix the configuration and restart the connector";
+    ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy)
+}
+
+/// Returns the error for a position from which the connector cannot resume.
+pub(crate) fn lost_position(code: &'static str, what: String) -> ConnectorError {
+    let remedy = start_over_remedy("start over with a new snapshot");
+    ConnectorError::stop(code, ErrorKind::Position, what, remedy)
+}
+
+/// Returns the error for a missing prerequisite that these statements provide.
+pub(crate) fn unprepared(code: &'static str, what: String, sql: Vec<String>) -> ConnectorError {
+    let remedy = format!(
+        "run this as a database administrator: {}; then: highwater connector restart {CONNECTOR_NAME}",
+        sql.join("; ")
+    );
+    ConnectorError::stop(code, ErrorKind::Source, what, remedy).fixed_by(sql)
+}

@@ -1,0 +1,219 @@
+//! The stored offset: Debezium's three fields, and those that an exact restart needs.
+
+use std::sync::Arc;
+
+use highwater_cdc::task::journal::Mark;
+use highwater_connector::{Generation, Position, SourceOffset};
+use serde::{Deserialize, Serialize};
+
+use super::{Lsn, RowKey};
+
+const VERSION: i64 = 1;
+
+/// The fields of Highwater's offsets.
+pub(crate) const FIELDS: [&str; 13] = [
+    "commit_lsn",
+    "change_lsn",
+    "event_serial_no",
+    "version",
+    "event_index",
+    "command_id",
+    "capture_instance",
+    "operation",
+    "takeover",
+    "anchor",
+    "state",
+    "first_start",
+    "snapshot_progress",
+];
+
+/// A row of `cdc.lsn_time_mapping`. A database that lacks it has another history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Anchor {
+    pub(crate) lsn: Lsn,
+    /// The commit time on the server's clock, in microseconds.
+    pub(crate) time: i64,
+}
+
+/// The delivered part of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Partial {
+    /// The last delivered row, and the number of events up to it.
+    After(RowKey, u64),
+    /// Debezium delivered the rows up to [`Offset::change`], and perhaps no more exist.
+    Debezium,
+}
+
+/// The progress of the table that a snapshot is reading.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Reading {
+    pub(crate) table: String,
+    /// The position text and the generation of its first record.
+    pub(crate) began: (String, Generation),
+    /// The names and types of the columns that order the rows.
+    pub(crate) order: String,
+    /// The key of the last delivered row.
+    pub(crate) frontier: Vec<String>,
+    pub(crate) rows: u64,
+}
+
+/// The point from which a restart continues.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Offset {
+    /// Transactions up to this commit LSN are delivered, apart from what `partial` leaves.
+    pub(crate) lsn: Lsn,
+    /// Debezium's `change_lsn` and `event_serial_no` of the last event at `lsn`.
+    pub(crate) change: Option<(Lsn, u64)>,
+    pub(crate) partial: Option<Partial>,
+    pub(crate) anchor: Option<Anchor>,
+    /// `None` until the tables are stored in the state topic.
+    pub(crate) state: Option<Mark>,
+    /// Whether the tables still need their first snapshots to be queued.
+    pub(crate) is_first: bool,
+    pub(crate) reading: Option<Arc<Reading>>,
+}
+
+impl Offset {
+    /// Returns `None` for an offset from which a connector starts over.
+    pub(crate) fn read(stored: &SourceOffset) -> Result<Option<Self>, String> {
+        let flag = |key: &str| stored.0.get(key).map(|it| it == true || it == "true");
+        let is_in_snapshot =
+            stored.0.get("snapshot").is_some_and(|it| it != false && it != "false");
+        if stored.0.is_empty() || is_in_snapshot && flag("snapshot_completed") != Some(true) {
+            return Ok(None);
+        }
+        let is_own = stored.0.contains_key("version");
+        if is_own && stored.number("version") != Some(VERSION) {
+            return Err(format!("its version is not {VERSION}"));
+        }
+        let text = |key: &str| stored.text(key).filter(|it| *it != "NULL");
+        let small = |key: &str| i32::try_from(stored.number(key)?).ok();
+        let count = |key: &str| u64::try_from(stored.number(key)?).ok();
+        let lsn = text("commit_lsn").ok_or("it has no commit_lsn")?.parse()?;
+        let change = text("change_lsn").map(str::parse).transpose()?;
+        let change = change.map(|seqval| (seqval, count("event_serial_no").unwrap_or(0)));
+        let after = || {
+            let (instance, operation) = (small("capture_instance")?, small("operation")?);
+            let (command, seqval) = (small("command_id"), change?.0);
+            let key = RowKey { lsn, command, seqval, instance, operation };
+            Some(Partial::After(key, count("event_index")?))
+        };
+        let partial = match stored.0.contains_key("event_index") {
+            true => {
+                Some(after().ok_or("it has an event_index, but not the rest of the row's key")?)
+            }
+            false => {
+                change.filter(|_| flag("takeover").unwrap_or(!is_own)).map(|_| Partial::Debezium)
+            }
+        };
+        let reading = |text: &str| serde_json::from_str(text).ok().map(Arc::new);
+        Ok(Some(Self {
+            lsn,
+            change,
+            partial,
+            anchor: field(stored, "anchor", anchor)?,
+            state: field(stored, "state", mark)?,
+            is_first: flag("first_start") == Some(true),
+            reading: field(stored, "snapshot_progress", reading)?,
+        }))
+    }
+
+    /// Returns the lowest commit LSN whose rows may still be needed.
+    pub(crate) fn first_unread(&self) -> Lsn {
+        if self.partial.is_some() { self.lsn } else { self.lsn.next() }
+    }
+
+    /// Moves to a point between two transactions.
+    pub(crate) fn pass(&mut self, lsn: Lsn) {
+        self.change.take_if(|_| lsn != self.lsn);
+        (self.lsn, self.partial) = (lsn, None);
+    }
+
+    /// Moves back before a transaction of which some events are counted as delivered.
+    pub(crate) fn reopen(&mut self) {
+        if let Some(Partial::After(..)) = self.partial {
+            self.pass(self.lsn.previous());
+        }
+    }
+
+    /// Returns a value that orders offsets by how much has been delivered.
+    pub(crate) const fn rank(&self) -> (Lsn, u64) {
+        match self.partial {
+            Some(Partial::After(_, events)) => (self.lsn, events),
+            _ => (self.lsn, u64::MAX),
+        }
+    }
+
+    pub(crate) fn explain(&self) -> Vec<String> {
+        let lsn = self.lsn;
+        let place = match self.partial {
+            None => format!("Transactions up to commit LSN {lsn} are delivered."),
+            Some(Partial::After(_, events)) => {
+                format!("The first {events} changes of the transaction at LSN {lsn} are delivered.")
+            }
+            Some(Partial::Debezium) => {
+                format!("The connector continues after Debezium's last change at commit LSN {lsn}.")
+            }
+        };
+        let snapshot = self
+            .reading
+            .as_ref()
+            .map(|it| format!("The snapshot of {} continues after {} rows.", it.table, it.rows));
+        [place].into_iter().chain(snapshot).collect()
+    }
+}
+
+fn field<T>(
+    stored: &SourceOffset,
+    key: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, String> {
+    let parsed = stored.0.get(key).map(|value| value.as_str().and_then(parse));
+    parsed.map(|it| it.ok_or_else(|| format!("its field {key} is invalid"))).transpose()
+}
+
+fn anchor(text: &str) -> Option<Anchor> {
+    let (lsn, time) = text.split_once('@')?;
+    Some(Anchor { lsn: lsn.parse().ok()?, time: time.parse().ok()? })
+}
+
+fn mark(text: &str) -> Option<Mark> {
+    let (epoch, rest) = text.split_once('/')?;
+    let (sequence, entries) = rest.split_once('/')?;
+    let epoch = u64::from_str_radix(epoch, 16).ok()?;
+    Some(Mark { epoch, sequence: sequence.parse().ok()?, entries: entries.parse().ok()? })
+}
+
+impl Position for Offset {
+    fn offset(&self) -> SourceOffset {
+        let mut stored = SourceOffset::default();
+        stored.set("commit_lsn", self.lsn.to_string());
+        stored.set("change_lsn", self.change.map_or("NULL".to_owned(), |it| it.0.to_string()));
+        stored.set("event_serial_no", self.change.map_or(0, |it| it.1));
+        stored.set("version", VERSION);
+        match self.partial {
+            Some(Partial::After(key, events)) => {
+                stored.set("event_index", events);
+                stored.set("command_id", key.command);
+                stored.set("capture_instance", key.instance);
+                stored.set("operation", key.operation);
+            }
+            Some(Partial::Debezium) => stored.set("takeover", true),
+            None => {}
+        }
+        if let Some(Anchor { lsn, time }) = self.anchor {
+            stored.set("anchor", format!("{lsn}@{time}"));
+        }
+        if let Some(Mark { epoch, sequence, entries }) = self.state {
+            stored.set("state", format!("{epoch:016x}/{sequence}/{entries}"));
+        }
+        if self.is_first {
+            stored.set("first_start", true);
+        }
+        if let Some(reading) = &self.reading {
+            // Strings and numbers always serialise.
+            stored.set("snapshot_progress", serde_json::to_string(&**reading).unwrap_or_default());
+        }
+        stored
+    }
+}

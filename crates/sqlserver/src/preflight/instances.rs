@@ -1,0 +1,71 @@
+//! Decides from which capture instance a table is read, and whether changes were lost. No I/O.
+
+use highwater_connector::ConnectorError;
+
+use crate::delivery::state::TableState;
+use crate::error::{code, lost_position};
+use crate::position::{Lsn, Offset};
+use crate::schema::Instance;
+use crate::server::Catalog;
+
+/// The relation of a capture instance to what has been delivered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Continuity {
+    /// It has every undelivered change of the table.
+    Complete,
+    /// The table was not captured before.
+    New,
+    /// It replaced another instance too late, or its table replaced another table.
+    Replaced,
+    /// Cleanup has passed the position.
+    Cleaned,
+}
+
+/// Chooses the instance for the changes from `first` on. As in Debezium, that is the newest one whose
+/// low bound has been reached.
+pub(crate) fn choose<'a>(
+    instances: &[&'a Instance],
+    known: Option<&TableState>,
+    first: Lsn,
+) -> Option<(&'a Instance, Continuity)> {
+    let all = || instances.iter().copied();
+    let begun = all().filter(|it| it.start <= first).max_by_key(|it| (it.created, it.id));
+    let chosen = begun.or(all().min_by_key(|it| it.start))?;
+    let Some(known) = known else { return Some((chosen, Continuity::New)) };
+    let Some(capture) = known.capture.filter(|it| it.source == chosen.source) else {
+        return Some((chosen, Continuity::Replaced));
+    };
+    Some(match (begun, all().find(|it| capture.is(it))) {
+        (Some(begun), _) => (begun, Continuity::Complete),
+        (None, Some(own)) if own.start == capture.since => (own, Continuity::Complete),
+        (None, Some(own)) => (own, Continuity::Cleaned),
+        (None, None) => (chosen, Continuity::Replaced),
+    })
+}
+
+/// Returns the last LSN before some table switches to another instance.
+pub(crate) fn next_switch(catalog: &Catalog, first: Lsn) -> Option<Lsn> {
+    let pairs = catalog.tables().filter(|(_, instances)| instances.len() > 1);
+    let starts = pairs.flat_map(|(_, instances)| instances).map(|it| it.start);
+    starts.filter(|start| *start > first).min().map(Lsn::previous)
+}
+
+/// Finds a cleaned table without the stored state: its instance is older than the offset, but begins
+/// after it.
+pub(crate) fn cleaned_table(catalog: &Catalog, offset: &Offset) -> Option<ConnectorError> {
+    let time = offset.anchor.filter(|_| !offset.is_first)?.time;
+    catalog.tables().find_map(|(name, instances)| {
+        let oldest = instances.into_iter().min_by_key(|it| it.start)?;
+        let is_cleaned = oldest.start > offset.first_unread() && oldest.created < time;
+        is_cleaned.then(|| cleaned(name, offset, oldest.start))
+    })
+}
+
+pub(crate) fn cleaned(subject: &str, offset: &Offset, low_bound: Lsn) -> ConnectorError {
+    let what = format!(
+        "cleanup has removed the changes of {subject} below LSN {low_bound}, but the connector has \
+         only reached LSN {}",
+        offset.lsn
+    );
+    lost_position(code::CLEANED, what)
+}

@@ -1,0 +1,143 @@
+//! The checks before a start, the doctor, and the checks of operators' requests.
+
+pub(crate) mod instances;
+pub(crate) mod move_plan;
+pub(crate) mod request;
+pub(crate) mod tables;
+
+use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset};
+
+use crate::error::{Result, code, lost_position, unprepared};
+use crate::position::{Lsn, Offset};
+use crate::server::history::{self, Clock};
+use crate::server::sql::{self, remedy};
+use crate::server::{Catalog, Connection, Database, capture_job, user_tables};
+use crate::settings::{Settings, SnapshotMode};
+
+/// A connection to a database that has CDC, and its catalog.
+pub(crate) struct Session {
+    pub(crate) connection: Connection,
+    pub(crate) database: Database,
+    pub(crate) clock: Clock,
+    pub(crate) catalog: Catalog,
+}
+
+impl Session {
+    pub(crate) async fn open(settings: &Settings) -> Result<Self> {
+        let mut connection = Connection::open(&settings.login).await?;
+        let database = Database::read(&mut connection).await?;
+        if !database.has_cdc {
+            let all = user_tables(&mut connection).await?;
+            let mut sql = vec![remedy::ENABLE_DATABASE.to_owned()];
+            sql.extend(tables::untracked(settings, &all).into_iter().map(remedy::enable_table));
+            sql.extend((database.user != "dbo").then(|| database.grant_select("SCHEMA::cdc")));
+            let what = format!("change data capture is not enabled in database {}", database.name);
+            return Err(unprepared(code::CDC_DISABLED, what, remedy::within(&database.name, sql)));
+        }
+        let (clock, mut catalog) =
+            (Clock::read(&mut connection, settings).await?, Catalog::default());
+        catalog.refresh(&mut connection, settings).await.map_err(|it| database.cdc_failure(it))?;
+        Ok(Self { connection, database, clock, catalog })
+    }
+
+    /// Checks an offset without the stored state of the tables.
+    pub(crate) async fn check(&mut self, offset: &Offset) -> Result<()> {
+        let oldest = history::compare(&mut self.connection, &self.database, offset).await?;
+        let whole = || {
+            Some(instances::cleaned(&format!("database {}", self.database.name), offset, oldest?))
+        };
+        instances::cleaned_table(&self.catalog, offset).or_else(whole).map_or(Ok(()), Err)
+    }
+
+    /// Gives an offset the row of its commit, if it has none and the row exists.
+    pub(crate) async fn anchor(&mut self, offset: &mut Offset) -> Result<()> {
+        if offset.anchor.is_none() {
+            let next = history::commits(&mut self.connection, offset.lsn, 1).await?.pop();
+            offset.anchor = next.filter(|it| it.lsn == offset.lsn);
+        }
+        Ok(())
+    }
+}
+
+/// Returns `None` if the connector starts over.
+pub(crate) fn stored_offset(stored: Option<&SourceOffset>) -> Result<Option<Offset>> {
+    stored.map_or(Ok(None), Offset::read).map_err(|why| {
+        lost_position(code::OFFSET, format!("the stored offset cannot be read: {why}"))
+    })
+}
+
+/// Returns a warning whose remedy is these statements.
+fn advice(what: String, reason: &str, database: &Database, statements: Vec<String>) -> Finding {
+    let sql = remedy::within(&database.name, statements);
+    let remedy = format!("run this as a database administrator: {}", sql.join("; "));
+    let sql = Some((sql.join(";\n") + ";").into());
+    Finding { sql, ..Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy) }
+}
+
+/// Returns the finding for a capture job that does not run.
+pub(crate) fn stopped_job(database: &Database, why: &str) -> Finding {
+    let what = format!("the capture job of database {} is not running: {why}", database.name);
+    let reason = "no change arrives, and the transaction log cannot be truncated; nothing is lost";
+    let job = advice(what, reason, database, vec![remedy::START_JOB.to_owned()]);
+    let remedy = format!("start SQL Server Agent if it is stopped, and {}", job.remedy);
+    Finding { severity: Severity::Error, code: code::CAPTURE_STOPPED.into(), remedy, ..job }
+}
+
+/// Returns all findings for the doctor and for `highwater capture`.
+pub(crate) async fn examine(
+    settings: &Settings,
+    stored: Option<&SourceOffset>,
+) -> Result<Vec<Finding>> {
+    let (mut session, offset) = (Session::open(settings).await?, stored_offset(stored)?);
+    let mut errors: Vec<ConnectorError> = Vec::new();
+    let resumes = matches!(settings.snapshot, SnapshotMode::Initial | SnapshotMode::NoData);
+    match &offset {
+        Some(offset) if resumes => errors.extend(session.check(offset).await.err()),
+        _ => {}
+    }
+    let Session { connection, database, clock, catalog } = &mut session;
+    let all = user_tables(connection).await?;
+    if offset.is_none() {
+        errors.extend(tables::missing(settings, database, &all));
+    }
+    errors.extend(tables::unreadable(settings, (database, catalog), connection).await?);
+    if let Some(error) = errors.iter().find(|it| it.retry == Retry::Backoff) {
+        return Err(error.clone());
+    }
+    let mut findings: Vec<_> = errors.iter().map(Finding::from_error).collect();
+    let job = capture_job::read(connection, (database, clock), settings).await?;
+    findings.extend(job.stall.map(|why| stopped_job(database, &why)));
+    if errors.is_empty() {
+        let first = offset.as_ref().map_or(Lsn::ZERO, Offset::first_unread);
+        findings.extend(tables::warnings(settings, (database, catalog), &all, first));
+    }
+    let mut note = |what: &str, reason, sql| {
+        let finding = advice(what.to_owned(), reason, database, sql);
+        findings.push(Finding { severity: Severity::Note, ..finding });
+    };
+    if !job.is_visible {
+        note(
+            "the user cannot read sys.dm_cdc_log_scan_sessions",
+            "a stopped capture job is noticed only after 15 minutes",
+            vec![remedy::grant("VIEW DATABASE STATE", &database.user)],
+        );
+    }
+    if !database.allows_snapshots && settings.snapshot != SnapshotMode::NoData {
+        note(
+            "the database does not allow snapshot isolation",
+            "snapshots may wait for writers, and briefly lock the rows that they read",
+            vec![remedy::allow_snapshots(&database.name)],
+        );
+    }
+    let limit = connection.if_allowed(sql::TEXT_LIMIT).await?.and_then(|row| row.number(0));
+    let limit = limit.filter(|it| (0..i64::from(i32::MAX)).contains(it));
+    if let Some((limit, table)) = limit.zip(tables::with_large_columns(catalog, database)) {
+        findings.push(advice(
+            format!("max text repl size is {limit} bytes, and {table} has a large column"),
+            "the application's statements fail if they write a longer value to a captured column",
+            database,
+            remedy::LIFT_TEXT_LIMIT.map(str::to_owned).into(),
+        ));
+    }
+    Ok(findings)
+}

@@ -1,0 +1,158 @@
+//! Checks and plans an operator's move of the offset (rule P8).
+
+use highwater_connector::{
+    ConnectorError, ErrorKind, MovePlan, MoveTarget, OffsetChange, OffsetVerdict, Position as _,
+    RecordCount, Redelivery, Repeats, SourceOffset,
+};
+
+use super::Session;
+use super::instances::choose;
+use crate::error::{Result, code};
+use crate::position::{FIELDS, Lsn, Offset};
+use crate::schema::clock_text;
+use crate::server::{history, sql};
+use crate::settings::{Settings, SnapshotMode};
+
+const HOW: &str = "specify the commit LSN of the last transaction that is to count as delivered";
+
+pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<OffsetVerdict> {
+    let Some(wanted) = &change.wanted else { return Ok(OffsetVerdict::Accepted(None)) };
+    let current = change.current.as_ref();
+    let checked = async {
+        let offset = checked(&mut Session::open(settings).await?, current, wanted).await?;
+        match read(current).zip(offset.as_ref()) {
+            Some((from, to)) if to.lsn > from.lsn && !change.allow_skip => {
+                Err(MoveTarget::refused(
+                    format!("moving from LSN {} to {} may skip changes", from.lsn, to.lsn),
+                    "add --allow-skip to accept that they are never delivered",
+                ))
+            }
+            _ => Ok(offset),
+        }
+    };
+    match checked.await {
+        Ok(offset) => Ok(OffsetVerdict::Accepted(offset.map(|it| it.offset()))),
+        Err(ConnectorError { kind: ErrorKind::Position, what, remedy, .. }) => {
+            Ok(OffsetVerdict::Refused { what, remedy })
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// An offset that cannot be read is no reason against a better one.
+fn read(stored: Option<&SourceOffset>) -> Option<Offset> {
+    Offset::read(stored?).ok()?
+}
+
+async fn checked(
+    session: &mut Session,
+    current: Option<&SourceOffset>,
+    given: &SourceOffset,
+) -> Result<Option<Offset>> {
+    let is_own = given.0.contains_key("version");
+    if let Some(stray) = given.stray_field(&FIELDS, current).filter(|_| is_own) {
+        return Err(MoveTarget::refused(stray, HOW));
+    }
+    let wanted = Offset::read(given)
+        .map_err(|why| MoveTarget::refused(format!("the offset cannot be used: {why}"), HOW))?;
+    let Some(mut offset) = wanted else { return Ok(None) };
+    let current = read(current).unwrap_or_default();
+    if is_own && offset.lsn != current.lsn && offset.anchor == current.anchor {
+        // Only commit_lsn was edited, so the other fields describe another transaction.
+        offset = Offset { lsn: offset.lsn, ..Offset::default() };
+    }
+    (offset.state, offset.is_first, offset.reading) =
+        (current.state, current.is_first, current.reading);
+    // The change starts a new generation, which delivers an open transaction whole (rule P4).
+    offset.reopen();
+    session.anchor(&mut offset).await?;
+    let oldest = history::bounds(&mut session.connection).await?.map_or(Lsn::ZERO, |it| it.0);
+    let checked = match offset.first_unread() < oldest {
+        true => Err(super::instances::cleaned("the database", &offset, oldest)),
+        false => session.check(&offset).await,
+    };
+    checked.map_err(|error| match error.code {
+        code::CLEANED => {
+            let bounds =
+                session.catalog.tables().filter_map(|it| it.1.iter().map(|it| it.start).min());
+            let earliest = bounds.max().unwrap_or(oldest).previous();
+            let what = format!("the changes after LSN {} were removed by cleanup", offset.lsn);
+            MoveTarget::refused(what, format!("specify {earliest} or a later LSN"))
+        }
+        code::OTHER_DATABASE => MoveTarget::refused(error.what, HOW),
+        _ => error,
+    })?;
+    Ok(Some(offset))
+}
+
+pub(crate) async fn plan(
+    settings: &Settings,
+    current: Option<&SourceOffset>,
+    target: &MoveTarget,
+) -> Result<MovePlan> {
+    let starting_over = MovePlan::starting_over(settings.snapshot != SnapshotMode::NoData);
+    if matches!(target, MoveTarget::Delete | MoveTarget::Snapshot) {
+        return Ok(starting_over);
+    }
+    let (mut session, mut base) = (Session::open(settings).await?, current);
+    let at = |lsn| Offset { lsn, ..Offset::default() }.offset();
+    let wanted = match target {
+        MoveTarget::Position(text) => at(text.parse().map_err(|_| {
+            MoveTarget::invalid(text, "an LSN such as 00000027:00000032:0001, an RFC 3339 time")
+        })?),
+        MoveTarget::Time(time_us) => {
+            let query = sql::last_commit_before(&clock_text(session.clock.local(*time_us)));
+            at(session.connection.one(query).await?.lsn(0).ok_or_else(|| {
+                let what = "cdc.lsn_time_mapping has no transaction before that time";
+                MoveTarget::refused(what, "specify a later time")
+            })?)
+        }
+        MoveTarget::Previous { offset, is_intact } => {
+            // Otherwise the state topic has moved on, and only the position is restored.
+            base = if *is_intact { Some(offset) } else { base };
+            offset.clone()
+        }
+        MoveTarget::Offset(offset) => offset.clone(),
+        MoveTarget::Delete | MoveTarget::Snapshot => SourceOffset::default(),
+    };
+    let Some(to) = checked(&mut session, base, &wanted).await? else { return Ok(starting_over) };
+    let mut plan = MovePlan::new(Some(to.offset()));
+    if let Some(from) = read(current) {
+        plan.skipped = skipped(&mut session, &from, to.lsn).await?;
+    }
+    for (table, instances) in session.catalog.tables() {
+        let start = instances.iter().map(|it| it.start).min().filter(|it| *it > to.first_unread());
+        plan.effects.extend(start.map(|it| format!("{table} has changes only from LSN {it} on.")));
+    }
+    let first = to.lsn.next().sortable();
+    plan.again = Repeats::InLog(Box::new(move |record| match record.hw.lane {
+        None => Redelivery::Unrelated,
+        // An inferred DDL record has a longer position.
+        Some(_) if record.hw.position.len() != first.len() => Redelivery::Unrelated,
+        Some(_) if record.hw.position < first => Redelivery::Before,
+        Some(_) => Redelivery::Again,
+    }));
+    "until cleanup removes the changes after the previous position".clone_into(&mut plan.undo);
+    Ok(plan)
+}
+
+/// Counts the change rows that a move to `to` passes.
+async fn skipped(session: &mut Session, from: &Offset, to: Lsn) -> Result<RecordCount> {
+    let (mut count, mut is_exact) = (0, from.partial.is_none());
+    if to < from.first_unread() {
+        return Ok(RecordCount::Exact(0));
+    }
+    for (_, instances) in session.catalog.tables() {
+        let Some((instance, _)) = choose(&instances, None, from.first_unread()) else { continue };
+        is_exact &= instance.start <= from.first_unread();
+        let row = session.connection.one(sql::count_changes(&instance.name, from.lsn, to)).await?;
+        count += row.number(0).unwrap_or(0).unsigned_abs();
+    }
+    let why =
+        "Changes that cleanup has removed, and the rest of an open transaction, are not counted.";
+    Ok(if is_exact {
+        RecordCount::Exact(count)
+    } else {
+        RecordCount::AtLeast(count, why.to_owned())
+    })
+}

@@ -1,0 +1,182 @@
+//! Compares the configuration with the tables and their capture instances.
+
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
+
+use super::advice;
+use super::instances::choose;
+use crate::delivery::describe;
+use crate::error::{Result, code, unprepared, wrong_config};
+use crate::position::Lsn;
+use crate::schema::{Instance, TableName};
+use crate::server::sql::{self, remedy};
+use crate::server::{Catalog, Connection, Database};
+use crate::settings::{Settings, SnapshotMode};
+
+/// Tables, each with whether it has a capture instance.
+type UserTables = [(TableName, bool)];
+
+/// Returns the selected tables that have no capture instance.
+pub(super) fn untracked<'a>(settings: &Settings, all: &'a UserTables) -> Vec<&'a TableName> {
+    let selected = all.iter().filter(|(name, _)| settings.selects(&name.plain()));
+    selected.filter(|(_, is_tracked)| !is_tracked).map(|it| &it.0).collect()
+}
+
+fn listed(tables: &[&TableName]) -> String {
+    let names: Vec<_> = tables.iter().take(10).map(|it| it.qualified()).collect();
+    let rest = tables.len() - names.len();
+    names.join(", ") + &if rest > 0 { format!(" and {rest} more") } else { String::new() }
+}
+
+/// Returns the error for a pattern that selects no captured table, or for having no table at all.
+pub(crate) fn missing(
+    settings: &Settings,
+    database: &Database,
+    all: &UserTables,
+) -> Option<ConnectorError> {
+    let names = |only_tracked: bool| -> Vec<String> {
+        let tables = all.iter().filter(|it| it.1 || !only_tracked).map(|it| it.0.plain());
+        tables.filter(|name| settings.selects(name)).collect()
+    };
+    // With several databases, a pattern may be meant for another one.
+    let include = Some(&settings.tables.include).filter(|_| settings.version_base == 0);
+    let unmatched = |names: &[String]| include.map(|it| it.unmatched(names)).unwrap_or_default();
+    let (Database { name, user, .. }, tracked) = (database, names(true));
+    if !tracked.is_empty() && unmatched(&tracked).is_empty() {
+        return None;
+    }
+    let (unknown, untracked) = (unmatched(&names(false)).join(", "), untracked(settings, all));
+    if unknown.is_empty() && !untracked.is_empty() {
+        let what = format!("change data capture is not enabled for {}", listed(&untracked));
+        let sql = remedy::within(name, untracked.into_iter().map(remedy::enable_table));
+        return Some(unprepared(code::CDC_DISABLED, what, sql));
+    }
+    let subject = if unknown.is_empty() { "the table lists".to_owned() } else { unknown };
+    Some(ConnectorError {
+        remedy: format!(
+            "correct table.include.list, whose patterns match schema.table, or grant SELECT on the \
+             tables to {user}"
+        ),
+        ..wrong_config(format!("no table that user {user} can see in {name} matches {subject}"))
+    })
+}
+
+/// Tries to read each table, and returns the errors that a task would meet.
+pub(super) async fn unreadable(
+    settings: &Settings,
+    (database, catalog): (&Database, &Catalog),
+    connection: &mut Connection,
+) -> Result<Vec<ConnectorError>> {
+    let mut errors = Vec::new();
+    for instance in catalog.tables().flat_map(|(_, instances)| instances) {
+        let Some(name) = &instance.table else { continue };
+        let layout = catalog.layout(instance, database);
+        match layout.and_then(|layout| describe(settings, name, layout).map(|_| layout)) {
+            Ok(layout) if settings.snapshot != SnapshotMode::NoData => {
+                let [_, list] = sql::select_lists(layout, |_| true);
+                let trial = sql::chunk((name, &list), (&[], &[]), None, Some(0));
+                match connection.all(trial).await {
+                    Err(failure) if failure.is_denied() => errors.push(denied(database, name)),
+                    other => drop(other?),
+                }
+            }
+            other => errors.extend(other.err()),
+        }
+    }
+    errors.dedup_by(|left, right| left.what == right.what);
+    Ok(errors)
+}
+
+pub(crate) fn denied(database: &Database, name: &TableName) -> ConnectorError {
+    let grant = database.grant_select(&sql::table(name));
+    database.denied(&format!("cannot read {}", name.qualified()), vec![grant])
+}
+
+pub(super) fn with_large_columns<'a>(catalog: &'a Catalog, database: &Database) -> Option<&'a str> {
+    let has_large = |instance: &&Instance| {
+        let layout = catalog.layout(instance, database);
+        layout.is_ok_and(|it| it.columns.iter().any(|column| column.sql_type.is_large()))
+    };
+    catalog.tables().find(|(_, instances)| instances.iter().any(has_large)).map(|it| it.0)
+}
+
+/// Returns the warnings for the status and the doctor. `first` is the lowest unread LSN.
+pub(crate) fn warnings(
+    settings: &Settings,
+    (database, catalog): (&Database, &Catalog),
+    all: &UserTables,
+    first: Lsn,
+) -> Vec<Finding> {
+    let warning = |what: String, reason: &str, remedy: &str| {
+        Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy)
+    };
+    let (mut findings, untracked) = (Vec::new(), untracked(settings, all));
+    if let Some(error) = missing(settings, database, all) {
+        findings.push(Finding { severity: Severity::Warning, ..Finding::from_error(&error) });
+    } else if !untracked.is_empty() {
+        let what = format!("change data capture is not enabled for {}", listed(&untracked));
+        let sql = untracked.into_iter().map(remedy::enable_table).collect();
+        let finding = advice(what, "their rows are not delivered", database, sql);
+        let is_listed = !settings.tables.include.is_empty();
+        findings.push(if is_listed {
+            finding
+        } else {
+            Finding { severity: Severity::Note, ..finding }
+        });
+    }
+    let hidden = catalog.instances.iter().filter(|it| it.table.is_none());
+    findings.extend(hidden.filter(|_| settings.tables.include.is_empty()).map(|it| {
+        let what =
+            format!("user {} cannot see the table of capture instance {}", database.user, it.name);
+        warning(what, "it is not captured", "grant SELECT on the table, or set table.include.list")
+    }));
+    let mut columns = Vec::new();
+    for (table, instances) in catalog.tables() {
+        let Some(newest) = instances.iter().max_by_key(|it| (it.created, it.id)) else { continue };
+        let (Some(name), Ok(layout)) = (&newest.table, catalog.layout(newest, database)) else {
+            continue;
+        };
+        let plain = [name.plain(), settings.full_name(&name.plain())];
+        columns.extend(
+            layout
+                .columns
+                .iter()
+                .flat_map(|it| plain.each_ref().map(|table| format!("{table}.{}", it.name))),
+        );
+        let old = instances.iter().find(|it| it.id != newest.id);
+        let is_switched = choose(&instances, None, first).is_some_and(|it| it.0.id == newest.id);
+        let retire = old.filter(|_| is_switched).map(|old| remedy::drop_instance(name, &old.name));
+        if !layout.missing.is_empty() {
+            let (instance, missing) = (&newest.name, layout.missing.join(", "));
+            let what =
+                format!("capture instance {instance} lacks these columns of {table}: {missing}");
+            let sql = retire.into_iter().chain([remedy::add_instance(name, newest)]).collect();
+            let mut finding = advice(what, "their values are not delivered", database, sql);
+            finding.remedy += &format!(
+                "; then, for the values in existing rows: highwater snapshot {CONNECTOR_NAME} {}",
+                highwater_connector::text::shell_word(table)
+            );
+            findings.push(finding);
+        } else if let Some((old, sql)) = old.zip(retire) {
+            let what =
+                format!("the connector no longer needs capture instance {} of {table}", old.name);
+            let reason = "it takes space, and a table can have only two; other readers may need it";
+            findings.push(Finding {
+                severity: Severity::Note,
+                ..advice(what, reason, database, vec![sql])
+            });
+        }
+        if layout.key.is_empty() {
+            findings.push(warning(
+                format!("{table} has no primary key or unique index among its captured columns"),
+                "its snapshot cannot resume, and is exact only if the table is not written meanwhile",
+                "add a primary key",
+            ));
+        }
+    }
+    let unmatched = settings.options.columns.unmatched(&columns);
+    findings.extend(unmatched.into_iter().filter(|_| settings.version_base == 0).map(|pattern| {
+        let what = format!("the column pattern {pattern} matches no captured column");
+        warning(what, "the rule has no effect", "write it as schema.table.column")
+    }));
+    findings
+}

@@ -1,0 +1,96 @@
+//! Row images. A NULL in a change table does not always mean that the column was NULL.
+
+use highwater_cdc::schema::{ColumnSchema, LogicalType};
+use highwater_cdc::{Cell, Row, Scratch, ValueError};
+use tiberius::ColumnData;
+
+use super::value::{Style, is_null, text};
+use super::{ChangeRow, Column, Layout};
+use crate::position::operation::{AFTER, BEFORE, DELETE};
+
+/// The values of a layout's columns.
+pub(crate) type Values = Vec<ColumnData<'static>>;
+
+/// The reason that a row cannot be delivered.
+#[derive(Debug)]
+pub(crate) struct RowError(pub(crate) String);
+
+impl From<ValueError> for RowError {
+    fn from(error: ValueError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+/// A row of a snapshot, or one side of a change.
+#[derive(Clone, Copy)]
+pub(crate) struct Image<'a> {
+    pub(crate) layout: &'a Layout,
+    pub(crate) columns: &'a [ColumnSchema],
+    pub(crate) has_modes: bool,
+    pub(crate) values: &'a [ColumnData<'static>],
+    /// The change row that has the values. `None` in a snapshot.
+    pub(crate) row: Option<&'a ChangeRow>,
+    /// The other side of an update.
+    pub(crate) other: &'a [ColumnData<'static>],
+}
+
+impl<'a> Image<'a> {
+    /// Returns true if a column that is NOT NULL now has NULL in this image.
+    pub(crate) fn has_stray_null(&self) -> bool {
+        let mut required =
+            self.columns.iter().enumerate().filter(|it| !it.1.is_optional && !it.1.is_excluded);
+        required.any(|(index, _)| matches!(self.value(index), Err(Cell::Null)))
+    }
+
+    /// Returns the value, or the cell that replaces a NULL (Microsoft: `cdc.<capture_instance>_CT`).
+    fn value(&self, index: usize) -> Result<&'a ColumnData<'static>, Cell<'static>> {
+        let present =
+            |values: &'a [ColumnData<'static>]| values.get(index).filter(|it| !is_null(it));
+        if let Some(value) = present(self.values) {
+            return Ok(value);
+        }
+        let column = self.layout.columns.get(index).ok_or(Cell::Absent)?;
+        let is_dropped = column.source.is_none();
+        let Some(row) = self.row else {
+            return Err(if is_dropped { Cell::Absent } else { Cell::Null });
+        };
+        if is_dropped && self.layout.last_ddl.is_none_or(|ddl| row.key.lsn >= ddl) {
+            return Err(Cell::Absent);
+        }
+        let is_kept = column.sql_type.is_large() && !is_changed(&row.mask, column);
+        match row.key.operation {
+            BEFORE | AFTER if is_kept => {
+                let neither = if column.is_nullable { Cell::Null } else { Cell::Unchanged };
+                present(self.other).ok_or(neither)
+            }
+            BEFORE | DELETE if column.sql_type.is_legacy_large() => Err(Cell::Absent),
+            _ => Err(Cell::Null),
+        }
+    }
+}
+
+/// The mask's last byte has the first eight columns.
+fn is_changed(mask: &[u8], column: &Column) -> bool {
+    let bit = column.ordinal.saturating_sub(1);
+    mask.iter().rev().nth(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1)
+}
+
+impl Row for Image<'_> {
+    type Error = RowError;
+
+    fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, RowError> {
+        let (value, column) = match (self.value(index), self.columns.get(index)) {
+            (Ok(value), Some(column)) => (value, column),
+            (value, _) => return Ok(value.err().unwrap_or(Cell::Absent)),
+        };
+        let style = match (&column.logical_type, value) {
+            (LogicalType::Binary, ColumnData::Binary(Some(bytes))) if self.has_modes => {
+                return Ok(Cell::Bytes(bytes));
+            }
+            (LogicalType::TimeText(_), _) => Style::Iso,
+            _ => Style::Sql,
+        };
+        let invalid = || RowError(format!("column {:?} has an invalid value", column.name));
+        text(value, style, &mut scratch.text).map(Cell::Text).ok_or_else(invalid)
+    }
+}

@@ -1,0 +1,95 @@
+//! Capture instances, their columns, and their rows as `highwater_cdc` reads them. No I/O.
+
+mod image;
+mod sql_type;
+mod value;
+
+use highwater_connector::qualified_name;
+
+use crate::position::{Lsn, RowKey};
+pub(crate) use image::{Image, RowError, Values};
+pub(crate) use sql_type::SqlType;
+pub(crate) use value::{Style, clock_micros, clock_text, offset_clock, size, text};
+
+/// The name of a table in its database.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct TableName {
+    pub(crate) schema: String,
+    pub(crate) table: String,
+}
+
+impl TableName {
+    /// Returns the name that patterns are matched against.
+    pub(crate) fn plain(&self) -> String {
+        format!("{}.{}", self.schema, self.table)
+    }
+
+    /// Returns the name in descriptions, streams and the stored state.
+    pub(crate) fn qualified(&self) -> String {
+        qualified_name(&self.schema, &self.table)
+    }
+}
+
+/// A row of `cdc.change_tables`. A table has at most two.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Instance {
+    /// The object id of the change table.
+    pub(crate) id: i32,
+    /// The object id of the source table.
+    pub(crate) source: i32,
+    pub(crate) name: String,
+    /// The low bound of its changes. Cleanup raises it before it deletes rows.
+    pub(crate) start: Lsn,
+    /// The time of its creation on the server's clock, in microseconds.
+    pub(crate) created: i64,
+    pub(crate) role: Option<String>,
+    /// `None` if the user has no permission on the table.
+    pub(crate) table: Option<TableName>,
+    /// The times at which the source table and the change table were last altered.
+    pub(crate) modified: [Option<i64>; 2],
+    pub(crate) last_ddl: Option<Lsn>,
+}
+
+/// A captured column.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Column {
+    /// The name in the change table.
+    pub(crate) name: String,
+    /// The type in the change table.
+    pub(crate) sql_type: SqlType,
+    /// The name and the type in the source table. `None` after the column was dropped.
+    pub(crate) source: Option<(String, SqlType)>,
+    pub(crate) is_nullable: bool,
+    /// The column's bit in the update mask, from 1.
+    pub(crate) ordinal: usize,
+}
+
+/// The columns of a capture instance, without computed ones, which are always NULL there.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Layout {
+    pub(crate) columns: Vec<Column>,
+    /// The indexes of the primary key's columns, or of a unique index without NULLs.
+    pub(crate) key: Vec<usize>,
+    /// The source table's columns that the instance lacks.
+    pub(crate) missing: Vec<String>,
+    pub(crate) last_ddl: Option<Lsn>,
+}
+
+impl Layout {
+    /// Returns the columns by which a snapshot can page, with their names and types in the source table.
+    pub(crate) fn order(&self) -> Vec<(usize, &str, &SqlType)> {
+        let column = |index: &usize| {
+            let (name, sql_type) = self.columns.get(*index)?.source.as_ref()?;
+            sql_type.can_page().then_some((*index, name.as_str(), sql_type))
+        };
+        self.key.iter().map(column).collect::<Option<_>>().unwrap_or_default()
+    }
+}
+
+/// A row of a change table.
+#[derive(Debug)]
+pub(crate) struct ChangeRow {
+    pub(crate) key: RowKey,
+    pub(crate) mask: Vec<u8>,
+    pub(crate) values: Values,
+}

@@ -1,0 +1,89 @@
+//! Column types, and their logical types.
+
+use std::fmt;
+
+use highwater_cdc::encode::{TimeMode, ValueModes};
+use highwater_cdc::schema::LogicalType;
+
+/// A column's type, as `sys.columns` describes it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct SqlType {
+    /// The name of the base type.
+    pub(crate) name: String,
+    /// The size in bytes, or -1 for `max`.
+    pub(crate) bytes: i64,
+    pub(crate) precision: u8,
+    pub(crate) scale: u8,
+    pub(crate) collation: Option<String>,
+}
+
+impl SqlType {
+    /// Returns the declared length of a character or binary type, unless it is `max`.
+    pub(crate) fn length(&self) -> Option<usize> {
+        let bytes = usize::try_from(self.bytes).ok()?;
+        match self.name.as_str() {
+            "char" | "varchar" | "binary" | "varbinary" => Some(bytes),
+            "nchar" | "nvarchar" => Some(bytes / 2),
+            _ => None,
+        }
+    }
+
+    /// Returns true for the types whose old values a change table never has.
+    pub(crate) fn is_legacy_large(&self) -> bool {
+        matches!(self.name.as_str(), "text" | "ntext" | "image")
+    }
+
+    pub(crate) fn is_large(&self) -> bool {
+        self.bytes < 0 || self.is_legacy_large()
+    }
+
+    /// Returns true if a key value can be sent back to the server without loss.
+    pub(super) fn can_page(&self) -> bool {
+        !matches!(self.name.as_str(), "sql_variant" | "clr")
+    }
+
+    pub(crate) fn logical(&self, modes: Option<&ValueModes>) -> LogicalType {
+        use LogicalType as T;
+        let precision = usize::from(self.scale);
+        // The shared ISO formats have six fractional digits and are in UTC, so these types write their own.
+        let is_iso = modes.is_some_and(|it| it.time == TimeMode::Iso);
+        match self.name.as_str() {
+            "bit" => T::Boolean,
+            "tinyint" | "smallint" => T::Int16,
+            "int" => T::Int32,
+            "bigint" => T::Int64,
+            "real" => T::Float32,
+            "float" => T::Float64,
+            "decimal" | "numeric" | "money" | "smallmoney" => {
+                T::Decimal { precision: self.precision.into(), scale: self.scale.into() }
+            }
+            "date" => T::Date,
+            "time" if is_iso => T::TimeText("IsoTime"),
+            "time" => T::Time { precision },
+            "datetime2" if is_iso => T::TimeText("IsoTimestamp"),
+            "datetime" | "smalldatetime" | "datetime2" => T::Timestamp { precision },
+            "datetimeoffset" if modes.is_some() => T::TimeText("ZonedTimestamp"),
+            "datetimeoffset" => T::ZonedTimestamp { precision },
+            "binary" | "varbinary" | "image" | "timestamp" => T::Binary,
+            "geometry" | "geography" | "clr" => T::Binary,
+            "xml" => T::Xml,
+            _ => T::Text,
+        }
+    }
+}
+
+/// The type as it is declared, such as `nvarchar(50)`.
+impl fmt::Display for SqlType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, precision, scale, .. } = self;
+        match (name.as_str(), self.length()) {
+            (_, Some(length)) => write!(f, "{name}({length})"),
+            ("varchar" | "nvarchar" | "varbinary", None) => write!(f, "{name}(max)"),
+            ("decimal" | "numeric", _) => write!(f, "{name}({precision},{scale})"),
+            ("time" | "datetime2" | "datetimeoffset", _) => write!(f, "{name}({scale})"),
+            ("timestamp", _) => f.write_str("binary(8)"),
+            ("clr", _) => f.write_str("varbinary(max)"),
+            _ => f.write_str(name),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Writes the driver's values as text. Only floats use floating point, so no value is rounded.
+
+use std::fmt::Write as _;
+
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
+use tiberius::ColumnData;
+use tiberius::time::{DateTime2, Time};
+
+const SECONDS_PER_DAY: i64 = 86_400;
+const YEAR_1: DateTime = date(1, 1, 1).at(0, 0, 0, 0);
+const YEAR_1900: DateTime = date(1900, 1, 1).at(0, 0, 0, 0);
+const YEAR_1970: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+
+/// The notation of times.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Style {
+    /// `2024-02-29 13:14:15.1200000+05:30`.
+    Sql,
+    /// `2024-02-29T13:14:15.12+05:30`, as Debezium writes it.
+    Iso,
+}
+
+/// Returns a value's text, or `None` if it is NULL or out of range. It may use `out`.
+pub(crate) fn text<'a>(
+    value: &'a ColumnData<'_>,
+    style: Style,
+    out: &'a mut String,
+) -> Option<&'a str> {
+    use ColumnData as V;
+    out.clear();
+    // Writing to a string cannot fail.
+    let _ = match value {
+        V::String(text) => return text.as_deref(),
+        V::Xml(xml) => return Some(xml.as_deref()?.as_ref()),
+        V::Bit(bit) => return Some(if (*bit)? { "t" } else { "f" }),
+        V::U8(number) => write!(out, "{}", (*number)?),
+        V::I16(number) => write!(out, "{}", (*number)?),
+        V::I32(number) => write!(out, "{}", (*number)?),
+        V::I64(number) => write!(out, "{}", (*number)?),
+        V::F32(number) => write!(out, "{:?}", number.filter(|it| it.is_finite())?),
+        V::F64(number) => write!(out, "{:?}", number.filter(|it| it.is_finite())?),
+        V::Guid(guid) => write!(out, "{:X}", guid.as_ref()?.hyphenated()),
+        V::Binary(bytes) => write!(out, "\\x{:x}", base16ct::HexDisplay(bytes.as_deref()?)),
+        V::Numeric(number) => {
+            let (value, scale) = number.map(|it| (it.value(), usize::from(it.scale())))?;
+            let sign = if value < 0 { "-" } else { "" };
+            let written = write!(out, "{sign}{:01$}", value.unsigned_abs(), scale + 1);
+            if scale > 0 {
+                out.insert(out.len() - scale, '.');
+            }
+            written
+        }
+        _ => return temporal(value, style, out).map(|()| out.as_str()),
+    };
+    Some(out)
+}
+
+fn temporal(value: &ColumnData<'_>, style: Style, out: &mut String) -> Option<()> {
+    let (at, digits, offset) = civil(value)?;
+    let (has_date, has_time) =
+        (!matches!(value, ColumnData::Time(_)), !matches!(value, ColumnData::Date(_)));
+    let mut push = |separator: &str, number: i64, width: u32| {
+        out.push_str(separator);
+        let digit = |place| char::from(b'0' + (number / 10_i64.pow(place) % 10) as u8);
+        out.extend((0..width).rev().map(digit));
+    };
+    if has_date {
+        push("", at.year().into(), 4);
+        push("-", at.month().into(), 2);
+        push("-", at.day().into(), 2);
+    }
+    if has_time {
+        let separator = if style == Style::Iso { "T" } else { " " };
+        push(if has_date { separator } else { "" }, at.hour().into(), 2);
+        push(":", at.minute().into(), 2);
+        push(":", at.second().into(), 2);
+    }
+    let mut digits = u32::from(digits);
+    let mut fraction = i64::from(at.subsec_nanosecond()) / 10_i64.pow(9 - digits);
+    while style == Style::Iso && digits > 0 && fraction % 10 == 0 {
+        (fraction, digits) = (fraction / 10, digits - 1);
+    }
+    push(if digits > 0 { "." } else { "" }, fraction, digits);
+    match (offset, style) {
+        (None | Some(0), Style::Iso) => push("Z", 0, 0),
+        (Some(minutes), _) => {
+            push(if minutes < 0 { "-" } else { "+" }, minutes.abs() / 60, 2);
+            push(":", minutes.abs() % 60, 2);
+        }
+        (None, Style::Sql) => {}
+    }
+    Some(())
+}
+
+/// Returns the local time of a temporal value, its fractional digits, and its offset in minutes.
+fn civil(value: &ColumnData<'_>) -> Option<(DateTime, u8, Option<i64>)> {
+    use ColumnData as V;
+    let days = |days: i64| SignedDuration::from_secs(days * SECONDS_PER_DAY);
+    let of_time = |time: Time| {
+        let unit = 10_i64.pow(9_u32.checked_sub(time.scale().into())?);
+        Some(SignedDuration::from_nanos(i64::try_from(time.increments()).ok()?.checked_mul(unit)?))
+    };
+    let of_both = |at: DateTime2| Some(days(at.date().days().into()) + of_time(at.time())?);
+    let (epoch, since, digits, offset) = match value {
+        V::Date(day) => (YEAR_1, days((*day)?.days().into()), 0, None),
+        V::Time(time) => (YEAR_1, of_time((*time)?)?, (*time)?.scale(), None),
+        V::DateTime2(at) => (YEAR_1, of_both((*at)?)?, (*at)?.time().scale(), None),
+        // The wire has the time in UTC.
+        V::DateTimeOffset(at) => {
+            let (utc, minutes) = at.map(|it| (it.datetime2(), i64::from(it.offset())))?;
+            let local = of_both(utc)? + SignedDuration::from_mins(minutes);
+            (YEAR_1, local, utc.time().scale(), Some(minutes))
+        }
+        // SQL Server shows its ticks of 1/300 s as .000, .003 and .007.
+        V::DateTime(at) => {
+            let millis = (i64::from((*at)?.seconds_fragments()) * 10 + 1) / 3;
+            (YEAR_1900, days((*at)?.days().into()) + SignedDuration::from_millis(millis), 3, None)
+        }
+        V::SmallDateTime(at) => {
+            let minutes = SignedDuration::from_mins((*at)?.seconds_fragments().into());
+            (YEAR_1900, days((*at)?.days().into()) + minutes, 0, None)
+        }
+        _ => return None,
+    };
+    Some((epoch.checked_add(since).ok().filter(|at| at.year() > 0)?, digits, offset))
+}
+
+/// Returns a time on the server's clock, in microseconds since 1970 on that clock.
+pub(crate) fn clock_micros(value: &ColumnData<'_>) -> Option<i64> {
+    i64::try_from(civil(value)?.0.duration_since(YEAR_1970).as_micros()).ok()
+}
+
+/// Returns the same for a `datetimeoffset`, and its offset in seconds.
+pub(crate) fn offset_clock(value: &ColumnData<'_>) -> Option<(i64, i32)> {
+    Some((clock_micros(value)?, i32::try_from(civil(value)?.2? * 60).ok()?))
+}
+
+/// Returns a time on the server's clock as the text of a `datetime`.
+pub(crate) fn clock_text(micros: i64) -> String {
+    let at = YEAR_1970.saturating_add(SignedDuration::from_micros(micros)).max(YEAR_1900);
+    format!("{} {:.3}", at.date(), at.time())
+}
+
+pub(crate) const fn is_null(value: &ColumnData<'_>) -> bool {
+    use ColumnData as V;
+    matches!(
+        value,
+        V::U8(None)
+            | V::I16(None)
+            | V::I32(None)
+            | V::I64(None)
+            | V::F32(None)
+            | V::F64(None)
+            | V::Bit(None)
+            | V::String(None)
+            | V::Guid(None)
+            | V::Binary(None)
+            | V::Numeric(None)
+            | V::Xml(None)
+            | V::DateTime(None)
+            | V::SmallDateTime(None)
+            | V::Time(None)
+            | V::Date(None)
+            | V::DateTime2(None)
+            | V::DateTimeOffset(None)
+    )
+}
+
+/// Returns the memory that the values of a row take.
+pub(crate) fn size(values: &[ColumnData<'_>]) -> usize {
+    let on_heap = |value: &ColumnData<'_>| match value {
+        ColumnData::String(Some(text)) => text.len() + 16,
+        ColumnData::Binary(Some(bytes)) => bytes.len() + 16,
+        _ => 0,
+    };
+    size_of_val(values) + values.iter().map(on_heap).sum::<usize>()
+}

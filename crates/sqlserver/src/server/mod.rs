@@ -1,0 +1,10 @@
+//! Everything that talks to SQL Server. Uses `settings`, `position` and `schema`.
+
+pub(crate) mod capture_job;
+mod catalog;
+mod connection;
+pub(crate) mod history;
+pub(crate) mod sql;
+
+pub(crate) use catalog::{Catalog, Database, user_tables};
+pub(crate) use connection::{Connection, Failure, Fields, Page};

@@ -1,0 +1,187 @@
+//! The configuration keys, with their defaults and documentation.
+
+use highwater_cdc::debezium::keys::{self as common, Ignored, Restricted};
+use highwater_cdc::settings::{RECORD_LIMIT, topic_keys};
+use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
+
+const TOPIC_NAMES: &str =
+    "Topics are named prefix.database.schema.table. Rename them with RegexRouter.";
+const SQL_LOGIN: &str = "Only SQL Server logins with a password are supported.";
+
+const RESTRICTED: &[Restricted] = &[
+    ("topic.naming.strategy", &["io.debezium.schema.SchemaTopicNamingStrategy"], TOPIC_NAMES),
+    ("topic.delimiter", &["."], TOPIC_NAMES),
+    ("database.instance", &[], "SQL Server Browser is not used. Set the instance's database.port."),
+    ("database.dbname", &[], "This is Debezium 1's name. Use database.names."),
+    ("driver.authentication", &["SqlPassword", "NotSpecified"], SQL_LOGIN),
+    ("driver.integratedSecurity", &["false"], SQL_LOGIN),
+    (
+        "provide.transaction.metadata",
+        &["false"],
+        "The hw header has each change's commit LSN, and the count on a transaction's last record.",
+    ),
+    (
+        "notification.enabled.channels",
+        &["log", "jmx"],
+        "The log and highwater snapshot NAME --status report the progress of snapshots.",
+    ),
+    (
+        "heartbeat.action.query",
+        &[],
+        "The capture job advances the position of an idle database. Remove the key.",
+    ),
+    (
+        "sourceinfo.struct.maker",
+        &["io.debezium.connector.sqlserver.SqlServerSourceInfoStructMaker"],
+        "Java code cannot be loaded. Remove the key.",
+    ),
+];
+
+const IGNORED: &[Ignored] = &[
+    (
+        &["schema.history.internal", "schema.history.internal.<setting>", "include.schema.changes"],
+        "Ignored: there is no schema history or schema change topic. PREFIX.schema lists the columns.",
+    ),
+    (
+        &[
+            "snapshot.isolation.mode",
+            "snapshot.locking.mode",
+            "snapshot.max.threads",
+            "snapshot.fetch.size",
+            "incremental.snapshot.option.recompile",
+        ],
+        "Ignored: one connection reads committed rows in chunks, and locks no table.",
+    ),
+    (&["data.query.mode"], "Ignored: change tables are always read directly."),
+    (
+        &["driver.trustStorePassword", "database.ssl.truststore.password"],
+        "Ignored: the trust store is a PEM file without a password.",
+    ),
+    (
+        &["driver.applicationName", "database.applicationName"],
+        "Ignored: the application name is Highwater.",
+    ),
+];
+
+/// The restricted and the ignored keys that only SQL Server has, for the manual.
+pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
+
+fn is_own(name: &str) -> bool {
+    RESTRICTED.iter().any(|key| key.0 == name) || IGNORED.iter().any(|key| key.0.contains(&name))
+}
+
+pub(super) fn restricted() -> Vec<Restricted> {
+    let shared = common::RESTRICTED.iter().filter(|key| !is_own(key.0));
+    RESTRICTED.iter().chain(shared).copied().collect()
+}
+
+/// Returns the connector's keys. An own key replaces a shared one of the same name.
+pub(crate) fn definition() -> ConfigDef {
+    let mut keys: Vec<ConfigKey> = Vec::new();
+    let all = [
+        login_keys(),
+        capture_keys(),
+        common::unimplemented(RESTRICTED, IGNORED),
+        vec![highwater_cdc::skip::KEY],
+        topic_keys(),
+        common::common(),
+        common::unimplemented(common::RESTRICTED, common::IGNORED),
+    ];
+    for key in all.concat() {
+        if keys.iter().all(|known| known.name != key.name) {
+            keys.push(key);
+        }
+    }
+    ConfigDef::new(keys)
+}
+
+fn login_keys() -> Vec<ConfigKey> {
+    use Importance::{High, Low, Medium};
+    use KeyType::{Boolean, Choice, Int, List, Password, Path, String};
+    const ENCRYPT: &[&str] = &["", "true", "strict", "false", "disable"];
+    const INTENTS: &[&str] = &["", "ReadWrite", "ReadOnly"];
+    keys! {
+        /// Host name or address of the server.
+        "database.hostname": String, None, High;
+        /// Port of the server.
+        "database.port": Int { min: 1, max: 65_535 }, Some("1433"), High;
+        /// SQL Server login. Requires SELECT on schema cdc and on the captured tables, and their gating roles.
+        "database.user": String, None, High;
+        /// Password of the login.
+        "database.password": Password, Some(""), High;
+        /// Databases to capture, separated by commas. Several require topic.routing=table.
+        "database.names": List, None, High;
+        /// true: TLS is required. strict: TDS 8.0, which starts with TLS. false: only the login is encrypted,
+        /// if the server can, and without verifying it. disable: no TLS. Empty: true.
+        "driver.encrypt": Choice(ENCRYPT), Some(""), Medium;
+        /// Whether the server's certificate is accepted without verification.
+        "driver.trustServerCertificate": Boolean, Some("false"), Medium;
+        /// PEM file of CA certificates to trust.
+        "driver.trustStore": Path, Some(""), Medium;
+        /// The name that the certificate must have. Empty: database.hostname.
+        "driver.hostNameInCertificate": String, Some(""), Low;
+        /// ReadOnly: an availability group's listener redirects the connection to a readable secondary.
+        "driver.applicationIntent": Choice(INTENTS), Some(""), Low;
+        /// Older name of driver.encrypt.
+        "database.encrypt": Choice(ENCRYPT), Some(""), Low;
+        /// Older name of driver.trustServerCertificate.
+        "database.trustServerCertificate": Boolean, Some("false"), Low;
+        /// Older name of driver.trustStore.
+        "database.ssl.truststore": Path, Some(""), Low;
+        /// Older name of driver.applicationIntent.
+        "database.applicationIntent": Choice(INTENTS), Some(""), Low;
+        /// How long the server may be silent during a query before the task retries, in milliseconds. 0: one day.
+        "database.query.timeout.ms": Int { min: 0, max: 86_400_000 }, Some("600000"), Low;
+        /// The time zone of the server's clock, such as Europe/Berlin, in which commit times are stored.
+        /// Empty: the server's present offset from UTC, which is wrong for a backlog across a clock change.
+        "database.server.timezone": String, Some(""), Low;
+        /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server name in
+        /// offsets and records. At most 200 letters, digits, '.', '_' and '-'.
+        "topic.prefix": String, None, High;
+        /// The databases of one task. The connector sets it when it divides database.names among its tasks.
+        "task.databases": List, Some(""), Low;
+    }
+    .into()
+}
+
+fn capture_keys() -> Vec<ConfigKey> {
+    use Importance::{High, Low, Medium};
+    use KeyType::{Choice, Int, List, String};
+    const MODES: &[&str] =
+        &["initial", "initial_only", "always", "when_needed", "no_data", "schema_only", "recovery"];
+    keys! {
+        /// Tables to capture, as comma-separated regular expressions. Each is matched case-insensitively
+        /// against the entire schema.table name. Empty: all that have a capture instance.
+        "table.include.list": List, Some(""), High;
+        /// Tables to exclude. Cannot be combined with table.include.list.
+        "table.exclude.list": List, Some(""), Medium;
+        /// Operations that are not delivered, separated by commas: c (insert), u (update), d (delete), or none.
+        "skipped.operations": List, Some("none"), Low;
+        /// initial: each table is read when it becomes captured. initial_only: the connector stops reading
+        /// when that is done. when_needed: as initial, and a cleaned position or a restored database causes a
+        /// new snapshot. always: the connector starts over at every start. no_data, and the other values:
+        /// tables are read only on request.
+        "snapshot.mode": Choice(MODES), Some("initial"), High;
+        /// Rows in one chunk of a snapshot. A chunk also ends at 16 MB.
+        "incremental.snapshot.chunk.size": Int { min: 1, max: 1_000_000 }, Some("10000"), Low;
+        /// The response when a table's changes were lost because its capture instance was replaced. snapshot:
+        /// the table is read again. warn: the status reports the table as stale. fail: the task stops. Empty:
+        /// snapshot, or fail with snapshot.mode no_data or with transforms.
+        "table.change.handling.mode": Choice(&["", "snapshot", "warn", "fail"]), Some(""), Medium;
+        /// Pause between two polls of a database without a backlog, in milliseconds.
+        "poll.interval.ms": Int { min: 1, max: 3_600_000 }, Some("500"), Low;
+        /// The most transactions that one poll reads. 0: 100000.
+        "max.iteration.transactions": Int { min: 0, max: 100_000 }, Some("2000"), Low;
+        /// The most rows that one query reads from a change table. 0: 5000. All tables share 16 MB.
+        "streaming.fetch.size": Int { min: 0, max: 1_000_000 }, Some("0"), Low;
+        /// The capture job is reported as stopped if it has not scanned the log for this many milliseconds.
+        "capture.stall.timeout.ms": Int { min: 200, max: 604_800_000 }, Some("60000"), Low;
+        /// With converters: the placeholder for a value that the change table lacks. The hw.states header
+        /// lists the affected columns.
+        "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
+        /// Largest record in bytes, with key and headers. A larger one stops the task, unless errors.tolerance
+        /// is all. The trail is created with this limit.
+        RECORD_LIMIT: Int { min: 1_024, max: 1 << 30 }, Some("10485760"), Medium;
+    }
+    .into()
+}
