@@ -39,6 +39,8 @@ NOT_CODES = {
     # Environment variables.
     "CARGO_MANIFEST_DIR", "CARGO_PKG_VERSION", "CARGO_BIN_EXE", "NOTIFY_SOCKET", "XDG_STATE_HOME", "DATABASE_URL",
     "MYSQL_PWD",
+    # A word of SQL Server.
+    "READ_ONLY",
     # Words of Debezium, and an argument's name.
     "IN_PROGRESS", "LOGICAL_DECODING_MESSAGE", "SQL_EXCEPTION", "TABLE_SCAN_COMPLETED", "CONNECT_URL",
     "SOURCE_URL", "TARGET_URL",

@@ -27,7 +27,7 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliE
         };
         let text = format!(
             "connector {name}: cancellation requested; {see}\n\
-             The first snapshot of a PostgreSQL or MySQL connector cannot be cancelled, and continues."
+             The first snapshot of a PostgreSQL, MySQL or SQL Server connector cannot be cancelled, and continues."
         );
         return Ok(output::result(cli.output, &answer, &text)?);
     }

@@ -162,6 +162,7 @@ fn the_reference_of_debeziums_keys_says_what_the_code_says() {
     let (restricted, ignored) = debezium_classes();
     holds_unimplemented("debezium.md", (&restricted, &ignored));
     holds_unimplemented("mysql.md", highwater_mysql::UNIMPLEMENTED_KEYS);
+    holds_unimplemented("sqlserver.md", highwater_sqlserver::UNIMPLEMENTED_KEYS);
 }
 
 fn holds_unimplemented(name: &str, (restricted, ignored): (&[Restricted], &[Ignored])) {
@@ -209,6 +210,12 @@ fn the_configuration_reference_says_what_the_code_says() {
     let shared = highwater_cdc::debezium::keys::common();
     mysql.retain(|key| shared.iter().all(|other| other.name != key.name));
     let fresh = with_section(&fresh, "mysql keys", &table(&mysql));
+    let mut sqlserver = implemented(
+        highwater_sqlserver::SqlServerConnector::default().config().keys(),
+        highwater_sqlserver::UNIMPLEMENTED_KEYS,
+    );
+    sqlserver.retain(|key| shared.iter().all(|other| other.name != key.name));
+    let fresh = with_section(&fresh, "sqlserver keys", &table(&sqlserver));
     let oracle = highwater_oracle::settings::definition();
     let sql_sink = highwater_sql_sink::SqlSinkConnector::new();
     let fresh = with_section(&fresh, "sql sink keys", &table(sql_sink.config().keys()));

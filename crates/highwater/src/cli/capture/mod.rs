@@ -4,6 +4,7 @@ pub(super) mod follow;
 mod mysql;
 pub(super) mod plan;
 mod postgres;
+mod sqlserver;
 
 use std::io::IsTerminal as _;
 
@@ -20,11 +21,17 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
 use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
-use plan::{PASSWORD, Plan, Request, TABLES};
+use plan::{PASSWORD, Plan, Request, Source, TABLES};
 
 /// The findings that mean that a listed table would not be captured.
-const TABLE_CODES: [&str; 4] =
-    ["MYSQL_TABLE_MISSING", "PG_TABLE_MISSING", "PG_TABLE_NOT_PUBLISHED", "PG_REPLICA_IDENTITY"];
+const TABLE_CODES: [&str; 6] = [
+    "MYSQL_TABLE_MISSING",
+    "PG_TABLE_MISSING",
+    "PG_TABLE_NOT_PUBLISHED",
+    "PG_REPLICA_IDENTITY",
+    "SQLSERVER_CDC_DISABLED",
+    "SQLSERVER_CONFIG",
+];
 
 pub(super) const RETRY: &str = "run this command again";
 
@@ -163,9 +170,11 @@ pub(super) fn existing(answer: Result<Value, CliError>) -> Result<Option<Value>,
 }
 
 fn is_login_refused(findings: &[Value]) -> bool {
-    findings
-        .iter()
-        .any(|it| it["code"] == "PG_LOGIN_REFUSED" || it["code"] == "MYSQL_LOGIN_REFUSED")
+    findings.iter().any(|it| match it["code"].as_str() {
+        // This code also reports TLS errors.
+        Some("SQLSERVER_LOGIN") => output::plain(&it["do"]).contains(PASSWORD),
+        code => matches!(code, Some("PG_LOGIN_REFUSED" | "MYSQL_LOGIN_REFUSED")),
+    })
 }
 
 /// Checks the database before anything is created, and asks for a password if it needs one.
@@ -200,8 +209,11 @@ pub(super) async fn checked_config(
         }
         let has_foreign_slot = findings.iter().any(|it| it["code"] == "PG_SLOT_WITHOUT_OFFSET");
         let next = match (needs_password, has_foreign_slot) {
-            (true, _) if plan.is_mysql => {
+            (true, _) if plan.source == Source::MySql => {
                 format!("{RETRY}, with the password in MYSQL_PWD or in the URL")
+            }
+            (true, _) if plan.source == Source::SqlServer => {
+                format!("{RETRY}, with the password in SQLCMDPASSWORD or in the URL")
             }
             (true, _) => format!("{RETRY}, with the password in PGPASSWORD or in the URL"),
             (_, true) => format!(
@@ -265,7 +277,7 @@ pub(super) async fn start(
 
 async fn summary(
     api: &Api,
-    Plan { name, database, is_mysql, .. }: &Plan,
+    plan @ Plan { name, database, source, .. }: &Plan,
     config: &Value,
     is_resumed: bool,
     is_foreground: bool,
@@ -273,7 +285,7 @@ async fn summary(
     let value = |key: &str| output::plain(&config[key]);
     let kafka = api.get("/highwater/v1/kafka").await.unwrap_or_default();
     let at = url_flag(api);
-    let release = if *is_mysql { "" } else { " --drop-slot" };
+    let release = if *source == Source::Postgres { " --drop-slot" } else { "" };
     let mut facts = vec![
         ("WebSocket", format!("{}{}", api.url.replacen("http", "ws", 1), stream::path(name))),
         (
@@ -287,7 +299,7 @@ async fn summary(
         facts.push(("Console", format!("{}/console/connectors/{}", api.url, segment(name))));
     }
     let ending = match is_foreground {
-        true => foreground_note(*is_mysql),
+        true => foreground_note(*source),
         false => "Ctrl-C stops the printing. The server continues to capture.",
     };
     format!(
@@ -305,12 +317,15 @@ pub(super) fn url_flag(api: &Api) -> String {
 }
 
 /// Explains what happens when the foreground server stops.
-pub(super) const fn foreground_note(is_mysql: bool) -> &'static str {
-    match is_mysql {
-        true => {
+pub(super) const fn foreground_note(source: Source) -> &'static str {
+    match source {
+        Source::SqlServer => {
+            "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the cleanup job removes the changes, by default after three days."
+        }
+        Source::MySql => {
             "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the database purges its binary logs."
         }
-        false => {
+        Source::Postgres => {
             "Status and Remove work while this command runs. Ctrl-C stops the server, and the database then keeps its WAL until you run this command again."
         }
     }

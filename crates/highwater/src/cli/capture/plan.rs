@@ -1,11 +1,11 @@
 //! Decides on the connector that `highwater capture` or `highwater replicate` asks for. No I/O.
 
-use highwater_database::DatabaseUrl;
 use std::collections::BTreeMap;
 
+use highwater_database::DatabaseUrl;
 use serde_json::{Map, Value};
 
-use super::{mysql, postgres};
+use super::{mysql, postgres, sqlserver};
 use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::configs::patched;
 use crate::error::{CliError, Exit};
@@ -33,12 +33,19 @@ impl<'a> From<&'a CaptureArguments> for Request<'a> {
     }
 }
 
+/// The kind of database. MariaDB counts as MySQL.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Postgres,
+    MySql,
+    SqlServer,
+}
+
 /// The connector that the arguments describe.
 pub(crate) struct Plan {
     pub(crate) name: String,
     pub(crate) database: String,
-    /// Whether the server is MySQL or MariaDB, and not PostgreSQL.
-    pub(crate) is_mysql: bool,
+    pub(crate) source: Source,
     /// The keys that the user gave. They override those of an existing connector.
     pub(crate) given: Map<String, Value>,
     /// The other keys of a new connector.
@@ -56,19 +63,23 @@ impl Plan {
             )
         };
         let url = DatabaseUrl::parse(request.url).map_err(invalid)?;
-        let is_mysql = match url.scheme.as_str() {
-            "postgres" | "postgresql" => false,
-            "mysql" | "mariadb" => true,
+        let source = match url.scheme.as_str() {
+            "postgres" | "postgresql" => Source::Postgres,
+            "mysql" | "mariadb" => Source::MySql,
+            "sqlserver" | "mssql" => Source::SqlServer,
             _ => {
-                return Err(invalid(
-                    "only postgres://, postgresql://, mysql:// and mariadb:// are supported"
-                        .to_owned(),
-                ));
+                let known = "only postgres://, mysql://, mariadb:// and sqlserver:// are supported";
+                return Err(invalid(known.to_owned()));
             }
         };
-        let connection = if is_mysql { mysql::connection } else { postgres::connection };
+        let connection = match source {
+            Source::Postgres => postgres::connection,
+            Source::MySql => mysql::connection,
+            Source::SqlServer => sqlserver::connection,
+        };
         let mut keys = connection(&url, environment).map_err(invalid)?;
-        let database = keys.get("database.dbname").unwrap_or(&url.database).clone();
+        let named = keys.get("database.dbname").or(keys.get(sqlserver::DATABASES));
+        let database = named.unwrap_or(&url.database).clone();
         let name = request.name.map_or_else(|| name_for(&database), str::to_owned);
         if name != name_for(&name) {
             let what = format!(
@@ -76,7 +87,7 @@ impl Plan {
             );
             return Err(CliError::usage(what).remedy(format!("use --name {}", name_for(&name))));
         }
-        keys.extend(table_lists(is_mysql, &database, request.tables)?);
+        keys.extend(table_lists(source, &database, request.tables)?);
         let mut given: Map<_, _> =
             keys.into_iter().map(|(key, value)| (key, value.into())).collect();
         given.extend(patched(request.set, &[])?);
@@ -88,12 +99,13 @@ impl Plan {
                 "pass the output of highwater capture --print to highwater connector create --file",
             ));
         }
-        let mut defaults = match is_mysql {
-            true => [("connector.class".to_owned(), url.scheme)].into(),
-            false => postgres::identity(&name),
+        let mut defaults = match source {
+            Source::Postgres => postgres::identity(&name),
+            Source::MySql => [("connector.class".to_owned(), url.scheme)].into(),
+            Source::SqlServer => [("connector.class".to_owned(), "sqlserver".to_owned())].into(),
         };
         defaults.extend(["name", "topic.prefix"].map(|key| (key.to_owned(), name.clone())));
-        Ok(Self { name, database, is_mysql, given, defaults })
+        Ok(Self { name, database, source, given, defaults })
     }
 
     /// Returns the whole configuration, given that of an existing connector of this name.
@@ -106,7 +118,11 @@ impl Plan {
         let mut config =
             stored.and_then(Value::as_object).cloned().unwrap_or_else(|| defaults.collect());
         // The first item of MySQL's list is the URL's database.
-        let database = if self.is_mysql { mysql::DATABASES } else { "database.dbname" };
+        let database = match self.source {
+            Source::Postgres => "database.dbname",
+            Source::MySql => mysql::DATABASES,
+            Source::SqlServer => sqlserver::DATABASES,
+        };
         let first = |it: &Value| {
             it.as_str().and_then(|it| it.split(',').next()).map_or_else(|| it.clone(), Value::from)
         };
@@ -140,7 +156,7 @@ impl Plan {
 
 /// Returns the settings that select the tables of `--tables`, or all tables of the database.
 pub(crate) fn table_lists(
-    is_mysql: bool,
+    source: Source,
     database: &str,
     tables: &[String],
 ) -> Result<Vec<(String, String)>, CliError> {
@@ -149,10 +165,15 @@ pub(crate) fn table_lists(
             CliError::usage("--tables has an empty name").remedy("write --tables orders,customers")
         );
     }
-    let lists = if is_mysql {
+    let lists = if source == Source::MySql {
         [mysql::DATABASES, TABLES].into_iter().zip(mysql::lists(database, tables)).collect()
     } else {
-        let patterns: Vec<String> = tables.iter().map(|it| postgres::table_pattern(it)).collect();
+        let one = if source == Source::Postgres {
+            postgres::table_pattern
+        } else {
+            sqlserver::table_pattern
+        };
+        let patterns: Vec<String> = tables.iter().map(|it| one(it)).collect();
         vec![(TABLES, patterns.join(","))]
     };
     let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
