@@ -131,6 +131,9 @@ pub trait Database: Send + Sized {
     /// source reads those rows again, so the suite waits for the repeated snapshot.
     const RESUMES_SNAPSHOT_FROM_LOG: bool = false;
 
+    /// Whether a captured table can be truncated. If not, the suite deletes its rows instead.
+    const CAN_TRUNCATE: bool = true;
+
     /// Creates a database without tables. Several exist at the same time and must be independent.
     async fn create() -> Self;
 

@@ -76,6 +76,11 @@ impl Model {
         Change::Delete { table, id }
     }
 
+    pub(crate) fn delete_all(&mut self, table: &'static str) -> Vec<Change> {
+        let ids: Vec<u32> = self.tables[table].rows.keys().copied().collect();
+        ids.into_iter().map(|id| self.delete(table, id)).collect()
+    }
+
     pub(crate) fn truncate(&mut self, table: &str) {
         self.table(table).rows.clear();
         self.expect(Event::new(Op::Truncate, table, None, None));

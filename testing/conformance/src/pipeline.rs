@@ -69,7 +69,10 @@ impl<D: Database> Pipeline<D> {
         }
     }
 
-    pub(crate) async fn truncate(&mut self, table: &str) {
+    pub(crate) async fn truncate(&mut self, table: &'static str) {
+        if !D::CAN_TRUNCATE {
+            return self.commit(|model| model.delete_all(table)).await;
+        }
         self.prepare_ddl(table).await;
         self.model.truncate(table);
         self.database.truncate(table).await;

@@ -93,3 +93,47 @@ impl Merge {
         Ok(Some(Event { table, before, after, key, is_last }))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::position::Lsn;
+
+    /// Merges tables of (command id, operation) in pages of one row. All rows share one seqval.
+    fn events(tables: &[&[(i32, i32)]]) -> Result<String, i32> {
+        let mut pages: Vec<_> = tables.iter().map(|it| it.iter()).collect();
+        let (mut merge, mut found) = (Merge::new(tables.len(), true), String::new());
+        loop {
+            if let Some(table) = merge.starved() {
+                let row = pages[table].next().map(|&(command, operation)| {
+                    let (lsn, command) = (Lsn::ZERO, Some(command));
+                    let key = RowKey { lsn, command, seqval: lsn, instance: 0, operation };
+                    ChangeRow { key, mask: Vec::new(), values: Vec::new() }
+                });
+                let is_last = row.is_none();
+                merge.add(Vec::from_iter(row), is_last);
+                continue;
+            }
+            let Some(event) = merge.next().map_err(|it| it.1.operation)? else { return Ok(found) };
+            found.push(match (event.before, event.after) {
+                (Some(_), Some(_)) => 'u',
+                (Some(_), None) => 'd',
+                _ => 'c',
+            });
+            found.extend(event.is_last.then_some('.'));
+        }
+    }
+
+    #[test]
+    fn halves_are_joined_only_if_they_are_neighbours() {
+        let halves = [(1, DELETE), (3, INSERT)];
+        assert_eq!(events(&[&halves, &[(4, BEFORE), (4, AFTER)]]).unwrap(), "uu.");
+        assert_eq!(events(&[&halves, &[(2, INSERT)]]).unwrap(), "dcc.");
+    }
+
+    #[test]
+    fn half_of_an_update_is_an_error() {
+        assert_eq!(events(&[&[(1, BEFORE), (2, INSERT)]]), Err(BEFORE));
+        assert_eq!(events(&[&[(1, AFTER)]]), Err(AFTER));
+    }
+}

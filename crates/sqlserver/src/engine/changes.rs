@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::debezium::Signal;
 use highwater_cdc::settings::Skipped;
 use highwater_cdc::{Op, Origin};
-use highwater_connector::Position;
+use highwater_connector::{ConnectorError, Position};
 use tiberius::ColumnData;
 
 use super::{Engine, PAGE_BYTES};
@@ -258,7 +258,7 @@ fn change_row(instance: i32, values: Values) -> Option<ChangeRow> {
     Some(ChangeRow { key, mask, values })
 }
 
-fn unpaired(table: &Table, key: RowKey) -> highwater_connector::ConnectorError {
+fn unpaired(table: &Table, key: RowKey) -> ConnectorError {
     let what = format!(
         "capture instance {} has a row with operation {} at LSN {} that is not part of a whole change",
         table.instance.name, key.operation, key.lsn

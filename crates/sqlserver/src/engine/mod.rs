@@ -27,7 +27,7 @@ use crate::position::Offset;
 use crate::preflight::Session;
 use crate::server::history::Clock;
 use crate::server::{Connection, capture_job};
-use crate::settings::{Settings, SnapshotMode};
+use crate::settings::Settings;
 pub(crate) use start::is_lost_position;
 pub(crate) use status::Status;
 
@@ -73,6 +73,8 @@ pub(crate) struct Engine {
     signals: Vec<(String, Signals)>,
     /// Warnings about the tables, as of the last change of the catalog.
     warnings: Vec<String>,
+    /// Warnings about the tables that were dropped during this run.
+    dropped: Vec<String>,
     /// The reason that the capture job appears to be stopped.
     stall: Option<String>,
     has_backlog: bool,
@@ -81,14 +83,14 @@ pub(crate) struct Engine {
 impl Engine {
     pub(crate) async fn run(mut self) {
         let Err(error) = self.repeat().await;
-        // Every record so far is valid, and its position spares the next run some work.
-        let _ = self.flush().await;
+        // The records before the error are valid, each with its own position.
+        let _ = self.send_records(None).await;
         let _ = self.channels.messages.send(Message::Failed(error)).await;
     }
 
     async fn repeat(&mut self) -> Result<Infallible> {
         let settings = Arc::clone(&self.settings);
-        let streams = settings.snapshot != SnapshotMode::InitialOnly;
+        let streams = self.streams();
         let [mut next_poll, mut next_check, mut next_heartbeat] = [Instant::now(); 3];
         let is_due = |next: &mut Instant, interval| {
             let now = Instant::now();
@@ -152,29 +154,47 @@ impl Engine {
         if self.output.bytes >= BATCH_BYTES { self.flush().await } else { Ok(()) }
     }
 
+    /// Passes on the records, and the position if it has moved. Nothing is lost if this is cancelled.
     async fn flush(&mut self) -> Result<()> {
-        let mut items: Vec<_> = self.output.records.drain(..).map(SourceItem::Record).collect();
-        if self.offset.partial.is_none() && (self.sent != self.offset || !items.is_empty()) {
-            items.push(SourceItem::Idle(self.position()));
+        let is_between = self.offset.partial.is_none();
+        let position = is_between.then(|| self.position());
+        let idle = match (self.output.records.last_mut(), position) {
+            // A stopping worker waits for a boundary, which state records and heartbeats are not.
+            (Some(last), Some(position)) => {
+                (last.position, last.boundary) = (position, true);
+                None
+            }
+            (_, position) => position.filter(|_| self.sent != self.offset),
+        };
+        self.send_records(idle).await?;
+        if is_between {
             self.sent = self.offset.clone();
         }
-        self.output.bytes = 0;
-        let skipped = std::mem::take(&mut self.output.skipped);
-        if items.is_empty() && skipped.is_empty() {
+        Ok(())
+    }
+
+    async fn send_records(&mut self, idle: Option<Arc<dyn Position>>) -> Result<()> {
+        let Output { records, skipped, bytes, .. } = &mut self.output;
+        if records.is_empty() && skipped.is_empty() && idle.is_none() {
             return Ok(());
         }
-        self.send(Message::Items(items, skipped)).await
+        let permit = self.channels.messages.reserve().await.map_err(|_| stopped())?;
+        let items = records.drain(..).map(SourceItem::Record).chain(idle.map(SourceItem::Idle));
+        permit.send(Message::Items(items.collect(), std::mem::take(skipped)));
+        *bytes = 0;
+        Ok(())
     }
 
     /// Waits until the log has all records so far, and the offset.
     async fn checkpoint(&mut self) -> Result<()> {
         self.flush().await?;
         let (done, stored) = oneshot::channel();
-        self.send(Message::Store(self.offset.offset(), done)).await?;
-        stored.await.map_err(|_| transient("the task was stopped"))
+        let message = Message::Store(self.offset.offset(), done);
+        self.channels.messages.send(message).await.map_err(|_| stopped())?;
+        stored.await.map_err(|_| stopped())
     }
+}
 
-    async fn send(&mut self, message: Message) -> Result<()> {
-        self.channels.messages.send(message).await.map_err(|_| transient("the task was stopped"))
-    }
+fn stopped() -> ConnectorError {
+    transient("the task was stopped")
 }

@@ -11,7 +11,7 @@ use highwater_cdc::task::{Background, now_us, vanished};
 use highwater_cdc::{Op, Origin, SnapshotMark};
 use highwater_connector::{Position, SourceOffset};
 
-use super::{Engine, PAGE_BYTES};
+use super::{BATCH_BYTES, Engine, PAGE_BYTES};
 use crate::delivery::state::{Job, Outcome};
 use crate::delivery::{SourceBlock, Table};
 use crate::error::{Result, transient};
@@ -81,7 +81,7 @@ impl Engine {
                 table.is_signal_table.then_some("1 = 0").or(configured).map(str::to_owned);
         }
         let (time_us, is_paged) = (now_us(), !table.layout.order().is_empty());
-        if !is_paged && self.has_backlog {
+        if !is_paged && self.has_backlog || table.layout.is_being_altered() {
             return Ok(false);
         }
         let point = format!("{}/{time_us:016x}", self.offset.lsn.sortable());
@@ -154,7 +154,7 @@ impl Engine {
                 Arc::new(RowPosition { before_chunk: Arc::clone(&before_chunk), frontier, rows });
             let is_chunk_end = at + 1 == page.rows.len();
             self.row(chunk, values, (rows == 1, is_chunk_end && page.is_last), position.clone())?;
-            if is_chunk_end || self.output.bytes >= super::BATCH_BYTES {
+            if is_chunk_end || self.output.bytes >= BATCH_BYTES {
                 self.offset = position.get();
                 self.flush_if_full().await?;
             }

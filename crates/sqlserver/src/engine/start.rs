@@ -47,11 +47,12 @@ impl Engine {
             channels,
             signals: Vec::new(),
             warnings: Vec::new(),
+            dropped: Vec::new(),
             stall: None,
             has_backlog: false,
         };
         let stored = start.offset.filter(|it| !it.0.is_empty());
-        let resumed = match stored_offset(stored.as_ref()) {
+        let resumed = match stored_offset(settings, stored.as_ref()) {
             Ok(Some(offset)) if settings.snapshot != SnapshotMode::Always => {
                 engine.resume(offset).await.map(|()| true)
             }
@@ -89,7 +90,7 @@ impl Engine {
     async fn resume(&mut self, offset: Offset) -> Result<()> {
         (self.sent, self.offset) = (offset.clone(), offset);
         self.load_state().await?;
-        if self.settings.snapshot == SnapshotMode::InitialOnly {
+        if !self.streams() {
             return Ok(());
         }
         if self.offset.state.is_none() {

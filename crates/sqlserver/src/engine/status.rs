@@ -42,7 +42,10 @@ impl Engine {
         let stale = self.state.tables().iter().filter_map(|(name, table)| {
             Some(format!("{name} is stale until it is read again: {}", table.stale_reason()?))
         });
-        let warnings = stall.into_iter().chain(stale).chain(self.warnings.iter().cloned());
+        let warnings = stall
+            .into_iter()
+            .chain(stale)
+            .chain(self.warnings.iter().chain(&self.dropped).cloned());
         let warnings: Vec<String> = warnings.take(MAX_WARNINGS).collect();
         match warnings.len() {
             0 => {}

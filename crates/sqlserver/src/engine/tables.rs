@@ -159,9 +159,11 @@ impl Engine {
             Some(true) => {}
             Some(false) => self.state.remove(name),
             None => {
-                tracing::warn!(
-                    "{name} was dropped or renamed; changes that were not read yet may be lost"
-                );
+                let warning =
+                    format!("{name} was dropped or renamed; its last changes may be missing");
+                tracing::warn!("{warning}");
+                self.dropped.retain(|it| *it != warning);
+                self.dropped.push(warning);
                 self.state.remove(name);
             }
         }

@@ -7,7 +7,7 @@ pub(crate) mod tables;
 
 use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset};
 
-use crate::error::{Result, code, lost_position, unprepared};
+use crate::error::{Result, code, lost_position, unprepared, wrong_config};
 use crate::position::{Lsn, Offset};
 use crate::server::history::{self, Clock};
 use crate::server::sql::{self, remedy};
@@ -60,10 +60,26 @@ impl Session {
 }
 
 /// Returns `None` if the connector starts over.
-pub(crate) fn stored_offset(stored: Option<&SourceOffset>) -> Result<Option<Offset>> {
+pub(crate) fn stored_offset(
+    settings: &Settings,
+    stored: Option<&SourceOffset>,
+) -> Result<Option<Offset>> {
+    stored.map_or(Ok(()), |it| check_formats(settings, it))?;
     stored.map_or(Ok(None), Offset::read).map_err(|why| {
         lost_position(code::OFFSET, format!("the stored offset cannot be read: {why}"))
     })
+}
+
+/// Debezium's consumers expect its keys and values, so its offset requires its formats (rule R6).
+fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
+    let is_debeziums =
+        offset.0.contains_key("event_serial_no") && !offset.0.contains_key("version");
+    match is_debeziums && settings.modes.is_none() {
+        true => Err(wrong_config(
+            "the offset is Debezium's, so debezium.defaults=true or all format keys must be set",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Returns a warning whose remedy is these statements.
@@ -88,7 +104,7 @@ pub(crate) async fn examine(
     settings: &Settings,
     stored: Option<&SourceOffset>,
 ) -> Result<Vec<Finding>> {
-    let (mut session, offset) = (Session::open(settings).await?, stored_offset(stored)?);
+    let (mut session, offset) = (Session::open(settings).await?, stored_offset(settings, stored)?);
     let mut errors: Vec<ConnectorError> = Vec::new();
     let resumes = matches!(settings.snapshot, SnapshotMode::Initial | SnapshotMode::NoData);
     match &offset {

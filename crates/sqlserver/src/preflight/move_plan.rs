@@ -5,8 +5,8 @@ use highwater_connector::{
     RecordCount, Redelivery, Repeats, SourceOffset,
 };
 
-use super::Session;
-use super::instances::choose;
+use super::instances::{choose, cleaned};
+use super::{Session, check_formats};
 use crate::error::{Result, code};
 use crate::position::{FIELDS, Lsn, Offset};
 use crate::schema::clock_text;
@@ -19,7 +19,8 @@ pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<
     let Some(wanted) = &change.wanted else { return Ok(OffsetVerdict::Accepted(None)) };
     let current = change.current.as_ref();
     let checked = async {
-        let offset = checked(&mut Session::open(settings).await?, current, wanted).await?;
+        let offset =
+            checked(settings, &mut Session::open(settings).await?, current, wanted).await?;
         match read(current).zip(offset.as_ref()) {
             Some((from, to)) if to.lsn > from.lsn && !change.allow_skip => {
                 Err(MoveTarget::refused(
@@ -45,10 +46,13 @@ fn read(stored: Option<&SourceOffset>) -> Option<Offset> {
 }
 
 async fn checked(
+    settings: &Settings,
     session: &mut Session,
     current: Option<&SourceOffset>,
     given: &SourceOffset,
 ) -> Result<Option<Offset>> {
+    check_formats(settings, given)
+        .map_err(|it| MoveTarget::refused(it.what, "change the configuration first"))?;
     let is_own = given.0.contains_key("version");
     if let Some(stray) = given.stray_field(&FIELDS, current).filter(|_| is_own) {
         return Err(MoveTarget::refused(stray, HOW));
@@ -68,7 +72,7 @@ async fn checked(
     session.anchor(&mut offset).await?;
     let oldest = history::bounds(&mut session.connection).await?.map_or(Lsn::ZERO, |it| it.0);
     let checked = match offset.first_unread() < oldest {
-        true => Err(super::instances::cleaned("the database", &offset, oldest)),
+        true => Err(cleaned("the database", &offset, oldest)),
         false => session.check(&offset).await,
     };
     checked.map_err(|error| match error.code {
@@ -115,7 +119,9 @@ pub(crate) async fn plan(
         MoveTarget::Offset(offset) => offset.clone(),
         MoveTarget::Delete | MoveTarget::Snapshot => SourceOffset::default(),
     };
-    let Some(to) = checked(&mut session, base, &wanted).await? else { return Ok(starting_over) };
+    let Some(to) = checked(settings, &mut session, base, &wanted).await? else {
+        return Ok(starting_over);
+    };
     let mut plan = MovePlan::new(Some(to.offset()));
     if let Some(from) = read(current) {
         plan.skipped = skipped(&mut session, &from, to.lsn).await?;

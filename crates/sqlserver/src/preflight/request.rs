@@ -26,7 +26,7 @@ pub(crate) async fn order(settings: &Settings, order: &Order) -> Result<Option<O
         return Err(invalid(what, start_over_remedy("start over with a new snapshot")));
     }
     // A first start passes over older signals.
-    if stored_offset(order.offset.as_ref())?.is_none_or(|it| it.state.is_none()) {
+    if stored_offset(settings, order.offset.as_ref())?.is_none_or(|it| it.state.is_none()) {
         let remedy = format!(
             "retry when highwater connector show {CONNECTOR_NAME} reports that the connector is running"
         );
@@ -79,7 +79,7 @@ pub(crate) async fn report(
     topics: &dyn SideTopics,
 ) -> Result<Value> {
     let (offset, mut records) =
-        (stored_offset(offset)?.unwrap_or_default(), StoredRecords::default());
+        (stored_offset(settings, offset)?.unwrap_or_default(), StoredRecords::default());
     topics.read(&state_topic(&settings.scope), &mut |record| records.add(&record)).await?;
     // A running task deletes superseded records, so the offset may no longer find its own.
     let state = State::load(records, offset.state.map(|mark| Mark { sequence: u64::MAX, ..mark }));

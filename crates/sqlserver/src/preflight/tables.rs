@@ -1,5 +1,6 @@
 //! Compares the configuration with the tables and their capture instances.
 
+use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
 
 use super::advice;
@@ -153,7 +154,7 @@ pub(crate) fn warnings(
             let mut finding = advice(what, "their values are not delivered", database, sql);
             finding.remedy += &format!(
                 "; then, for the values in existing rows: highwater snapshot {CONNECTOR_NAME} {}",
-                highwater_connector::text::shell_word(table)
+                shell_word(table)
             );
             findings.push(finding);
         } else if let Some((old, sql)) = old.zip(retire) {

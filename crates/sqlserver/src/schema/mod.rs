@@ -76,6 +76,14 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
+    /// Returns true if the capture job has not applied a new scale to the change table yet. The source
+    /// table's values do not fit the columns until then.
+    pub(crate) fn is_being_altered(&self) -> bool {
+        let differs =
+            |it: &Column| it.source.as_ref().is_some_and(|own| own.1.scale != it.sql_type.scale);
+        self.columns.iter().any(differs)
+    }
+
     /// Returns the columns by which a snapshot can page, with their names and types in the source table.
     pub(crate) fn order(&self) -> Vec<(usize, &str, &SqlType)> {
         let column = |index: &usize| {

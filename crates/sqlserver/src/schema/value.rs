@@ -176,3 +176,43 @@ pub(crate) fn size(values: &[ColumnData<'_>]) -> usize {
     };
     size_of_val(values) + values.iter().map(on_heap).sum::<usize>()
 }
+
+#[cfg(test)]
+mod tests {
+    use tiberius::numeric::Numeric;
+    use tiberius::time::{Date, DateTime, DateTimeOffset, SmallDateTime};
+
+    use super::*;
+
+    fn shown(value: &ColumnData<'_>, style: Style) -> Option<String> {
+        text(value, style, &mut String::new()).map(str::to_owned)
+    }
+
+    #[test]
+    fn values_at_the_limits_are_exact() {
+        use ColumnData as V;
+        let at = |days, ticks| DateTime2::new(Date::new(days), Time::new(ticks, 7));
+        let decimal = |value, scale| V::Numeric(Some(Numeric::new_with_scale(value, scale)));
+        let zoned = V::DateTimeOffset(Some(DateTimeOffset::new(at(1, 1_200_000), -330)));
+        for (value, expected) in [
+            (&decimal(i64::MIN.into(), 4), "-922337203685477.5808"),
+            (&decimal(-5, 38), "-0.00000000000000000000000000000000000005"),
+            (&decimal(0, 0), "0"),
+            (&V::F32(Some(0.1)), "0.1"),
+            (&V::F64(Some(1e308)), "1e308"),
+            (&V::Binary(Some(vec![0, 255].into())), r"\x00ff"),
+            (&V::DateTime2(Some(at(0, 0))), "0001-01-01 00:00:00.0000000"),
+            (&V::DateTime2(Some(at(3_652_058, 863_999_999_999))), "9999-12-31 23:59:59.9999999"),
+            (&V::DateTime(Some(DateTime::new(-53_690, 2))), "1753-01-01 00:00:00.007"),
+            (&V::DateTime(Some(DateTime::new(0, 25_919_999))), "1900-01-01 23:59:59.997"),
+            (&V::SmallDateTime(Some(SmallDateTime::new(65_535, 1_439))), "2079-06-06 23:59:00"),
+            (&V::Time(Some(Time::new(61, 0))), "00:01:01"),
+            (&zoned, "0001-01-01 18:30:00.1200000-05:30"),
+        ] {
+            assert_eq!(shown(value, Style::Sql).as_deref(), Some(expected));
+        }
+        assert_eq!(shown(&zoned, Style::Iso).unwrap(), "0001-01-01T18:30:00.12-05:30");
+        assert_eq!(shown(&V::DateTime2(Some(at(0xff_ffff, u64::MAX))), Style::Sql), None);
+        assert_eq!(clock_text(1_500_000), "1970-01-01 00:00:01.500");
+    }
+}

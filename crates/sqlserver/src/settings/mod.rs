@@ -318,3 +318,18 @@ fn login(config: &Config) -> Login {
         query_timeout: timeout.unwrap_or(Duration::from_secs(86_400)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bracket_cannot_hide_the_end_of_a_condition() {
+        for good in ["[a)b] = 1", "[it's]]] = '['", "n = N'x'"] {
+            assert_eq!(check_condition(good), Ok(()), "{good}");
+        }
+        for bad in ["[(] = 1) DROP TABLE t SELECT ([)]", "['] = 1) OR (1 = [']", "[a", "1=1 --"] {
+            assert!(check_condition(bad).is_err(), "{bad}");
+        }
+    }
+}

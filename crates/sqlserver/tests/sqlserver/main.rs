@@ -1,0 +1,11 @@
+//! The connector against the simulated SQL Server in `testing/sqlserver`. No real server takes part.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test that cannot be set up must fail"
+)]
+
+mod conformance;
+mod double;
+mod offsets;
