@@ -155,6 +155,45 @@ class Errors(SqlServerTest):
         return next((it["do"] for it in findings if words in it["what"] and self.name in it["subject"]), "")
 
 
+class Snapshots(SqlServerTest):
+    def operations(self) -> str:
+        """Returns the first letter of each operation on the trail, and ( and ) for the snapshot marks."""
+        marks = {"snapshot_begin": "(", "snapshot_end": ")"}
+        return "".join(marks.get(op, op[0]) for op in re.findall(r'"op":"(\w+)"', self.delivered()))
+
+    def test_a_signal_table_and_heartbeats(self) -> None:
+        self.session.run("CREATE TABLE signals (id varchar(42) PRIMARY KEY, type varchar(32), data varchar(2048))")
+        self.session.enable("signals")
+        self.start({"signal.data.collection": f"{self.name}.dbo.signals", "heartbeat.interval.ms": "100"})
+        data = {"data-collections": [f"{self.name}.dbo.t"], "additional-condition": "[id] = 2"}
+        self.session.run(f"INSERT INTO signals VALUES ('one', 'execute-snapshot', '{json.dumps(data)}')")
+        self.wait("the row is read", lambda: self.operations() == "()(r)ccr")
+        self.assertIn("ts_ms", self.highwater("topic", "read", f"__debezium-heartbeat.{self.name}"))
+
+    def test_a_keyless_table_that_changes_is_read_again(self) -> None:
+        self.session.run("CREATE TABLE plain (n int)")
+        self.session.enable("plain")
+        self.session.run("EXEC sys.sp_cdc_scan; EXEC sys.sp_cdc_stop_job @job_type = N'capture'")
+        self.session.run("INSERT INTO plain VALUES (1)")
+        self.create({"table.include.list": r"dbo\.plain"})
+        self.wait("the first snapshot ends", lambda: self.operations() == "(r)")
+        self.session.run("EXEC sys.sp_cdc_start_job @job_type = N'capture'")
+        self.wait("a second snapshot voids the repeated row", lambda: self.operations() == "(r)c(r)")
+
+    def test_always_reads_at_every_start(self) -> None:
+        self.start({"snapshot.mode": "always"})
+        self.highwater("connector", "restart", self.name)
+        self.wait("the second snapshot ends", lambda: self.operations() == "(r)c(rr)")
+
+    def test_a_move_to_a_time_delivers_later_changes_again(self) -> None:
+        self.start()
+        moment = self.session.value("SELECT MAX(tran_end_time) FROM cdc.lsn_time_mapping WHERE tran_id <> 0x00")
+        self.stop()
+        self.paste(f"highwater offsets set {self.name} --to {moment.isoformat(timespec='milliseconds')}Z --dry-run")
+        self.resume()
+        self.wait("the change arrives again", lambda: self.operations() == "(r)cc")
+
+
 if __name__ == "__main__":
     restart_with_packages()
     unittest.main()

@@ -147,6 +147,7 @@ BUILT = [
     Part("debezium-short", partial(debezium, arguments=["--short"])),
     Part("debezium", partial(debezium, arguments=[]), full=True),
     commands("remedies/http-sink", remedies("test_http_sink"), full=True),
+    commands("remedies/sqlserver", script("remedies/test_sqlserver.py"), full=True),
     commands("remedies/mysql-setup", remedies("test_mysql.Setup"), full=True),
     commands("remedies/oracle", remedies("test_oracle"), full=True),
     commands("remedies/postgres-server", remedies("test_postgres_server"), full=True),

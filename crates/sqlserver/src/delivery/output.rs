@@ -190,6 +190,9 @@ impl Output {
                 format!("its record has {bytes} bytes, and {RECORD_LIMIT} is {limit}"),
                 raise_record_limit(table.schema.topic(), bytes),
             ),
+            Err(RowError(why)) if !table.has_modes => {
+                (code::VALUE, why, "stop capturing the column or the table".to_owned())
+            }
             Err(RowError(why)) => {
                 let fix = format!(
                     "for a time outside the years 1678 to 2261, which nanoseconds cannot hold, use text \

@@ -18,7 +18,7 @@ use crate::error::{Result, transient};
 use crate::position::{Offset, Reading};
 use crate::preflight::tables;
 use crate::schema::{Image, Style, Values, text};
-use crate::server::history::Clock;
+use crate::server::history::{self, Clock};
 use crate::server::{Connection, Failure, sql};
 
 /// The most reads of a table without a key that changes meanwhile.
@@ -90,6 +90,14 @@ impl Engine {
             Some(reader) => reader,
             None => self.open_reader().await?,
         };
+        // A listener may give the two connections different replicas. Older rows would undo changes.
+        if self.session.database.is_replica {
+            let newest = history::bounds(&mut reader).await?.map(|it| it.1);
+            if newest < self.offset.anchor.map(|it| it.lsn) {
+                self.reader = Some(reader);
+                return Ok(false);
+            }
+        }
         let read = match is_paged {
             true => self.read_keyed(&mut reader, &mut chunk).await?,
             false => self.read_whole(&mut reader, &mut chunk).await?,
@@ -105,6 +113,7 @@ impl Engine {
 
     async fn open_reader(&mut self) -> Result<Connection> {
         let mut reader = Connection::open(&self.settings.login).await?;
+        reader.all(sql::LOCK_TIMEOUT).await?;
         if self.session.database.allows_snapshots {
             reader.all(sql::SNAPSHOT_ISOLATION).await?;
         }

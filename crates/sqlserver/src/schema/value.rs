@@ -8,8 +8,9 @@ use tiberius::ColumnData;
 use tiberius::time::{DateTime2, Time};
 
 const SECONDS_PER_DAY: i64 = 86_400;
-const YEAR_1: DateTime = date(1, 1, 1).at(0, 0, 0, 0);
-const YEAR_1900: DateTime = date(1900, 1, 1).at(0, 0, 0, 0);
+/// The days from 1970 to SQL Server's two epochs. jiff cannot add the 9,999 years from the first.
+const YEAR_1: i64 = -719_162;
+const YEAR_1900: i64 = -25_567;
 const YEAR_1970: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
 /// The notation of times.
@@ -123,7 +124,11 @@ fn civil(value: &ColumnData<'_>) -> Option<(DateTime, u8, Option<i64>)> {
         }
         _ => return None,
     };
-    Some((epoch.checked_add(since).ok().filter(|at| at.year() > 0)?, digits, offset))
+    Some((
+        YEAR_1970.checked_add(days(epoch) + since).ok().filter(|at| at.year() > 0)?,
+        digits,
+        offset,
+    ))
 }
 
 /// Returns a time on the server's clock, in microseconds since 1970 on that clock.
@@ -138,7 +143,9 @@ pub(crate) fn offset_clock(value: &ColumnData<'_>) -> Option<(i64, i32)> {
 
 /// Returns a time on the server's clock as the text of a `datetime`.
 pub(crate) fn clock_text(micros: i64) -> String {
-    let at = YEAR_1970.saturating_add(SignedDuration::from_micros(micros)).max(YEAR_1900);
+    let at = YEAR_1970.saturating_add(SignedDuration::from_micros(
+        micros.max(YEAR_1900 * SECONDS_PER_DAY * 1_000_000),
+    ));
     format!("{} {:.3}", at.date(), at.time())
 }
 

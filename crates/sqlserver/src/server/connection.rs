@@ -19,8 +19,8 @@ use crate::position::Lsn;
 use crate::schema::{Values, clock_micros, size};
 use crate::settings::Login;
 
-/// The largest packet that SQL Server accepts with TLS.
-const PACKET_BYTES: u32 = 16_383;
+/// The default of Microsoft's JDBC driver.
+const PACKET_BYTES: u32 = 8_000;
 
 /// A failed query.
 #[derive(Debug)]

@@ -21,7 +21,11 @@ impl<T: Into<String>> From<T> for Query {
 
 /// A lower TEXTSIZE would truncate large values. In a deadlock, the application wins (rule R8).
 pub(super) const SESSION: &str = "SET TEXTSIZE 2147483647; SET DEADLOCK_PRIORITY LOW; \
-    SET LOCK_TIMEOUT 10000; SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
+
+/// Debezium, `snapshot.lock.timeout.ms`. Only snapshots have it, because a poll must wait for the scan
+/// of a large transaction.
+pub(crate) const LOCK_TIMEOUT: &str = "SET LOCK_TIMEOUT 10000";
 
 /// Debezium, `snapshot.isolation.mode=snapshot`.
 pub(crate) const SNAPSHOT_ISOLATION: &str = "SET TRANSACTION ISOLATION LEVEL SNAPSHOT";
