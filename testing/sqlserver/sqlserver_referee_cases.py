@@ -75,6 +75,11 @@ LISTED = [
         "Debezium delivers null for an unchanged large column in the old row. Highwater takes it from the new row.",
     ),
     Listed(
+        "types*", "*.types", "*.before.c_text|*.before.c_ntext|*.before.c_xml|*.before.c_image",
+        '"__debezium_unavailable_value"|"X19kZWJleml1bV91*"|"5f5f646562657a69756d*"', '"a"|"<a>1</a>"|"AQ=="|"01"',
+        "For these types, Debezium delivers its placeholder in that case.",
+    ),
+    Listed(
         "types*", "*.types", "*.c_datetimeoffset_7", '"0000-12-30T*"', '"0001-01-01T*"',
         "Debezium moves a datetimeoffset in the year 1 by two days, the difference from the Julian calendar.",
     ),

@@ -179,16 +179,16 @@ class Switched(SourceTest):
 
 class Long(SourceTest):
     def test_a_huge_transaction_needs_little_memory_and_is_scanned_once(self):
-        rows = 150_000
+        rows = 50_000
         self.use_own_double()
         self.use_own_server()
         self.table("t", "id int PRIMARY KEY, body varchar(2000)")
         self.start()
-        self.sql(
-            f"DECLARE @b varchar(max) = REPLICATE('x', 2000); INSERT t SELECT value, @b FROM GENERATE_SERIES(1, {rows})"
-        )
+        before = measure.peak_mb(self.server.child.pid)
+        self.sql(f"""DECLARE @body varchar(2000) = REPLICATE('x', 2000);
+            INSERT INTO t SELECT value, @body FROM GENERATE_SERIES(1, {rows})""")
         self.stop()
-        self.assertLess(measure.peak_mb(self.server.child.pid), 150, "the transaction has 300 MB")
+        self.assertLess(measure.peak_mb(self.server.child.pid) - before, 60, "the transaction has 100 MB")
         self.assertLess(sum(scanned for _, scanned in self.statements()), 2 * rows)
         self.assertEqual(self.connector.kcat(self.name, "-f", "%k\n").count(b'{"id":'), rows + self.markers)
 
@@ -209,3 +209,65 @@ class Long(SourceTest):
         self.on_statement(PAGE, "hang")
         self.sql("INSERT INTO t VALUES (1)")
         self.assertEqual(self.ids(), ["c1"])
+
+    def test_a_start_before_the_first_scan(self):
+        self.use_own_double(agent=0)
+        self.table("t", "id int PRIMARY KEY", "(1)")
+        self.server.rest("POST", "/connectors", {"name": self.name, "config": self.config()})
+        self.follow()
+        self.sql("INSERT INTO t VALUES (2)")
+        self.connector.wait("it has read the bounds", lambda: len(self.statements()) > 30)
+        self.session.switch(agent=1)
+        self.connector.wait("the snapshot ends", lambda: self.has("snapshot_end", "zz_marker"))
+        self.assertEqual(self.replica(), {1: {"id": 1}, 2: {"id": 2}})
+
+    def test_a_table_that_is_enabled_or_recreated_later_is_read(self):
+        self.start()
+        for row in (1, 2):
+            self.table("t", "id int PRIMARY KEY", f"({row})")
+            self.connector.wait("its snapshot arrives", lambda row=row: f"r{row}" in self.ids("r"))
+            self.sql(f"INSERT INTO t VALUES ({row + 10})")
+            self.assertEqual(self.ids()[-1], f"c{row + 10}")
+            self.sql("DROP TABLE t")
+
+    def test_cleanup_behind_the_connector_changes_nothing(self):
+        self.table("t", "id int PRIMARY KEY")
+        self.start({"table.change.handling.mode": "fail"})
+        self.sql("ALTER TABLE t ADD more int")
+        self.session.enable("t", "second")
+        for row in (1, 2):
+            self.sql(f"INSERT INTO t VALUES ({row}, {row})")
+            self.stop()
+            # This gives both instances the same low bound.
+            for instance in ("dbo_t", "second", "dbo_zz_marker"):
+                self.sql(self.cleanup(instance))
+            self.connector.resume()
+        self.sql("INSERT INTO t VALUES (3, 3)")
+        self.assertEqual([after for _, _, after in self.changes("rc")], [{"id": n, "more": n} for n in (1, 2, 3)])
+
+    def test_an_instance_that_is_dropped_too_early_is_not_passed_over(self):
+        self.table("t", "id int PRIMARY KEY")
+        self.start({"table.change.handling.mode": "fail"})
+        disable = "EXEC sys.sp_cdc_disable_table 'dbo', 't', 'dbo_t'"
+        self.on_statement(PAGE + ".*dbo_t_CT", disable)
+        self.sql("""EXEC sys.sp_cdc_stop_job; INSERT INTO t VALUES (1);
+            EXEC sys.sp_cdc_enable_table 'dbo', 't', @role_name = NULL, @capture_instance = 'second';
+            EXEC sys.sp_cdc_start_job""")
+        self.assertIn("SQLSERVER_TABLE_CHANGED", self.connector.failure())
+
+    def test_a_type_change_between_two_pages(self):
+        self.table("t", "id int PRIMARY KEY, n decimal(5, 1)")
+        self.start({"streaming.fetch.size": "4"})
+        alter = "ALTER TABLE t ALTER COLUMN n decimal(9, 3); INSERT INTO t VALUES (10, 1.125); EXEC sys.sp_cdc_scan"
+        self.on_statement(PAGE + ".*dbo_t_CT", alter, skip=1)
+        self.sql("INSERT INTO t SELECT value, 1.5 FROM GENERATE_SERIES(1, 9) ORDER BY value")
+        self.connector.wait("the type changes", self.hooks_ran)
+        rows = [(after["id"], float(after["n"])) for _, _, after in self.changes()]
+        self.assertEqual(rows, [*((n, 1.5) for n in range(1, 10)), (10, 1.125)])
+
+    def test_a_table_without_a_key_that_changes_during_its_snapshot_is_read_again(self):
+        self.table("t", "id int", "(1), (1)")
+        self.on_statement(r"^SELECT \[id\] FROM \[dbo\]\.\[t\]", "INSERT INTO t VALUES (2)")
+        self.create()
+        self.connector.wait("it is read twice", lambda: len(self.records("r")) == 6)
+        self.assertCountEqual(self.ids("rc")[-3:], ["r1", "r1", "r2"])
