@@ -16,6 +16,7 @@ from demo import NAME, detail, say
 from postgres import DATABASE
 from server import build
 
+TABLES = ",".join(shop.TABLES)
 LEAST_TRANSACTIONS = 600
 # The writer waits when it is this many transactions ahead, so a slow machine gets no larger backlog.
 MOST_AHEAD = 80
@@ -49,7 +50,7 @@ class FromShop(Replication):
         say("Running highwater replicate, with kill -9 of Highwater while the snapshot is copied")
         self.writer.start()
         urls = (self.source.url(), self.target.url())
-        done = self.cli("replicate", *urls, "--name", NAME, "--tables", ",".join(shop.TABLES), "--detach")
+        done = self.cli("replicate", *urls, "--name", NAME, "--tables", TABLES, "--detach")
         if done.returncode:
             raise RuntimeError(f"highwater replicate failed:\n{done.stdout}")
         self.writer.limit = lambda: DURING_SNAPSHOT
@@ -148,6 +149,7 @@ class FromShop(Replication):
         return {
             "Change the source": f'''{self.source.client_line()} "UPDATE accounts SET owner = 'Ada' WHERE id = 1"''',
             "Read the target": f'{self.target.client_line()} "SELECT * FROM {self.copy.schema}.accounts WHERE id = 1"',
+            "Compare them": f"{self.highwater()} verify {self.source.url()} {self.target.url()} --tables {TABLES}",
         }
 
     def stop(self) -> None:
