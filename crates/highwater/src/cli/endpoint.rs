@@ -50,9 +50,17 @@ impl Endpoint {
         text: &str,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
-        if text.trim().trim_start_matches("jdbc:").starts_with("oracle:") {
-            return Err("this command does not support Oracle, only PostgreSQL, MySQL and MariaDB"
-                .to_owned());
+        let scheme = text.trim().trim_start_matches("jdbc:").split(':').next();
+        let other = match scheme {
+            Some("oracle") => Some("Oracle"),
+            Some("sqlserver" | "mssql") => Some("SQL Server"),
+            _ => None,
+        };
+        if let Some(other) = other {
+            return Err(format!(
+                "this command does not support {other}, only PostgreSQL, MySQL and MariaDB; a SqlSink \
+                 connector can copy the trail of any source"
+            ));
         }
         let url = DatabaseUrl::parse(text)?;
         if role == "target" && url.parameters.iter().any(|(name, _)| name == "currentSchema") {

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::args::Cli;
 use super::args::replicate::VerifyArguments;
-use super::capture::plan::table_lists;
+use super::capture::plan::{Source, table_lists};
 use super::endpoint::{Endpoint, selected};
 use crate::error::{CliError, Exit, OUTPUT_CLOSED};
 use crate::output::{self, Output};
@@ -70,7 +70,8 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
 async fn tables(source: &mut Database, named: &[String]) -> Result<Vec<Listed>, CliError> {
     let all = source.tables().await?;
     let select = |names: &[String]| {
-        let lists = table_lists(source.engine == Engine::MySql, &source.name, names)?;
+        let kind = if source.engine == Engine::MySql { Source::MySql } else { Source::Postgres };
+        let lists = table_lists(kind, &source.name, names)?;
         selected(&lists.into_iter().collect(), &all)
     };
     for name in named {

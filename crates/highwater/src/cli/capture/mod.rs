@@ -277,7 +277,7 @@ pub(super) async fn start(
 
 async fn summary(
     api: &Api,
-    plan @ Plan { name, database, source, .. }: &Plan,
+    Plan { name, database, source, .. }: &Plan,
     config: &Value,
     is_resumed: bool,
     is_foreground: bool,

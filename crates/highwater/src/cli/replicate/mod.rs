@@ -338,7 +338,7 @@ impl Pipeline<'_> {
         ];
         let ending = match is_foreground {
             _ if self.arguments.detach => "The server continues to replicate.",
-            true => capture::foreground_note(self.plan.is_mysql),
+            true => capture::foreground_note(self.plan.source),
             false => "Ctrl-C stops the printing. The server continues to replicate.",
         };
         let [source, target] = [&self.source, &self.target].map(|endpoint| {
