@@ -8,7 +8,7 @@
 
 URL is sqlserver://user@host:port, and HW_SQLSERVER_PASSWORD is the password. Its query has the connector's `driver.`
 settings, as in ?trustServerCertificate=true. The user must be a sysadmin. The tests create one login and a database for
-each test, all named highwater_test_*, and drop them.
+each test, all named highwater_test_*, and drop them. They need SQL Server 2019 or later, with a running Agent.
 """
 
 import atexit

@@ -237,7 +237,7 @@ class Scope:
 
                 def contains() -> bool | None:
                     wanted, keys = first.get(), [second.get() for source.row in rows()]
-                    is_found = wanted is not None and wanted in keys
+                    is_found: bool = wanted is not None and wanted in keys
                     return is_found or (None if wanted is None or None in keys else False)
 
                 return contains
