@@ -308,6 +308,12 @@ class MySql(Behaviour, SinkTest):
     is_mysql = True
     FORBID_ALTER = "REVOKE ALTER ON {}.* FROM sink"
 
+    def test_a_number_is_not_an_enum_position(self):
+        self.source("UPDATE t SET note = '2'")
+        self.target("CREATE TABLE t (id int PRIMARY KEY, note enum('a', 'b'))")
+        self.replicate()
+        self.fails("SQL_SINK_RECORD")
+
     def test_wide_table(self):
         columns = ", ".join(f"c{at} varchar({255 if at % 2 else 60})" for at in range(120))
         self.source(f"CREATE TABLE wide (id int PRIMARY KEY, f real, {columns}); INSERT INTO wide VALUES (1, 3.4028235e38)")

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
 
-use super::join;
+use super::{join, literal};
 use crate::error::{Result, bad_record, code, patch, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Settings};
-use crate::types::{ColumnType, Engine, Origin, SqlType, Unfit, declare, fit, fit_items};
+use crate::types::{
+    ColumnType, Engine, Origin, SqlType, Unfit, declare, fit, fit_items, is_number,
+};
 
 /// A column as the target's catalog describes it.
 #[derive(Clone, Debug)]
@@ -182,6 +184,10 @@ impl Binding {
                         .is_some_and(|it| it.1 == target.declared);
                     if is_same { None } else { fit_items(text, item.kind).err() }
                 }
+                // MySQL reads a number as the position of a label.
+                Cell::Text(text) if lacks_label(target, text) && is_number(text) => {
+                    Some(Unfit::Other("it is not a label"))
+                }
                 Cell::Text(text) => {
                     let kinds = (columns[at].column_type.kind, target.kind);
                     fit(text, kinds, settings.engine(), settings.truncates_times).err()
@@ -197,6 +203,11 @@ impl Binding {
         }
         Ok(())
     }
+}
+
+fn lacks_label(column: &Column, text: &str) -> bool {
+    let has_labels = column.declared.starts_with("enum(") || column.declared.starts_with("set(");
+    has_labels && !column.declared.contains(&literal(text))
 }
 
 fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> ConnectorError {

@@ -28,6 +28,9 @@ pub(crate) fn fit(
     if source == T::Boolean && (target.is_numeric() || matches!(target, T::Bits(_))) {
         *text = if text == "true" { "1" } else { "0" }.to_owned();
     }
+    if let (T::Integer(_), T::Bits(length), Ok(number)) = (source, target, text.parse::<u64>()) {
+        *text = format!("{number:0width$b}", width = length.min(64) as usize);
+    }
     let is_mysql = engine == Engine::MySql;
     let check = |holds: bool, unfit| if holds { Ok(()) } else { Err(unfit) };
     match target {
@@ -84,6 +87,10 @@ fn fit_time(text: &mut String, target: T, is_mysql: bool, truncates: bool) -> Re
     let keeps_offset = !is_mysql && matches!(target, T::ZonedTimestamp(_));
     if !keeps_offset && let Some(utc) = in_utc(text) {
         *text = utc;
+    } else if matches!(target, T::Time(_))
+        && text.get(1..).is_some_and(|it| it.contains(['+', '-']))
+    {
+        return Err(Unfit::Other("its date or its offset would be lost"));
     }
     if is_mysql && !text.bytes().all(|byte| byte.is_ascii_digit() || b"-:. T".contains(&byte)) {
         return Err(INVALID);

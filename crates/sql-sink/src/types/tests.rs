@@ -67,6 +67,8 @@ fn a_value_is_never_rounded_or_cut() {
         ("9007199254740993", T::Integer(64), T::Float64, None),
         ("äöü", T::Text(None), T::Text(Some(3)), Some("äöü")),
         ("abc  ", T::Text(None), T::Text(Some(3)), None),
+        ("10", T::Integer(32), T::Bits(8), Some("00001010")),
+        ("01:00:00+03", T::Other, T::Time(6), None),
         ("true", T::Boolean, T::Integer(8), Some("1")),
         ("2024-01-01 00:00:00", T::Timestamp(0), T::Date, Some("2024-01-01 00:00:00")),
         ("2024-01-01 00:00:01", T::Timestamp(0), T::Date, None),
