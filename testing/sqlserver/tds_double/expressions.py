@@ -237,8 +237,9 @@ class Scope:
 
                 def contains() -> bool | None:
                     wanted, keys = first.get(), [second.get() for source.row in rows()]
-                    is_found: bool = wanted is not None and wanted in keys
-                    return is_found or (None if wanted is None or None in keys else False)
+                    if wanted is not None and wanted in keys:
+                        return True
+                    return None if wanted is None or None in keys else False
 
                 return contains
         raise SqlError(4145, "An expression of non-boolean type specified where a condition is expected.", 15)
@@ -253,8 +254,10 @@ def logical(decisive: bool, left: Getter, right: Getter) -> Getter:
     """Returns OR if `decisive` is true, and otherwise AND."""
 
     def test() -> bool | None:
-        if (first := left()) is decisive or (second := right()) is decisive:
-            return decisive
+        first: bool | None = left()
+        second: bool | None = first if first is decisive else right()
+        if second is decisive:
+            return second
         return None if first is None or second is None else not decisive
 
     return test

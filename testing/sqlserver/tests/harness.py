@@ -23,7 +23,7 @@ URL = os.environ.get("HW_SQLSERVER_URL", "")
 READER, PASSWORD = f"highwater_test_{secrets.token_hex(4)}", f"Aa1-{secrets.token_hex(12)}"
 # Matches the connector's query for a page of changes.
 PAGE = r"__\$update_mask"
-WORKER = "[worker]\noffset_flush_interval_ms = 100\n"
+WORKER = '[worker]\nexactly_once_source_support = "{}"\noffset_flush_interval_ms = {}\n'
 FOLDER = Path(tempfile.mkdtemp(prefix="highwater-sqlserver-"))
 atexit.register(shutil.rmtree, FOLDER, ignore_errors=True)
 
@@ -55,7 +55,7 @@ def binary():
 def shared_server():
     server = embedded_server(binary(), new_folder())
     atexit.register(server.kill)
-    server.configure(WORKER)
+    server.configure(WORKER.format("disabled", 100))
     server.start()
     return server
 
@@ -94,10 +94,10 @@ class SourceTest(unittest.TestCase):
             double.admin.switch(**switches)
         self.use(add_reader(double.address))
 
-    def use_own_server(self, exactly_once="disabled"):
+    def use_own_server(self, exactly_once="disabled", flush_ms=100):
         self.server = embedded_server(binary(), new_folder())
         self.addCleanup(self.server.kill)
-        self.server.configure(f'{WORKER}exactly_once_source_support = "{exactly_once}"\n')
+        self.server.configure(WORKER.format(exactly_once, flush_ms))
         self.server.start()
 
     def new_database(self):

@@ -192,8 +192,15 @@ class Long(SourceTest):
         self.assertLess(sum(scanned for _, scanned in self.statements()), 2 * rows)
         self.assertEqual(self.connector.kcat(self.name, "-f", "%k\n").count(b'{"id":'), rows + self.markers)
 
-    def test_a_snapshot_resumes_after_a_kill(self):
+    def test_a_snapshot_resumes_exactly_once(self):
         self.use_own_server(exactly_once="enabled")
+        self.kill_inside_snapshot()
+
+    def test_a_snapshot_resumes_after_rows_that_no_offset_covers(self):
+        self.use_own_server(flush_ms=60_000)
+        self.kill_inside_snapshot()
+
+    def kill_inside_snapshot(self):
         self.table("t", "id int PRIMARY KEY", ", ".join(f"({n})" for n in range(100)))
         self.on_statement(r"FROM \[dbo\]\.\[t\] WHERE", "hang", skip=4)
         self.create({"incremental.snapshot.chunk.size": "10"})
