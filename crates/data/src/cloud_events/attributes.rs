@@ -22,8 +22,9 @@ pub(super) fn id_fields(connector: &str) -> Result<&'static [&'static str], Data
         "postgresql" => Ok(&["name", "lsn", "txId", "sequence"]),
         "mysql" | "mariadb" => Ok(&["name", "file", "pos"]),
         "oracle" => Ok(&["name", "scn", "commit_scn", "lcr_position"]),
+        "sqlserver" => Ok(&["name", "change_lsn", "commit_lsn", "event_serial_no"]),
         _ => Err(DataError::unfit(format!(
-            "CloudEventsConverter supports postgresql, mysql, mariadb and oracle events, not {connector:?}"
+            "CloudEventsConverter supports postgresql, mysql, mariadb, oracle and sqlserver events, not {connector:?}"
         ))),
     }
 }
