@@ -26,7 +26,9 @@ class Postgres(SinkTest):
     def test_key_changed_at_the_source(self) -> None:
         self.replicate()
         self.settle()
-        self.source("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, note); INSERT INTO t VALUES (1, 'twin')")
+        self.source(
+            "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, note); INSERT INTO t VALUES (1, 'twin')"
+        )
         self.recover("SQL_SINK_TABLE", "replace it")
         self.shows("SELECT note FROM t WHERE id = 1", "first", "twin")
 
@@ -78,6 +80,7 @@ class MySql(SinkTest):
     test_key_changed_at_the_source = Postgres.test_key_changed_at_the_source
 
     def test_snapshot_breaks_a_foreign_key(self) -> None:
-        self.target("CREATE TABLE u (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES u (id))")
+        self.target("CREATE TABLE u (id int PRIMARY KEY)")
+        self.target("CREATE TABLE t (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES u (id))")
         self.replicate()
         self.recover("SQL_SINK_RECORD", "foreign.key.checks=false")

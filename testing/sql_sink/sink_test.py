@@ -63,7 +63,9 @@ class SinkTest(PipelineTest):
         return self.mysql.run(sql, self.copy) if self.is_mysql else self.cluster.run(sql, self.copy)
 
     def config(self) -> dict[str, str]:
-        server = f"mysql://127.0.0.1:{self.mysql.port}" if self.is_mysql else f"postgres://127.0.0.1:{self.cluster.port}"
+        server = (
+            f"mysql://127.0.0.1:{self.mysql.port}" if self.is_mysql else f"postgres://127.0.0.1:{self.cluster.port}"
+        )
         return {
             "connector.class": "SqlSink",
             "topics": self.name,

@@ -46,11 +46,11 @@ class Behaviour:
         self.settle()
         self.shows("SELECT a, b, length(body), n FROM docs", "x|2|16000|1", "x |1|6|1", "x|1|28|5")
         self.shows("SELECT v, f, j FROM bag", "a|0.1|[1]", "A||", "b||")
-        self.shows("SELECT * FROM emptied UNION ALL SELECT * FROM \"empty\"", "3")
+        self.shows('SELECT * FROM emptied UNION ALL SELECT * FROM "empty"', "3")
 
     def test_names_and_values_stay_text(self):
         table, column = '"a""; DROP TABLE t; `--"', '"x\'`\\?$1 %s"'
-        self.source(f"CREATE TABLE {table} ({column} text PRIMARY KEY, \"select\" text)")
+        self.source(f'CREATE TABLE {table} ({column} text PRIMARY KEY, "select" text)')
         self.replicate()
         self.source(f"""INSERT INTO {table} VALUES ('\\''); --', '😀\\'), ('gone', '');
             UPDATE {table} SET {column} = {column} || '\"'; DELETE FROM {table} WHERE "select" = ''""")
@@ -66,7 +66,9 @@ class Behaviour:
             INSERT INTO e VALUES (21, 'abcdefghi', 2.5, '2024-02-29'); COMMIT;
             ALTER TABLE e ALTER id TYPE bigint, ALTER d TYPE numeric(6,3);
             INSERT INTO e VALUES (1099511627776, '', 0.125, NULL)""")
-        self.shows("SELECT id, s, d, added FROM e WHERE id > 20", "21|abcdefghi|2.500|2024-02-29", "1099511627776||0.125|")
+        self.shows(
+            "SELECT id, s, d, added FROM e WHERE id > 20", "21|abcdefghi|2.500|2024-02-29", "1099511627776||0.125|"
+        )
         self.shows("SELECT count(*), sum(old) FROM e", "22|140")
         self.target("INSERT INTO e (id, d) VALUES (0, 12345678.5)")
         self.shows("SELECT s FROM e WHERE id = 0", "x")
@@ -108,7 +110,9 @@ class Behaviour:
 
     def test_soft_delete(self):
         self.replicate({"write.mode": "soft_delete"})
-        self.source("INSERT INTO t VALUES (2, 'b'), (3, 'c'); DELETE FROM t WHERE id < 3; INSERT INTO t VALUES (2, 'again')")
+        self.source(
+            "INSERT INTO t VALUES (2, 'b'), (3, 'c'); DELETE FROM t WHERE id < 3; INSERT INTO t VALUES (2, 'again')"
+        )
         query = "SELECT id, note, CASE WHEN __deleted THEN 'deleted' ELSE 'live' END FROM t"
         self.shows(query, "1|first|deleted", "2|again|live", "3|c|live")
         self.source("UPDATE t SET id = 1 WHERE id = 3; TRUNCATE t")
@@ -118,7 +122,9 @@ class Behaviour:
         self.capture()
         self.source("UPDATE t SET id = 2; DELETE FROM t; TRUNCATE t; INSERT INTO t VALUES (5, 'last')")
         self.wait("the changes are in the log", lambda: '"note":"last"' in self.highwater("topic", "read", self.name))
-        trail = [json.loads(line) for line in self.shell(f"kcat -C -b {self.server.kafka} -t {self.name} -eJ").splitlines()]
+        trail = [
+            json.loads(line) for line in self.shell(f"kcat -C -b {self.server.kafka} -t {self.name} -eJ").splitlines()
+        ]
 
         def forward(records):
             for record in records:
@@ -164,7 +170,12 @@ class Behaviour:
         settings = {"insert.mode": "upsert", "primary.key.mode": "record_key", "delete.enabled": "true"}
         settings |= {"schema.evolution": "basic", "table.name.format": "${source.table}"}
         self.create(settings | {"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector"})
-        for op, number, note in [("r", 1, "a"), ("c", 2, "b"), ("u", 1, "__debezium_unavailable_value"), ("d", 2, None)]:
+        for op, number, note in [
+            ("r", 1, "a"),
+            ("c", 2, "b"),
+            ("u", 1, "__debezium_unavailable_value"),
+            ("d", 2, None),
+        ]:
             self.send(envelope(op, {"id": number, "note": note}), key(number))
         self.send(None, key(2))
         self.send(envelope("c", {"id": 3, "note": "c"}), key(3))
@@ -197,7 +208,9 @@ class Behaviour:
     def test_a_restored_target_catches_up(self):
         self.replicate({"offset.flush.interval.ms": "10"})
         self.settle()
-        self.target("CREATE TABLE old_t AS SELECT * FROM t; CREATE TABLE old_offsets AS SELECT * FROM highwater_offsets")
+        self.target(
+            "CREATE TABLE old_t AS SELECT * FROM t; CREATE TABLE old_offsets AS SELECT * FROM highwater_offsets"
+        )
         restore = """BEGIN; DELETE FROM t; INSERT INTO t SELECT * FROM old_t;
             DELETE FROM highwater_offsets; INSERT INTO highwater_offsets SELECT * FROM old_offsets; COMMIT"""
         self.settle()
@@ -242,6 +255,16 @@ class Behaviour:
         self.replicate({"topics": f"{self.name}.public.d"}, PER_TABLE)
         self.shows("SELECT * FROM d", "1|")
 
+    def test_an_ambiguous_row_is_not_guessed(self):
+        self.source("CREATE TABLE bag (n int, hidden text); ALTER TABLE bag REPLICA IDENTITY FULL")
+        self.replicate(source={"column.exclude.list": "public.bag.hidden"})
+        self.source("INSERT INTO bag VALUES (1), (1), (2), (2)")
+        self.settle()
+        self.target("INSERT INTO bag VALUES (1, 'differs')")
+        self.source("DELETE FROM bag WHERE ctid IN ('(0,1)', '(0,3)')")
+        self.shows("SELECT n, count(*) FROM bag GROUP BY n", "1|3", "2|1")
+        self.wait("the status counts it", lambda: self.fact("rows_not_found") == "1")
+
     def test_a_dropped_table_is_reported(self):
         self.replicate()
         self.settle()
@@ -265,7 +288,8 @@ class Postgres(Behaviour, SinkTest):
     def test_arrays_and_intervals_widen(self):
         self.source("CREATE TABLE w (id int PRIMARY KEY, a numeric(5,1)[], i interval(0))")
         self.replicate()
-        self.source("""INSERT INTO w VALUES (1, '{1.5}', '1 s'); ALTER TABLE w ALTER a TYPE numeric[], ALTER i TYPE interval;
+        self.source("""INSERT INTO w VALUES (1, '{1.5}', '1 s');
+            ALTER TABLE w ALTER a TYPE numeric[], ALTER i TYPE interval;
             INSERT INTO w VALUES (2, '{1.2345}', '1.789 s')""")
         self.shows("SELECT * FROM w", "1|{1.5}|00:00:01", "2|{1.2345}|00:00:01.789")
 
@@ -316,7 +340,9 @@ class MySql(Behaviour, SinkTest):
 
     def test_wide_table(self):
         columns = ", ".join(f"c{at} varchar({255 if at % 2 else 60})" for at in range(120))
-        self.source(f"CREATE TABLE wide (id int PRIMARY KEY, f real, {columns}); INSERT INTO wide VALUES (1, 3.4028235e38)")
+        self.source(
+            f"CREATE TABLE wide (id int PRIMARY KEY, f real, {columns}); INSERT INTO wide VALUES (1, 3.4028235e38)"
+        )
         self.replicate()
         self.shows("SELECT id FROM wide WHERE f > 3.4e38", "1")
 
@@ -330,7 +356,9 @@ class MySql(Behaviour, SinkTest):
         self.shows("SELECT hex(id), b, CAST(n AS DECIMAL(20,1)), z, u, bits + 0, a FROM typed", row)
 
     def test_mysql_source(self):
-        columns = "id bigint unsigned, y year, t time(2), z datetime, e enum('a'), p point, bits bit(9), f float, b binary(2)"
+        columns = (
+            "id bigint unsigned, y year, t time(2), z datetime, e enum('a'), p point, bits bit(9), f float, b binary(2)"
+        )
         values = "18446744073709551615, 2024, '-838:59:58.5', '0000-00-00', 'a', POINT(1, 2), 257, 0.1, 'a'"
         self.mysql.run(f"CREATE DATABASE {self.name}")
         insert = f"SET sql_mode = ''; INSERT INTO m VALUES ({values}), ({values})"

@@ -48,6 +48,14 @@ impl Step<'_> {
         }
     }
 
+    /// Returns the quoted columns that the old row lacks. If the rows that match it differ in
+    /// these, the change cannot tell them apart, and applies to none.
+    pub(super) fn unmatched(&self) -> Vec<&str> {
+        let matched = self.matched();
+        let lacking = (0..self.binding.shape.columns.len()).filter(|at| !matched.contains(at));
+        lacking.map(|at| self.binding.quoted(at)).filter(|name| !name.is_empty()).collect()
+    }
+
     /// Returns the columns that an update sets. An identity column rejects even its own value.
     pub(super) fn assigned(&self) -> Vec<usize> {
         let moves = matches!(self.verb, Verb::Update { moves: true, .. });

@@ -162,7 +162,14 @@ fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> Statement<'a> {
             None => format!("{name} <=> {value}"),
         }
     };
-    let (table, condition) = (&step.binding.name, join(step.matched(), " AND ", equal));
+    let (table, mut condition) = (&step.binding.name, join(step.matched(), " AND ", equal));
+    let others = join(step.unmatched(), ", ", |name| format!("IFNULL(SHA2({name}, 256), '-')"));
+    if !others.is_empty() {
+        // MySQL reads the changed table in a subquery only through a derived table.
+        let variants =
+            format!("SELECT COUNT(DISTINCT {others}) AS n FROM {table} WHERE {condition}");
+        condition = format!("{condition} AND (SELECT n FROM ({variants}) variants) = 1");
+    }
     match step.verb {
         // An update that changes nothing counts no row.
         Verb::UpdateOne => Statement {

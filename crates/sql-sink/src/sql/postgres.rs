@@ -138,11 +138,17 @@ fn change_one<'a>(step: &Step<'a>) -> Statement<'a> {
             step.binding.quoted(*at)
         )
     };
+    let mut candidates = format!("{table} m WHERE {}", join(&matched, " AND ", equal));
+    let others = join(step.unmatched(), ", ", |name| format!("m.{name}"));
+    if !others.is_empty() {
+        candidates = format!(
+            "{candidates} AND (SELECT count(DISTINCT ROW({others})::text) FROM {candidates}) = 1"
+        );
+    }
     let found = format!(
-        "(SELECT m.tableoid AS part, m.ctid AS place, s.* FROM {}, {table} m WHERE {} LIMIT 1) s \
+        "(SELECT m.tableoid AS part, m.ctid AS place, s.* FROM {}, {candidates} LIMIT 1) s \
          WHERE t.tableoid = s.part AND t.ctid = s.place",
         source.relation(),
-        join(&matched, " AND ", equal),
     );
     let sql = match is_update {
         true => format!(
