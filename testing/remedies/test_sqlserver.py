@@ -15,7 +15,7 @@ from pipeline_test import PipelineTest, Settings
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "sqlserver"))
 
-from sqlserver_database import CAPTURE, CAPTURE_PASSWORD, Double, restart_with_packages  # noqa: E402
+from sqlserver_database import CAPTURE, CAPTURE_PASSWORD, Double, restart_with_packages
 
 ENABLE = "EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N't', @role_name = NULL"
 DISABLE = "EXEC sys.sp_cdc_disable_table @source_schema = N'dbo', @source_name = N't', @capture_instance = N'dbo_t'"

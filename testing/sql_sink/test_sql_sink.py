@@ -217,6 +217,8 @@ class Behaviour:
         self.target(restore)
         self.settle()
         self.shows("SELECT count(*) FROM t", "4")
+        self.target(restore)
+        self.shows("SELECT count(*) FROM t", "4")
         self.stop()
         self.target(restore)
         self.resume()

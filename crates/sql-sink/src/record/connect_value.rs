@@ -43,11 +43,11 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
         ("Decimal", _) => T::Decimal(size().map(|(all, scale)| (all.max(scale), scale))),
         ("data.VariableScaleDecimal", _) => T::Decimal(None),
         ("Date" | "time.Date" | "time.IsoDate", _) => T::Date,
-        ("Time" | "time.Time" | "time.MicroTime" | "time.NanoTime" | "time.IsoTime", _) => {
-            T::Time(9)
-        }
-        ("time.ZonedTimestamp", _) => T::ZonedTimestamp(9),
-        (name, _) if name.ends_with("Timestamp") => T::Timestamp(9),
+        ("time.NanoTime", _) => T::Time(9),
+        ("time.NanoTimestamp", _) => T::Timestamp(9),
+        ("Time" | "time.Time" | "time.MicroTime" | "time.IsoTime", _) => T::Time(6),
+        ("time.ZonedTimestamp", _) => T::ZonedTimestamp(6),
+        (name, _) if name.ends_with("Timestamp") => T::Timestamp(6),
         ("time.ZonedTime", _) => return postgres(T::Other, "time with time zone".to_owned()),
         ("time.MicroDuration" | "time.Interval", _) => T::Interval(6),
         ("data.Uuid", _) => T::Uuid,

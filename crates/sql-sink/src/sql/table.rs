@@ -13,6 +13,8 @@ use crate::types::{
     ColumnType, Engine, Origin, SqlType, Unfit, declare, fit, fit_items, is_number,
 };
 
+const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs a text column";
+
 /// A column as the target's catalog describes it.
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
@@ -190,7 +192,10 @@ impl Binding {
                 }
                 Cell::Text(text) => {
                     let kinds = (columns[at].column_type.kind, target.kind);
-                    fit(text, kinds, settings.engine(), settings.truncates_times).err()
+                    match fit(text, kinds, settings.engine(), settings.truncates_times && !is_key) {
+                        Err(Unfit::FractionalSeconds) if is_key => Some(Unfit::Other(KEY_DIGITS)),
+                        fitted => fitted.err(),
+                    }
                 }
                 _ if is_key => Some(Unfit::Other("a key column needs a value")),
                 // MySQL would replace the NULL in a timestamp or an auto-increment column.

@@ -176,6 +176,18 @@ impl Target {
         }
     }
 
+    /// Checks that a checkpoint is still as this connection stored it.
+    pub(crate) async fn confirm(
+        &mut self,
+        partition: &TopicPartition,
+        checkpoint: &Checkpoint,
+    ) -> Result<()> {
+        let (row, owner) = (self.row_of(partition), literal(&self.owner));
+        let sql = format!("SELECT commits FROM {OFFSETS} WHERE {row} AND owner = {owner}");
+        let is_stored = self.query(&sql).await?.concat() == [checkpoint.commits.to_string()];
+        if is_stored { Ok(()) } else { Err(fenced(partition)) }
+    }
+
     /// Applies an operator's move. Moving back forgets the lane marks, so the records apply again.
     pub(crate) async fn move_checkpoints(
         &mut self,

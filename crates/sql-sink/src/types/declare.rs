@@ -12,7 +12,11 @@ const MYSQL_INDEX: u32 = 768;
 pub(crate) fn declare(engine: Engine, column: &ColumnType, key_columns: usize) -> String {
     let native = column.native.as_ref().filter(|(own, _)| *own == engine).map(|(_, name)| name);
     let is_large = matches!(column.kind, T::Binary(None | Some(256..)) | T::Json);
+    let is_precise =
+        matches!(column.kind, T::Time(7..) | T::Timestamp(7..) | T::ZonedTimestamp(7..));
     match (engine, native) {
+        // Six fractional digits could make two keys equal.
+        _ if is_precise && key_columns > 0 => "varchar(40)".to_owned(),
         (Engine::Postgres, Some(native)) => native.clone(),
         (Engine::Postgres, None) => postgres(column.kind),
         (Engine::MySql, Some(native)) if key_columns == 0 || !is_large => native.clone(),

@@ -41,6 +41,15 @@ fn types_map_to_both_targets() {
 }
 
 #[test]
+fn a_key_keeps_all_fractional_digits() {
+    let column = ColumnType::parse(Origin::SqlServer, "datetime2(7)");
+    assert_eq!(
+        [0, 1].map(|keys| declare(Engine::Postgres, &column, keys)),
+        ["timestamp(6)", "varchar(40)"]
+    );
+}
+
+#[test]
 fn a_union_holds_both_types() {
     assert_eq!(T::Integer(32).union(T::Decimal(Some((6, 2)))), Some(T::Decimal(Some((12, 2)))));
     assert_eq!(T::Text(Some(5)).union(T::Text(None)), Some(T::Text(None)));

@@ -20,6 +20,9 @@ pub(super) const BATCH_BYTES: usize = 4 << 20;
 /// The longest time that a target transaction keeps its locks while no record arrives.
 const OPEN_TIMEOUT: Duration = Duration::from_mins(5);
 
+/// The interval at which an idle writer looks for a target that is gone or was restored.
+const IDLE_CHECK: Duration = Duration::from_secs(5);
+
 /// The attempts at a transaction that meets deadlocks, before the task restarts with a backoff.
 const ATTEMPTS: u32 = 3;
 
@@ -96,11 +99,18 @@ impl Writer {
     }
 
     async fn receive(
-        &self,
+        &mut self,
         parcels: &mut mpsc::UnboundedReceiver<Parcel>,
     ) -> Result<Option<Parcel>> {
-        if !self.is_open {
-            return Ok(parcels.recv().await);
+        while !self.is_open {
+            if let Ok(parcel) = tokio::time::timeout(IDLE_CHECK, parcels.recv()).await {
+                return Ok(parcel);
+            }
+            if let Some((partition, checkpoint)) = self.checkpoints.first_key_value() {
+                // An error about the table means that it was dropped, which a new run repairs.
+                self.applier.tables.may_be_outdated = true;
+                self.applier.target.confirm(partition, checkpoint).await?;
+            }
         }
         let what = "the rest of a source transaction did not arrive within 5 minutes, so it was rolled back";
         tokio::time::timeout(OPEN_TIMEOUT, parcels.recv())

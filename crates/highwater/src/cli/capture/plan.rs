@@ -59,7 +59,7 @@ impl Plan {
     ) -> Result<Self, CliError> {
         let invalid = |cause: String| {
             CliError::usage(format!("the database URL cannot be used: {cause}")).remedy(
-                "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",
+                "write it as postgres://USER@HOST:PORT/DATABASE; or begin with mysql:// or sqlserver://",
             )
         };
         let url = DatabaseUrl::parse(request.url).map_err(invalid)?;
