@@ -180,6 +180,17 @@ class Snapshots(SqlServerTest):
         self.session.run("EXEC sys.sp_cdc_start_job @job_type = N'capture'")
         self.wait("a second snapshot voids the repeated row", lambda: self.operations() == "(r)c(r)")
 
+    def test_a_request_waits_for_the_new_capture_instance(self) -> None:
+        self.start()
+        self.session.run("EXEC sys.sp_cdc_stop_job @job_type = N'capture'")
+        self.session.run("ALTER TABLE t ADD added int NOT NULL DEFAULT 7")
+        self.session.enable("t", "dbo_t_v2")
+        self.highwater("snapshot", self.name, "t")
+        self.wait("the snapshot waits", lambda: "reach the new capture instance" in json.dumps(self.task()))
+        self.insert("third")
+        self.wait("all rows and the change have the column", lambda: self.delivered().count('"added":7') == 4)
+        self.assertEqual(self.operations().count("("), 2)
+
     def test_always_reads_at_every_start(self) -> None:
         self.start({"snapshot.mode": "always"})
         self.highwater("connector", "restart", self.name)

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::position::Lsn;
 use crate::schema::Instance;
+use crate::settings::hash;
 
 pub(crate) type StoredRecords = journal::StoredRecords<Entry>;
 
@@ -32,10 +33,21 @@ impl Capture {
     }
 }
 
+/// A random number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct JobId(u32);
+
+impl Default for JobId {
+    fn default() -> Self {
+        Self(Generation::mint().bits() as u32)
+    }
+}
+
 /// A snapshot of one table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Job {
+    pub(crate) id: JobId,
     pub(crate) request: Option<String>,
     pub(crate) condition: Option<String>,
     pub(crate) reason: Option<String>,
@@ -45,6 +57,13 @@ pub(crate) struct Job {
     pub(crate) has_old_keys: bool,
     /// The number of times that a table without a key was already read.
     pub(crate) attempts: u32,
+}
+
+impl Job {
+    /// Returns the end of its records' positions, by which a restart finds them in the trail.
+    pub(crate) fn tag(&self, order: &str) -> String {
+        format!("{:08x}", self.id.0 ^ hash(order))
+    }
 }
 
 /// The end of a table's last snapshot, or the reason that it needs one.

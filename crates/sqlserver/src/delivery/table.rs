@@ -45,6 +45,14 @@ impl Table {
         Image { row: Some(row), other, ..self.image(&row.values) }
     }
 
+    /// Describes the order of a snapshot. A frontier means nothing in another order.
+    pub(crate) fn order_text(&self) -> String {
+        let columns = self.layout.order().into_iter().map(|(_, name, sql_type)| {
+            format!("{name} {sql_type} {}", sql_type.collation.as_deref().unwrap_or_default())
+        });
+        columns.collect::<Vec<_>>().join(",")
+    }
+
     /// Returns the number of rows, up to `most`, that probably fit into `budget` bytes.
     pub(crate) fn page_rows(&self, most: usize, budget: usize) -> usize {
         (budget / self.row_bytes.load(Ordering::Relaxed)).max(4).min(most)

@@ -1,6 +1,7 @@
 //! The loop of one database: windows of changes, and snapshot chunks between them.
 
 mod changes;
+mod recovery;
 mod signals;
 mod snapshots;
 mod start;
@@ -96,6 +97,10 @@ impl Engine {
             let now = Instant::now();
             (*next <= now).then(|| *next = now + interval).is_some()
         };
+        // A restart can only continue a snapshot whose job is stored.
+        if self.state.waiting().next().is_some() {
+            self.checkpoint().await?;
+        }
         loop {
             if streams && is_due(&mut next_check, CHECK_INTERVAL.min(settings.stall_timeout / 2)) {
                 self.check().await?;

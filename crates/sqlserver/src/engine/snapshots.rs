@@ -12,12 +12,12 @@ use highwater_cdc::{Op, Origin, SnapshotMark};
 use highwater_connector::{Position, SourceOffset};
 
 use super::{BATCH_BYTES, Engine, PAGE_BYTES};
-use crate::delivery::state::{Job, Outcome};
+use crate::delivery::state::{Job, JobId, Outcome};
 use crate::delivery::{SourceBlock, Table};
 use crate::error::{Result, transient};
 use crate::position::{Offset, Reading};
 use crate::preflight::tables;
-use crate::schema::{Image, Style, Values, text};
+use crate::schema::{Image, Instance, Style, Values, text};
 use crate::server::history::{self, Clock};
 use crate::server::{Connection, Failure, sql};
 
@@ -65,7 +65,8 @@ impl Engine {
     /// Returns true if it made progress.
     pub(super) async fn read_chunk(&mut self) -> Result<bool> {
         let begun = self.offset.reading.as_ref().map(|it| &it.table);
-        let next = self.state.waiting().min_by_key(|(name, _)| Some(*name) != begun);
+        let next = self.state.waiting().filter(|(name, job)| !self.awaits_switch(name, job));
+        let next = next.min_by_key(|(name, _)| Some(*name) != begun);
         let next =
             next.and_then(|(name, job)| Some((Arc::clone(self.tables.get(name)?), job.clone())));
         let Some((table, mut job)) = next.filter(|_| !self.state.header().is_paused) else {
@@ -84,7 +85,8 @@ impl Engine {
         if !is_paged && self.has_backlog || table.layout.is_being_altered() {
             return Ok(false);
         }
-        let point = format!("{}/{time_us:016x}", self.offset.lsn.sortable());
+        let tag = job.tag(&table.order_text());
+        let point = format!("{}/{time_us:016x}/{tag}", self.offset.lsn.sortable());
         let mut chunk = Chunk { table, job, point, time_us, index: 0 };
         let mut reader = match self.reader.take() {
             Some(reader) => reader,
@@ -111,6 +113,16 @@ impl Engine {
         Ok(true)
     }
 
+    /// A snapshot that is requested after a second capture instance was added is meant to read its columns.
+    pub(super) fn awaits_switch(&self, name: &str, job: &Job) -> bool {
+        let is_begun = self.offset.reading.as_ref().is_some_and(|it| it.table == name);
+        let table = self.tables.get(name).filter(|_| job.request.is_some() && !is_begun);
+        table.map(|it| &it.instance).is_some_and(|own| {
+            let is_newer = |it: &Instance| it.source == own.source && it.created > own.created;
+            self.session.catalog.instances.iter().any(is_newer)
+        })
+    }
+
     async fn open_reader(&mut self) -> Result<Connection> {
         let mut reader = Connection::open(&self.settings.login).await?;
         reader.all(sql::LOCK_TIMEOUT).await?;
@@ -128,10 +140,7 @@ impl Engine {
     ) -> Result<Result<bool, Failure>> {
         let table = Arc::clone(&chunk.table);
         let columns = table.layout.order();
-        let order = columns
-            .iter()
-            .map(|(_, name, it)| format!("{name} {it} {}", it.collation.as_deref().unwrap_or("")));
-        let order = order.collect::<Vec<_>>().join(",");
+        let order = table.order_text();
         let begun =
             self.offset.reading.clone().filter(|it| it.table == table.id && it.order == order);
         let frontier = begun.as_ref().map_or(&[][..], |it| &it.frontier);
@@ -152,6 +161,7 @@ impl Engine {
         }
         let (before_chunk, mut buffer) = (Arc::new(self.offset.clone()), String::new());
         let first = begun.map_or(0, |it| it.rows) + 1;
+        chunk.index = first;
         for (rows, (at, values)) in (first..).zip(page.rows.iter().enumerate()) {
             let part = |it: &(usize, _, _)| {
                 Some(text(values.get(it.0)?, Style::Sql, &mut buffer)?.to_owned())
@@ -275,16 +285,23 @@ impl Engine {
             }
             self.sweep(chunk, &reading).await?;
         }
-        let read_until = match table.layout.key.is_empty() {
-            true => Some(Clock::read(&mut self.session.connection, &self.settings).await?.now),
-            false => None,
+        let now = match table.layout.key.is_empty() {
+            true => Clock::read(&mut self.session.connection, &self.settings).await?.now,
+            false => self.session.clock.now,
         };
-        self.end_job(&table.id, "completed", None);
-        self.state.table_mut(&table.id).last.iter_mut().for_each(|it| it.read_until = read_until);
-        self.save();
-        self.offset.reading = None;
+        self.complete(&table, now);
         let point = self.offset.lsn.to_string();
         self.mark(chunk, Op::SnapshotEnd(&point))
+    }
+
+    /// Stores the end of a table's snapshot. `now` is a time on the server's clock after the read.
+    pub(super) fn complete(&mut self, table: &Table, now: i64) {
+        self.end_job(&table.id, "completed", None);
+        if let Some(last) = &mut self.state.table_mut(&table.id).last {
+            last.read_until = table.layout.key.is_empty().then_some(now);
+        }
+        self.save();
+        self.offset.reading = None;
     }
 
     /// Ends a table's next job. The caller saves the state, and then clears the progress.
@@ -328,7 +345,7 @@ impl Engine {
         );
         // Only a trail can void the rows of the earlier attempt.
         if !self.settings.is_per_table && job.attempts + 1 < ATTEMPTS && state.jobs.is_empty() {
-            state.jobs.push_back(Job { attempts: job.attempts + 1, ..job });
+            state.jobs.push_back(Job { id: JobId::default(), attempts: job.attempts + 1, ..job });
         }
     }
 

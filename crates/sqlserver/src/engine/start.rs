@@ -70,6 +70,7 @@ impl Engine {
         engine.follow_signals().await?;
         engine.adopt_tables(true).await?;
         engine.save();
+        engine.recover_snapshots().await?;
         engine.report();
         Ok(engine)
     }

@@ -36,6 +36,9 @@ impl Engine {
         if let Some((table, rows)) = reading.or(self.state.waiting().next().map(|it| (it.0, 0))) {
             let left = self.state.waiting().count().saturating_sub(1);
             activity += &format!("; snapshot of {table}: {rows} rows, {left} more tables");
+            let waits = self.state.waiting().all(|(name, job)| self.awaits_switch(name, job));
+            activity
+                .extend(waits.then_some(", waiting until changes reach the new capture instance"));
             activity.extend(self.state.header().is_paused.then_some(", paused by a signal"));
             facts.extend([("snapshot_table", table.clone()), ("snapshot_rows", rows.to_string())]);
         }

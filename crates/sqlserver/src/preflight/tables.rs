@@ -1,5 +1,6 @@
 //! Compares the configuration with the tables and their capture instances.
 
+use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
 
@@ -100,6 +101,12 @@ pub(super) fn with_large_columns<'a>(catalog: &'a Catalog, database: &Database) 
     catalog.tables().find(|(_, instances)| instances.iter().any(has_large)).map(|it| it.0)
 }
 
+fn is_wanted(settings: &Settings, table: &TableName, column: &str) -> bool {
+    let mut column = ColumnSchema::new(column, LogicalType::Text, true);
+    settings.options.columns.apply(&table.plain(), &mut column, None);
+    !column.is_excluded
+}
+
 /// Returns the warnings for the status and the doctor. `first` is the lowest unread LSN.
 pub(crate) fn warnings(
     settings: &Settings,
@@ -137,17 +144,16 @@ pub(crate) fn warnings(
             continue;
         };
         let plain = [name.plain(), settings.full_name(&name.plain())];
-        columns.extend(
-            layout
-                .columns
-                .iter()
-                .flat_map(|it| plain.each_ref().map(|table| format!("{table}.{}", it.name))),
-        );
+        for column in layout.columns.iter().map(|it| &it.name).chain(&layout.missing) {
+            columns.extend(plain.iter().map(|table| format!("{table}.{column}")));
+        }
         let old = instances.iter().find(|it| it.id != newest.id);
         let is_switched = choose(&instances, None, first).is_some_and(|it| it.0.id == newest.id);
         let retire = old.filter(|_| is_switched).map(|old| remedy::drop_instance(name, &old.name));
-        if !layout.missing.is_empty() {
-            let (instance, missing) = (&newest.name, layout.missing.join(", "));
+        let wanted = layout.missing.iter().filter(|it| is_wanted(settings, name, it));
+        let missing = wanted.map(String::as_str).collect::<Vec<_>>().join(", ");
+        if !missing.is_empty() {
+            let instance = &newest.name;
             let what =
                 format!("capture instance {instance} lacks these columns of {table}: {missing}");
             let sql = retire.into_iter().chain([remedy::add_instance(name, newest)]).collect();

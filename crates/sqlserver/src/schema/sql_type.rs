@@ -66,7 +66,7 @@ impl SqlType {
             "datetimeoffset" => T::ZonedTimestamp { precision },
             "binary" | "varbinary" | "image" | "timestamp" => T::Binary,
             "geometry" | "geography" | "clr" => T::Binary,
-            "xml" => T::Xml,
+            // Debezium gives xml a plain string, although its manual says otherwise.
             _ => T::Text,
         }
     }

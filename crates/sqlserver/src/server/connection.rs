@@ -262,12 +262,13 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
             ..transient(&what)
         },
         Error::Protocol(_) if text.contains("encryption level") => stop(format!(
-            "enable TLS on the server; or, to connect without it: {}",
+            "enable TLS on the server, unless encrypt=disable is acceptable; or, to connect without it: {}",
             patch("driver.encrypt=disable")
         )),
         Error::Tls(_) | Error::Io { .. } if text.to_lowercase().contains("certificate") => {
             stop(format!(
-                "set driver.trustStore to the PEM file of the server's CA; or, to skip the check: {}",
+                "set driver.trustStore to the PEM file of the server's CA (in a URL, add trustStore=FILE, or \
+                 trustServerCertificate=true to skip the check); or, to skip the check: {}",
                 patch("driver.trustServerCertificate=true")
             ))
         }

@@ -186,7 +186,7 @@ fn version_base(database: &str) -> u32 {
 }
 
 /// FNV-1a, because stored values depend on it.
-fn hash(text: &str) -> u32 {
+pub(crate) fn hash(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 

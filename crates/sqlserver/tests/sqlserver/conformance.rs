@@ -13,6 +13,7 @@ highwater_conformance::suite!(TestDatabase, column_filter);
 
 #[async_trait]
 impl Database for TestDatabase {
+    const RESUMES_SNAPSHOT_FROM_LOG: bool = true;
     const CAN_TRUNCATE: bool = false;
 
     async fn create() -> Self {

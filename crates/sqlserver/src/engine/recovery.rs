@@ -1,0 +1,86 @@
+//! Continues a snapshot after its last record in the trail, even if no stored offset covers that
+//! record. Data streams do not drop repeated snapshot rows.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use highwater_connector::{LoggedRecord, RecordPath};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::Engine;
+use crate::delivery::Table;
+use crate::error::Result;
+use crate::position::Reading;
+
+impl Engine {
+    pub(super) async fn recover_snapshots(&mut self) -> Result<()> {
+        let tagged = self.state.waiting().filter_map(|(name, job)| {
+            let table = Arc::clone(self.tables.get(name)?);
+            Some((job.tag(&table.order_text()), table))
+        });
+        let mut waiting: HashMap<_, _> = tagged.map(|(tag, table)| (tag, Some(table))).collect();
+        let is_readable =
+            !self.settings.is_per_table && self.settings.options.path == RecordPath::Direct;
+        if waiting.is_empty() || !is_readable {
+            return Ok(());
+        }
+        let (generation, stored) = (self.output.factory.generation, self.offset.lsn.sortable());
+        let begun = self.offset.reading.as_ref().map(|it| it.table.clone());
+        let mut newest = Vec::new();
+        let mut take = |record: LoggedRecord| {
+            let hw = record
+                .hw
+                .as_ref()
+                .filter(|it| it.generation == generation && it.position >= stored);
+            let Some(hw) = hw else { return ControlFlow::Break(()) };
+            if hw.lane.is_some() {
+                return ControlFlow::Continue(());
+            }
+            // A record of any other snapshot ends the search, because it may void older rows.
+            let Some(slot) = hw.position.rsplit('/').next().and_then(|tag| waiting.get_mut(tag))
+            else {
+                return ControlFlow::Break(());
+            };
+            let is_stored = slot.as_ref().is_some_and(|table| Some(&table.id) == begun.as_ref());
+            newest.extend(slot.take().map(|table| (table, record)));
+            if is_stored { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        self.store.read_newest_first(&self.settings.prefix, &mut take).await?;
+        newest.iter().rev().for_each(|(table, record)| self.continue_after(table, record));
+        Ok(())
+    }
+
+    fn continue_after(&mut self, table: &Table, record: &LoggedRecord) {
+        let Some(hw) = &record.hw else { return };
+        let value = serde_json::from_slice::<Value>(record.value.as_deref().unwrap_or_default());
+        let op = value.unwrap_or_default()["op"].take();
+        let (is_end, order) = (op == "snapshot_end", table.order_text());
+        let frontier = match op == "snapshot_begin" || is_end {
+            true => Some(Vec::new()),
+            false => record.key.as_deref().and_then(|key| frontier(table, key)),
+        };
+        let Some(frontier) = frontier else { return };
+        // A row's index is its number in the table.
+        let (began, rows) =
+            ((hw.position.clone(), hw.generation), hw.index.saturating_sub(is_end.into()));
+        let reading = Reading { table: table.id.clone(), began, order, frontier, rows };
+        self.offset.reading = Some(Arc::new(reading));
+        if is_end {
+            self.complete(table, self.session.clock.now);
+        }
+    }
+}
+
+/// Returns the values of a record key, as the source's text.
+fn frontier(table: &Table, key: &[u8]) -> Option<Vec<String>> {
+    let key: HashMap<String, &RawValue> = serde_json::from_slice(key).ok()?;
+    let text = |index: usize| match key.get(&table.layout.columns.get(index)?.name)?.get() {
+        "true" => Some("t".to_owned()),
+        "false" => Some("f".to_owned()),
+        text if text.starts_with('"') => serde_json::from_str(text).ok(),
+        number => Some(number.to_owned()),
+    };
+    table.layout.order().iter().map(|it| text(it.0)).collect()
+}
