@@ -92,10 +92,10 @@ impl NameFormat {
         topic: &str,
         source: &SourceNames,
     ) -> Result<TableName, &'static str> {
-        let topic = Some(topic.replace('.', "_"));
+        let topic = topic.replace('.', "_");
         // MySQL's databases are its schemas.
         let schema = source.schema.clone().or_else(|| source.db.clone());
-        let values = [&topic, &source.db, &schema, &source.table, &source.name];
+        let values = [&Some(topic.clone()), &source.db, &schema, &source.table, &source.name];
         let piece = |piece: &Piece| match *piece {
             Piece::Letter(letter) => Ok(letter.to_string()),
             Piece::Placeholder(index) => values[index].clone().ok_or(PLACEHOLDERS[index]),
@@ -104,7 +104,7 @@ impl NameFormat {
         let mut parts = self.0.iter().map(part).collect::<Result<Vec<_>, _>>()?;
         let (schema, table) = match (parts.pop(), source.table.clone(), engine) {
             (Some(table), ..) => (parts.pop(), table),
-            (None, None, _) => (None, topic.unwrap_or_default()),
+            (None, None, _) => (None, topic),
             (None, Some(table), Engine::Postgres) => (schema, table),
             (None, Some(table), Engine::MySql) => match source.schema.as_deref() {
                 None | Some("public" | "dbo") => (None, table),

@@ -108,6 +108,7 @@ pub(crate) struct Header {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "an entry exists only while it is read or written")]
 pub(crate) enum Entry {
     Header(Header),
     Table(String, Option<TableState>),

@@ -52,9 +52,10 @@ pub(super) async fn show(
 ) -> Result<(), CliError> {
     if is_once {
         let state = state(api, names).await?;
-        return Ok(if format == Output::Json {
-            output::line(&state.to_string())?
-        });
+        if format == Output::Json {
+            output::line(&state.to_string())?;
+        }
+        return Ok(());
     }
     tokio::select! {
         done = follow(api, format, names, source.map(Goal::new)) => done,

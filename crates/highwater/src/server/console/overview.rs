@@ -17,7 +17,10 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The latest content of the whole server's overview, without and with the row data in errors.
 #[derive(Default)]
-pub(crate) struct SharedOverview([Mutex<Option<(Instant, Arc<str>)>>; 2]);
+pub(crate) struct SharedOverview([Mutex<Option<Rendered>>; 2]);
+
+/// Content, and the time at which it was rendered.
+type Rendered = (Instant, Arc<str>);
 
 /// Returns the route that lists everything that the visitor may see.
 pub(super) fn route(visit: &Visit) -> &'static str {
