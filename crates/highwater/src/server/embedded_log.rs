@@ -163,6 +163,7 @@ fn broker_config(settings: &Settings, guard: &OpenKafkaSecurity, files: OpenFile
     if settings.kafka_auto_create_topics {
         config.auto_create = AutoCreate::WhenAsked;
     }
+    config.default_partitions = settings.kafka_default_partitions;
     config.advertise = settings.kafka_advertise.clone().map(|(host, port)| Endpoint { host, port });
     // The settings refused what was not asked for in so many words (rule A2).
     config.reach = Reach::Anywhere;

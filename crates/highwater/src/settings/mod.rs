@@ -43,6 +43,7 @@ pub(crate) struct Settings {
     pub(crate) kafka_advertise: Option<(String, u16)>,
     pub(crate) kafka_max_connections: usize,
     pub(crate) kafka_auto_create_topics: bool,
+    pub(crate) kafka_default_partitions: i32,
     pub(crate) kafka_security: KafkaSecurity,
     pub(crate) http_security: HttpSecurity,
     pub(crate) http_listen: SocketAddr,
@@ -167,7 +168,8 @@ type Values = BTreeMap<String, String>;
 
 const DATA_DIR: &str = "Data folder of the log. Created if missing. Only one server can use it at a time. Flag --data-dir.";
 const KAFKA_CONNECTIONS: &str = "Maximum number of Kafka connections, capped at half of the open file limit. At the limit, a new connection replaces the oldest one that has not yet sent a request.";
-const AUTO_CREATE: &str = "Whether a missing topic is created, with one partition and default settings, when a Kafka client requests that and has permission to create it. Kafka's auto.create.topics.enable, whose default is true.";
+const AUTO_CREATE: &str = "Whether a missing topic is created, with kafka.default_partitions partitions and default settings, when a Kafka client requests that and has permission to create it. Kafka's auto.create.topics.enable, whose default is true.";
+const DEFAULT_PARTITIONS: &str = "Number of partitions of a topic that a Kafka client creates automatically or without a partition count. Connectors' topics do not use it. Kafka's num.partitions.";
 const HTTP_CONNECTIONS: &str = "Maximum number of HTTP connections, excluding WebSockets, capped at a tenth of the open file limit. At the limit, a new connection replaces the oldest one that has not yet sent a request.";
 const STREAM_CONNECTIONS: &str =
     "Maximum number of data stream connections, capped at a quarter of the open file limit.";
@@ -178,6 +180,7 @@ const ALLOWED_PATHS_TEXT: &str = "Folders that file connectors may read and writ
 const ALLOWED_URLS_TEXT: &str = "URLs that HTTP sinks may post to, such as https://app.example.com/hooks. An entry allows the URLs with its scheme, host and port whose path begins with its path segments. Anyone who can create connectors can send requests to them from this server. Empty: none.";
 const MILLIS: KeyType = KeyType::Int { min: 1, max: i64::MAX };
 const CONNECTIONS: KeyType = KeyType::Int { min: 1, max: 1_000_000 };
+const PARTITIONS: KeyType = KeyType::Int { min: 1, max: highwater_log::MAX_PARTITIONS as i64 };
 
 /// The keys of the configuration file, in the order of the reference.
 pub(crate) fn definition() -> ConfigDef {
@@ -215,6 +218,7 @@ fn keys() -> Vec<ConfigKey> {
         ),
         key("kafka.max_connections", CONNECTIONS, Some("10000"), Low, KAFKA_CONNECTIONS),
         key("kafka.auto_create_topics", KeyType::Boolean, Some("false"), Medium, AUTO_CREATE),
+        key("kafka.default_partitions", PARTITIONS, Some("1"), Medium, DEFAULT_PARTITIONS),
         key(
             "http.listen",
             KeyType::String,
@@ -403,6 +407,7 @@ fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Sett
         kafka_advertise: kafka_advertise.as_deref().map(host_and_port).transpose()?,
         kafka_max_connections: connections(&config, "kafka.max_connections"),
         kafka_auto_create_topics: config.flag("kafka.auto_create_topics"),
+        kafka_default_partitions: config.int("kafka.default_partitions").try_into().unwrap_or(1),
         kafka_security,
         http_security,
         http_listen,

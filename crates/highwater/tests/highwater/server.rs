@@ -594,13 +594,16 @@ fn a_topic_that_a_client_names_is_made_where_the_settings_say_so() {
     for (made, exit) in [(false, 6), (true, 0)] {
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("highwater.toml");
-        std::fs::write(&config, format!("kafka.auto_create_topics = {made}")).unwrap();
+        let settings = format!("kafka.auto_create_topics = {made}\nkafka.default_partitions = 3");
+        std::fs::write(&config, settings).unwrap();
         let mut command = serve(&folder.path().join("data"), "127.0.0.1:0", "127.0.0.1:0");
         command.arg("--config").arg(&config);
         let server = Server::of(command);
         name_topic(&server.kafka, "new");
         let show = highwater(&["topic", "show", "new", "--bootstrap", &server.kafka]).output();
         assert_eq!(show.unwrap().status.code(), Some(exit));
+        let exists = |index| folder.path().join(format!("data/new-{index}")).exists();
+        assert_eq!([2, 3].map(exists), [made, false]);
     }
 }
 

@@ -138,7 +138,11 @@ impl TopicConfig {
     ///
     /// # Errors
     /// [`LogError::InvalidConfig`] for a name that is not known or a value that does not fit.
-    pub fn parse(overrides: Overrides) -> Result<Self, LogError> {
+    pub fn parse(mut overrides: Overrides) -> Result<Self, LogError> {
+        // These change nothing, and an earlier release could not open a topic that stored them.
+        overrides.retain(|name, value| {
+            !setting::only_value(name).is_some_and(|only| only.eq_ignore_ascii_case(value.trim()))
+        });
         let holds = check_names(&overrides)?;
         let texts = Texts(&overrides);
         texts.check_without_effect()?;
@@ -238,6 +242,9 @@ fn check_names(overrides: &Overrides) -> Result<Vec<Hold>, LogError> {
             if holds.len() > MAX_HOLDS {
                 return Err(refuse(name, value, "a topic can have at most 100 holds"));
             }
+        } else if let Some(only) = setting::only_value(name) {
+            let reason = format!("only Kafka's default, {only}, is supported");
+            return Err(refuse(name, value, &reason));
         } else if setting::find(name).is_none() {
             return Err(refuse(name, value, "unknown setting"));
         }
@@ -474,7 +481,7 @@ mod tests {
         for (name, value) in [
             ("remote.storage.enable", "true"),
             ("local.retention.ms", "1"),
-            ("message.downconversion.enable", "true"),
+            ("message.downconversion.enable", "false"),
             ("message.format.version", "3.0"),
             ("min.cleanable.dirty.ratio", "1.1"),
             ("min.cleanable.dirty.ratio", "NaN"),

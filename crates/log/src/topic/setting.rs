@@ -1,9 +1,7 @@
 //! The settings that a topic may have: names and defaults, which are Kafka's own (4.2), and ours with the
 //! prefix `highwater.`.
 //!
-//! Left out and refused are those that need what this log has not: tiered storage (`local.*`, `remote.*`
-//! other than switched off), and those that Kafka 4.0 removed (`message.downconversion.enable`,
-//! `message.format.version`, `message.timestamp.difference.max.ms`).
+//! Kafka's settings for features that this log lacks are accepted only with their default values.
 
 /// The type that Kafka gives a setting's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,6 +83,26 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
     setting("segment.ms", "604800000", Long, "Milliseconds after its first append at which a segment is rolled."),
     setting("unclean.leader.election.enable", "false", Boolean, "Accepted but has no effect; a single node has no other leader to elect."),
 ];
+
+/// Kafka's other topic settings and their defaults, as of 4.4, or of 3.9 for those that 4.0 removed.
+const DEFAULT_ONLY: &[(&str, &str)] = &[
+    ("errors.deadletterqueue.group.enable", "false"),
+    ("local.retention.bytes", "-2"),
+    ("local.retention.ms", "-2"),
+    ("max.decompressed.message.bytes", "2147483639"),
+    ("message.downconversion.enable", "true"),
+    ("message.format.version", "3.0-IV1"),
+    ("message.timestamp.difference.max.ms", NO_BOUND),
+    ("remote.copy.lag.bytes", "-1"),
+    ("remote.copy.lag.ms", "0"),
+    ("remote.log.copy.disable", "false"),
+    ("remote.log.delete.on.disable", "false"),
+];
+
+/// Returns Kafka's default for a setting that can have no other value here.
+pub(super) fn only_value(name: &str) -> Option<&'static str> {
+    DEFAULT_ONLY.iter().find(|(known, _)| *known == name).map(|(_, default)| *default)
+}
 
 /// The setting of that name.
 pub(crate) fn find(name: &str) -> Option<&'static TopicSetting> {

@@ -286,3 +286,29 @@ async fn changes_that_come_at_once_all_hold() {
     }
     assert_eq!(server.log.topic("t").unwrap().config.holds.len(), 20);
 }
+
+/// MirrorMaker 2 copies such settings, and retries forever if one is rejected.
+#[tokio::test]
+async fn settings_that_restate_a_kafka_default_are_accepted_and_not_stored() {
+    let server = Server::start().await;
+    server.topic("t");
+    let mut client = server.client().await;
+    for (name, value, expected) in [
+        ("local.retention.ms", "-2", ErrorCode::NONE),
+        ("local.retention.bytes", " -2", ErrorCode::NONE),
+        ("remote.log.copy.disable", "FALSE", ErrorCode::NONE),
+        ("message.format.version", "3.0-IV1", ErrorCode::NONE),
+        ("local.retention.ms", "1000", ErrorCode::INVALID_CONFIG),
+        ("remote.log.copy.disable", "true", ErrorCode::INVALID_CONFIG),
+    ] {
+        let (name, value) = (name.to_owned(), Some(value.to_owned()));
+        let resources = vec![AlterConfigsResource {
+            resource_type: TOPIC,
+            resource_name: "t".to_owned(),
+            configs: vec![AlterableConfig { name, config_operation: SET, value }],
+        }];
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+        assert_eq!(client.call(1, &request).await.responses[0].error_code, expected, "{request:?}");
+    }
+    assert!(server.log.topic("t").unwrap().config.overrides().is_empty());
+}
