@@ -126,7 +126,7 @@ pub struct Limits {
     pub connections_per_address: usize,
     /// Requests of one connection that are begun and not yet answered.
     pub in_flight: usize,
-    /// Bytes of a frame whose header names no API and version that we offer.
+    /// Bytes of a frame whose header names no API and version that we answer.
     pub unknown_frame_bytes: usize,
     /// Bytes of a request that carries no records: 30,000 partitions of a Fetch, or more.
     pub request_bytes: usize,

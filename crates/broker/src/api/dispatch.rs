@@ -1,5 +1,5 @@
-//! Which request goes where. All APIs that we speak are offered; a request for another one closes the connection,
-//! as Apache Kafka does: its answer could not be read by who sent it.
+//! Routes each request to its handler. A request whose response format is unknown closes the connection, as in
+//! Apache Kafka.
 
 use std::sync::Arc;
 
@@ -30,6 +30,7 @@ use super::transactions::{
     add_offsets_to_txn, add_partitions_to_txn, describe_producers, describe_transactions, end_txn,
     init_producer_id, list_transactions, txn_offset_commit, write_txn_markers,
 };
+use super::unsupported;
 use crate::auth::authorizer::Authorizer;
 use crate::auth::filter::{AccessFilter, Verdict};
 use crate::config::Limits;
@@ -39,6 +40,7 @@ pub(crate) fn frame_limit(key: i16, version: i16, limits: &Limits) -> usize {
     match ApiKey::try_from(key).ok().filter(|api| api.advertised().contains(&version)) {
         Some(ApiKey::Produce) => limits.produce_bytes,
         Some(_) => limits.request_bytes,
+        None if unsupported::is_answered(key, version) => limits.request_bytes,
         None => limits.unknown_frame_bytes,
     }
 }
@@ -46,6 +48,9 @@ pub(crate) fn frame_limit(key: i16, version: i16, limits: &Limits) -> usize {
 /// Begins a request: what changes the log has happened when this returns. A handler sees what the
 /// session may do, and nothing else.
 pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, Refused> {
+    if let Some(reply) = unsupported::answer(&body) {
+        return reply;
+    }
     let call = Call::read(&body)?;
     if !call.api.versions().contains(&call.version) {
         return unsupported_version(call, body);

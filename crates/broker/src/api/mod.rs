@@ -10,3 +10,4 @@ mod groups;
 mod records;
 mod topics;
 mod transactions;
+mod unsupported;

@@ -12,3 +12,4 @@ mod metrics;
 mod records;
 mod security;
 mod support;
+mod unsupported_apis;

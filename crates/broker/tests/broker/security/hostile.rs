@@ -55,7 +55,8 @@ async fn what_is_no_request_closes_its_connection() {
 #[tokio::test]
 async fn apis_and_versions_that_are_not_offered_close_their_connection() {
     let server = Server::start().await;
-    for (key, version) in [(10, 0), (11, 5), (71, 0), (9_999, 0), (-1, 0), (3, 13), (1, 3), (2, 0)]
+    for (key, version) in
+        [(10, 0), (11, 5), (71, 9), (30, 1), (9_999, 0), (-1, 0), (3, 13), (1, 3), (2, 0)]
     {
         let mut request = head(8 + 2, key, version);
         request.put_i16(-1);

@@ -1,0 +1,196 @@
+//! Builds an error response from a list of steps, which read the request and write the response.
+
+use super::apis::Api;
+
+/// Maximum size of a response. An entry of a response can be much larger than that of its request.
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
+
+/// One step. A request is read only as far as its response needs it.
+#[derive(Clone, Copy)]
+pub(super) enum Step {
+    /// Writes the error code.
+    Code,
+    /// Writes the error message.
+    Message,
+    /// Writes this many zero bytes.
+    Zero(usize),
+    /// Writes these bytes.
+    Literal(&'static [u8]),
+    EmptyString,
+    NullString,
+    /// Writes an empty array or byte string.
+    EmptyArray,
+    /// Reads this many bytes.
+    Skip(usize),
+    /// Reads a string, or a byte string of a flexible version.
+    SkipString,
+    /// Reads this many bytes and writes them.
+    Echo(usize),
+    EchoString,
+    /// Reads an array of structures, and runs the steps for each.
+    ForEach(&'static [Step]),
+    /// Reads an array of plain values, and runs the steps for each.
+    ForEachValue(&'static [Step]),
+    /// Writes an array of the entries that the steps produce.
+    Array(&'static [Step]),
+    /// Writes one structure of the enclosing array.
+    Entry(&'static [Step]),
+    /// Runs the steps from this version on.
+    Since(i16, &'static [Step]),
+    /// Runs the steps below this version.
+    Before(i16, &'static [Step]),
+}
+
+/// Returns the response frame for a request that starts at its correlation id. Returns `None` if the
+/// request is malformed or the response would be too large.
+pub(super) fn respond(api: &Api, version: i16, request: &[u8]) -> Option<Vec<u8>> {
+    let mut codec = Codec { api, version, flexible: false, request, out: Vec::new(), entries: 0 };
+    // The client id is never a compact string.
+    codec.run(&[Step::Echo(4), Step::SkipString])?;
+    codec.flexible = version >= api.flexible_from;
+    codec.skip_tags()?;
+    codec.put_tags();
+    codec.run(api.steps)?;
+    codec.put_tags();
+    let length = i32::try_from(codec.out.len()).ok()?;
+    Some([&length.to_be_bytes()[..], &codec.out].concat())
+}
+
+struct Codec<'a> {
+    api: &'a Api,
+    version: i16,
+    flexible: bool,
+    request: &'a [u8],
+    out: Vec<u8>,
+    /// Entries written to the innermost array.
+    entries: usize,
+}
+
+impl<'a> Codec<'a> {
+    fn run(&mut self, steps: &[Step]) -> Option<()> {
+        steps.iter().try_for_each(|step| self.step(*step))?;
+        (self.out.len() <= MAX_RESPONSE_BYTES).then_some(())
+    }
+
+    fn step(&mut self, step: Step) -> Option<()> {
+        match step {
+            Step::Code => self.out.extend(self.api.error.code.to_be_bytes()),
+            Step::Message => self.put_string(self.api.error.message.as_bytes())?,
+            Step::Zero(count) => self.out.resize(self.out.len() + count, 0),
+            Step::Literal(bytes) => self.out.extend(bytes),
+            Step::EmptyString => self.put_string(b"")?,
+            Step::NullString if self.flexible => self.out.push(0),
+            Step::NullString => self.out.extend((-1_i16).to_be_bytes()),
+            Step::EmptyArray => self.put_length(0, 4)?,
+            Step::Skip(count) => _ = self.take(count)?,
+            Step::SkipString => {
+                let length = self.length(2)?;
+                self.take(length)?;
+            }
+            Step::Echo(count) => {
+                let bytes = self.take(count)?;
+                self.out.extend(bytes);
+            }
+            Step::EchoString => {
+                let start = self.request;
+                self.step(Step::SkipString)?;
+                self.out.extend(start.get(..start.len() - self.request.len())?);
+            }
+            Step::ForEach(steps) => {
+                for _ in 0..self.length(4)? {
+                    self.run(steps)?;
+                    self.skip_tags()?;
+                }
+            }
+            Step::ForEachValue(steps) => (0..self.length(4)?).try_for_each(|_| self.run(steps))?,
+            Step::Array(steps) => {
+                let (start, outer) = (self.out.len(), std::mem::take(&mut self.entries));
+                self.run(steps)?;
+                let entries = self.out.split_off(start);
+                self.put_length(self.entries, 4)?;
+                self.out.extend(entries);
+                self.entries = outer;
+            }
+            Step::Entry(steps) => {
+                self.run(steps)?;
+                self.put_tags();
+                self.entries += 1;
+            }
+            Step::Since(version, steps) if self.version >= version => self.run(steps)?,
+            Step::Before(version, steps) if self.version < version => self.run(steps)?,
+            Step::Since(..) | Step::Before(..) => {}
+        }
+        Some(())
+    }
+
+    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.request.split_at_checked(count)?;
+        self.request = rest;
+        Some(taken)
+    }
+
+    /// Reads a length that has `width` bytes unless it is compact. Null counts as empty.
+    fn length(&mut self, width: usize) -> Option<usize> {
+        let length = if self.flexible {
+            self.varint()?.saturating_sub(1)
+        } else {
+            let bytes = self.take(width)?;
+            let is_null = bytes.iter().all(|byte| *byte == 0xff);
+            if is_null {
+                0
+            } else {
+                bytes.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte))
+            }
+        };
+        (length <= self.request.len()).then_some(length)
+    }
+
+    fn varint(&mut self) -> Option<usize> {
+        let mut value = 0;
+        for shift in [0, 7, 14, 21, 28] {
+            let byte = *self.take(1)?.first()?;
+            value |= usize::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(value);
+            }
+        }
+        None
+    }
+
+    fn skip_tags(&mut self) -> Option<()> {
+        let count = if self.flexible { self.varint()? } else { 0 };
+        for _ in 0..count {
+            self.varint()?;
+            let size = self.varint()?;
+            self.take(size)?;
+        }
+        Some(())
+    }
+
+    fn put_length(&mut self, length: usize, width: usize) -> Option<()> {
+        let length = u32::try_from(length).ok()?;
+        if !self.flexible {
+            self.out.extend(length.to_be_bytes().get(4 - width..)?);
+            return Some(());
+        }
+        let mut rest = length + 1;
+        while rest >= 0x80 {
+            self.out.push(rest.to_le_bytes()[0] | 0x80);
+            rest >>= 7;
+        }
+        self.out.push(rest.to_le_bytes()[0]);
+        Some(())
+    }
+
+    fn put_string(&mut self, text: &[u8]) -> Option<()> {
+        self.put_length(text.len(), 2)?;
+        self.out.extend(text);
+        Some(())
+    }
+
+    fn put_tags(&mut self) {
+        if self.flexible {
+            self.out.push(0);
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Error responses for the Kafka APIs that the broker does not offer.
+//!
+//! ApiVersions does not list these APIs, but some clients send a request without checking. They
+//! receive an error code in the API's own response format, and their connection stays open.
+
+mod apis;
+mod layout;
+
+use std::time::Instant;
+
+use bytes::Bytes;
+
+use self::apis::{APIS, Api};
+use super::call::{Refused, Reply};
+use crate::counters;
+
+/// Returns whether this API and version is answered with an error response.
+pub(super) fn is_answered(key: i16, version: i16) -> bool {
+    find(key, version).is_some()
+}
+
+/// Answers a request frame. Returns `None` if its API is offered, or its format is unknown.
+pub(super) fn answer(frame: &[u8]) -> Option<Result<Reply, Refused>> {
+    let began = Instant::now();
+    let [k0, k1, v0, v1, rest @ ..] = frame else { return None };
+    let version = i16::from_be_bytes([*v0, *v1]);
+    let api = find(i16::from_be_bytes([*k0, *k1]), version)?;
+    let response = layout::respond(api, version, rest).map(|response| {
+        counters::answered(api.name, began);
+        counters::failed(api.name, api.error.name);
+        Reply::Ready(Bytes::from(response).into())
+    });
+    Some(response.ok_or(Refused::NotOffered(api.key)))
+}
+
+fn find(key: i16, version: i16) -> Option<&'static Api> {
+    APIS.iter().find(|api| api.key == key && (0..=api.newest).contains(&version))
+}
