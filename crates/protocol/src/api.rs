@@ -106,7 +106,7 @@ macro_rules! apis {
 }
 
 apis! {
-    Produce = 0, 3..=11, flexible 9, ProduceRequest => ProduceResponse;
+    Produce = 0, 3..=12, flexible 9, ProduceRequest => ProduceResponse;
     Fetch = 1, 4..=12, flexible 12, FetchRequest => FetchResponse;
     ListOffsets = 2, 1..=11, flexible 6, ListOffsetsRequest => ListOffsetsResponse;
     Metadata = 3, 0..=12, flexible 9, MetadataRequest => MetadataResponse;
@@ -131,9 +131,9 @@ apis! {
     AddPartitionsToTxn = 24, 0..=3, flexible 3,
         AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
     AddOffsetsToTxn = 25, 0..=3, flexible 3, AddOffsetsToTxnRequest => AddOffsetsToTxnResponse;
-    EndTxn = 26, 0..=4, flexible 3, EndTxnRequest => EndTxnResponse;
+    EndTxn = 26, 0..=5, flexible 3, EndTxnRequest => EndTxnResponse;
     WriteTxnMarkers = 27, 1..=1, flexible 1, WriteTxnMarkersRequest => WriteTxnMarkersResponse;
-    TxnOffsetCommit = 28, 0..=4, flexible 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+    TxnOffsetCommit = 28, 0..=5, flexible 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
     DescribeConfigs = 32, 1..=4, flexible 4, DescribeConfigsRequest => DescribeConfigsResponse;
     AlterConfigs = 33, 0..=2, flexible 2, AlterConfigsRequest => AlterConfigsResponse;
     DescribeLogDirs = 35, 1..=4, flexible 2, DescribeLogDirsRequest => DescribeLogDirsResponse;

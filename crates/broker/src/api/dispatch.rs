@@ -104,7 +104,12 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
         }
         ApiKey::EndTxn => asked.soon(|it| end_txn::answer(node, version, it)).await,
         ApiKey::WriteTxnMarkers => asked.soon(|it| write_txn_markers::answer(node, it)).await,
-        ApiKey::TxnOffsetCommit => asked.later(|it| txn_offset_commit::begin(node, version, it)),
+        ApiKey::TxnOffsetCommit if version >= txn_offset_commit::ADDS_SINCE => {
+            asked.soon(|it| txn_offset_commit::add_and_answer(node, version, it)).await
+        }
+        ApiKey::TxnOffsetCommit => {
+            asked.later(|it| txn_offset_commit::begin(node, version, it, None))
+        }
         ApiKey::DescribeConfigs => asked.ready(|it| describe_configs::answer(node, it)),
         ApiKey::AlterConfigs => asked.soon(|it| alter_configs::answer(node, it)).await,
         ApiKey::DescribeLogDirs => asked.soon(|it| describe_log_dirs::answer(node, it)).await,

@@ -24,13 +24,15 @@ async fn every_version_lists_what_is_offered() {
             let of = answer.api_keys.iter().find(|one| one.api_key == api as i16);
             of.map(|one| (one.min_version, one.max_version))
         };
-        assert_eq!(range(ApiKey::Produce), Some((0, 11)), "0, so that librdkafka compresses");
+        assert_eq!(range(ApiKey::Produce), Some((0, 12)), "0, so that librdkafka compresses");
         assert_eq!(range(ApiKey::ListOffsets), Some((1, 11)));
         assert_eq!(range(ApiKey::Fetch), Some((4, 12)));
         assert_eq!(range(ApiKey::FindCoordinator), Some((0, 4)));
-        // Versions above would be those of the second transaction protocol.
         assert_eq!(range(ApiKey::AddPartitionsToTxn), Some((0, 3)));
-        assert_eq!(range(ApiKey::EndTxn), Some((0, 4)));
+        assert_eq!(range(ApiKey::EndTxn), Some((0, 5)));
+        let features = answer.finalized_features.iter();
+        let levels: Vec<_> = features.map(|one| (&*one.name, one.max_version_level)).collect();
+        assert_eq!(levels == [("transaction.version", 2)], version >= 3);
     }
 }
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 use highwater_log::{Log, now_ms};
 use highwater_protocol::{ErrorCode, TopicPartition};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::counters;
 use super::metadata::{Init, Producer, TransactionMetadata, TransactionResult, TransactionState};
@@ -29,6 +29,9 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 /// How long an EndTxn waits until every partition has its marker. It is answered then in any case: the end
 /// is certain. Who is answered earlier would be told to come again with the next transaction.
 const END_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The pause before a write tries again to join a transaction whose state is changing.
+const JOIN_BACKOFF: Duration = Duration::from_millis(5);
 
 /// How long a request waits for the state to be read back at start; then it is told to come again.
 const LOAD_PATIENCE: Duration = Duration::from_secs(1);
@@ -171,6 +174,34 @@ impl TransactionCoordinator {
         .await
     }
 
+    /// Adds the partitions of a write to the producer's transaction (protocol version 2). Waits briefly if the
+    /// previous transaction is still completing.
+    ///
+    /// # Errors
+    /// As [`Self::add_partitions`].
+    pub async fn add_for_write(
+        &self,
+        transactional_id: &str,
+        producer: Producer,
+        mut partitions: BTreeSet<TopicPartition>,
+    ) -> Result<(), ErrorCode> {
+        partitions.retain(|one| {
+            self.verify(transactional_id, producer, &one.topic, one.partition).is_err()
+        });
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + END_PATIENCE;
+        loop {
+            match self.add_partitions(transactional_id, producer, partitions.clone()).await {
+                Err(ErrorCode::CONCURRENT_TRANSACTIONS) if Instant::now() < deadline => {
+                    sleep(JOIN_BACKOFF).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
     /// EndTxn: the producer's transaction is committed or aborted, whatever happens from here on.
     ///
     /// # Errors
@@ -187,11 +218,40 @@ impl TransactionCoordinator {
         self.finish(async move {
             let plan = move |slot: &mut TransactionalId| slot.end(producer, result, now_ms());
             if shared.change(Arc::clone(&entry), plan).await?.is_some() {
-                counters::ended(result);
-                shared.complete_later(&entry);
-                let _ = timeout(END_PATIENCE, entry.completion()).await;
+                shared.write_markers(&entry, result).await;
             }
             Ok(())
+        })
+        .await
+    }
+
+    /// EndTxn in protocol version 2: also raises the epoch. Returns the producer of the next transaction.
+    ///
+    /// # Errors
+    /// Kafka's own for this request.
+    pub async fn end_and_bump(
+        &self,
+        transactional_id: &str,
+        producer: Producer,
+        result: TransactionResult,
+    ) -> Result<Producer, ErrorCode> {
+        self.loaded().await;
+        let entry = self.shared.find(transactional_id)?;
+        let shared = Arc::clone(&self.shared);
+        self.finish(async move {
+            // Taken under the lock: a later state may belong to a producer that fenced this one.
+            let (sender, next_producer) = oneshot::channel();
+            let ids = Arc::clone(&shared);
+            let plan = move |slot: &mut TransactionalId| {
+                let new_id = || ids.new_producer_id();
+                let (producer, next) = slot.end_and_bump(producer, result, now_ms(), new_id)?;
+                let _ = sender.send(producer);
+                Ok(next)
+            };
+            if shared.change(Arc::clone(&entry), plan).await?.is_some() {
+                shared.write_markers(&entry, result).await;
+            }
+            next_producer.await.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)
         })
         .await
     }
@@ -247,6 +307,13 @@ impl Entry {
 }
 
 impl Shared {
+    /// Starts to complete a transaction that its producer ended, and waits a limited time for that.
+    async fn write_markers(self: &Arc<Self>, entry: &Arc<Entry>, result: TransactionResult) {
+        counters::ended(result);
+        self.complete_later(entry);
+        let _ = timeout(END_PATIENCE, entry.completion()).await;
+    }
+
     fn check_timeout(&self, timeout_ms: i32) -> Result<(), ErrorCode> {
         let most = i64::try_from(self.config.max_timeout.as_millis()).unwrap_or(i64::MAX);
         if timeout_ms > 0 && i64::from(timeout_ms) <= most {

@@ -1,9 +1,8 @@
 //! How the transaction of one transactional id stands, and what may become of it.
 //!
-//! The rules are those of Kafka's transactions before KIP-890's second part (TV1): a producer keeps its
-//! epoch from one transaction to the next; an epoch is raised by InitProducerId, and by the coordinator when
-//! it aborts what the producer left open. Nothing here is written anywhere: each step gives what would hold
-//! next.
+//! The rules are Kafka's. InitProducerId raises the epoch, and so does the coordinator when it aborts what a
+//! producer left open. In transaction protocol version 2 (KIP-890, part 2), every EndTxn raises it too, so that
+//! a delayed request cannot affect the next transaction. Each step returns the next state and writes nothing.
 
 use std::collections::BTreeSet;
 
@@ -114,6 +113,8 @@ pub struct TransactionMetadata {
     pub producer: Producer,
     /// Whose epochs were used up before this one's, else the same id, or -1.
     pub(crate) previous_id: i64,
+    /// The producer id that replaces this one when the ending transaction completes, if it used the last epoch.
+    pub(crate) next_id: Option<i64>,
     /// The epoch before, if a producer that raised its own may ask for it again; or -1. It is not stored:
     /// after a restart that request is refused, as by Apache Kafka.
     pub(crate) last_epoch: i16,
@@ -142,6 +143,7 @@ impl TransactionMetadata {
         Self {
             producer: Producer { id, epoch: 0 },
             previous_id: -1,
+            next_id: None,
             last_epoch: NO_EPOCH,
             timeout_ms: init.timeout_ms,
             state: TransactionState::Empty,
@@ -176,6 +178,7 @@ impl TransactionMetadata {
     /// The id before counts if its epochs were used up: the answer that named the new one was lost.
     fn may_resume(&self, producer: Producer) -> bool {
         producer.id == self.producer.id
+            || Some(producer.id) == self.next_id
             || (producer.id == self.previous_id && producer.epoch >= LAST_EPOCH)
     }
 
@@ -226,7 +229,8 @@ impl TransactionMetadata {
         let epoch = self.producer.epoch.saturating_add(1);
         Self {
             producer: Producer { epoch, ..self.producer },
-            last_epoch: NO_EPOCH,
+            // The producer may resume with the new epoch, unless that epoch is reserved for fencing.
+            last_epoch: if epoch <= LAST_EPOCH { self.producer.epoch } else { NO_EPOCH },
             state: TransactionState::PrepareAbort,
             updated_ms: now_ms,
             ..self.clone()
@@ -235,6 +239,9 @@ impl TransactionMetadata {
 
     /// Whether the transactional id is this producer's.
     pub(super) fn check_producer(&self, producer: Producer) -> Result<(), ErrorCode> {
+        if Some(producer.id) == self.next_id {
+            return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
+        }
         if producer.id != self.producer.id {
             return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
         }
@@ -281,13 +288,7 @@ impl TransactionMetadata {
         use TransactionResult::{Abort, Commit};
         use TransactionState as State;
         match (self.state, result) {
-            (State::Ongoing, _) => {
-                let state = match result {
-                    Commit => State::PrepareCommit,
-                    Abort => State::PrepareAbort,
-                };
-                Ok(Some(Self { state, updated_ms: now_ms, ..self.clone() }))
-            }
+            (State::Ongoing, _) => Ok(Some(self.prepared(result, now_ms))),
             (State::CompleteCommit, Commit) | (State::CompleteAbort, Abort) => Ok(None),
             (State::PrepareCommit, Commit) | (State::PrepareAbort, Abort) => {
                 Err(ErrorCode::CONCURRENT_TRANSACTIONS)
@@ -296,13 +297,76 @@ impl TransactionMetadata {
         }
     }
 
+    /// Ends the transaction and raises the epoch (protocol version 2). Returns None for a retry of the request
+    /// that ended the last transaction. `new_id` allocates a producer id when the epochs are used up.
+    pub(super) fn end_and_bump(
+        &self,
+        producer: Producer,
+        result: TransactionResult,
+        now_ms: i64,
+        new_id: impl FnOnce() -> Result<i64, ErrorCode>,
+    ) -> Result<Option<Self>, ErrorCode> {
+        if self.was_ended_by(producer) {
+            return self.end(result, now_ms);
+        }
+        self.check_producer(producer)?;
+        let start_ms = match (self.state, result) {
+            (TransactionState::Ongoing, _) => self.start_ms,
+            (TransactionState::PrepareCommit | TransactionState::PrepareAbort, _) => {
+                return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
+            }
+            // A producer cannot know whether a failed write began a transaction, so it may always abort.
+            (_, TransactionResult::Abort) => now_ms,
+            (_, TransactionResult::Commit) => return Err(ErrorCode::INVALID_TXN_STATE),
+        };
+        Ok(Some(Self {
+            producer: Producer { epoch: producer.epoch.saturating_add(1), ..producer },
+            previous_id: producer.id,
+            next_id: (producer.epoch >= LAST_EPOCH).then(new_id).transpose()?,
+            last_epoch: producer.epoch,
+            start_ms,
+            ..self.prepared(result, now_ms)
+        }))
+    }
+
+    /// Whether the last transaction ended under this producer's epoch, and no other has begun.
+    fn was_ended_by(&self, producer: Producer) -> bool {
+        let next = self.next_producer();
+        let follows = if producer.epoch == LAST_EPOCH {
+            producer.id == self.previous_id && next.id != producer.id && next.epoch == 0
+        } else {
+            producer.id == next.id && producer.epoch.checked_add(1) == Some(next.epoch)
+        };
+        follows && !matches!(self.state, TransactionState::Empty | TransactionState::Ongoing)
+    }
+
+    /// Returns the producer id and epoch of the next transaction.
+    pub(super) fn next_producer(&self) -> Producer {
+        self.next_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
+    }
+
+    fn prepared(&self, result: TransactionResult, now_ms: i64) -> Self {
+        let state = match result {
+            TransactionResult::Commit => TransactionState::PrepareCommit,
+            TransactionResult::Abort => TransactionState::PrepareAbort,
+        };
+        Self { state, updated_ms: now_ms, ..self.clone() }
+    }
+
     /// Every partition has its marker.
     pub(super) fn complete(&self, now_ms: i64) -> Option<Self> {
         let state = match self.state.ending()? {
             TransactionResult::Commit => TransactionState::CompleteCommit,
             TransactionResult::Abort => TransactionState::CompleteAbort,
         };
-        Some(Self { state, partitions: BTreeSet::new(), updated_ms: now_ms, ..self.clone() })
+        Some(Self {
+            producer: self.next_producer(),
+            next_id: None,
+            state,
+            partitions: BTreeSet::new(),
+            updated_ms: now_ms,
+            ..self.clone()
+        })
     }
 
     /// Whether the producer's transaction is open and has this partition (KIP-890, part 1).

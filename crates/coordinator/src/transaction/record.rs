@@ -12,9 +12,11 @@ use highwater_protocol::stored::{
 use super::metadata::{NO_EPOCH, Producer, TransactionMetadata, TransactionState};
 use crate::StateRecord;
 
-/// The version that is written: what a broker writes that does not offer the second transaction
-/// protocol. A newer one is read as well.
+/// The version of keys, and of most values.
 const VERSION: i16 = 0;
+
+/// The version of a value that also needs the previous or the next producer id.
+const VERSION_WITH_IDS: i16 = 1;
 
 /// Bytes that the state of one transactional id may take: it has to fit a batch of
 /// `max.message.bytes`. Room for 200,000 partitions of one topic, or for 4,000 topics with the longest
@@ -33,6 +35,8 @@ pub(crate) struct Logged {
 pub(crate) fn record(transactional_id: &str, metadata: &TransactionMetadata) -> StateRecord {
     let value = TransactionLogValue {
         producer_id: metadata.producer.id,
+        previous_producer_id: metadata.previous_id,
+        next_producer_id: metadata.next_id.unwrap_or(-1),
         producer_epoch: metadata.producer.epoch,
         transaction_timeout_ms: metadata.timeout_ms,
         transaction_status: metadata.state as i8,
@@ -42,7 +46,10 @@ pub(crate) fn record(transactional_id: &str, metadata: &TransactionMetadata) -> 
         transaction_start_timestamp_ms: metadata.start_ms,
         ..TransactionLogValue::default()
     };
-    StateRecord { key: key(transactional_id), value: Some(value.to_stored(VERSION)) }
+    let is_replaced = ![-1, metadata.producer.id].contains(&metadata.previous_id);
+    let version =
+        if is_replaced || metadata.next_id.is_some() { VERSION_WITH_IDS } else { VERSION };
+    StateRecord { key: key(transactional_id), value: Some(value.to_stored(version)) }
 }
 
 /// The record that forgets a transactional id.
@@ -96,6 +103,7 @@ fn metadata(value: Bytes) -> Result<TransactionMetadata, String> {
     Ok(TransactionMetadata {
         producer: Producer { id: value.producer_id, epoch: value.producer_epoch },
         previous_id: value.previous_producer_id,
+        next_id: Some(value.next_producer_id).filter(|id| *id >= 0),
         last_epoch: NO_EPOCH,
         timeout_ms: value.transaction_timeout_ms,
         state,
@@ -118,6 +126,7 @@ mod tests {
         TransactionMetadata {
             producer: Producer { id: 7, epoch: 2 },
             previous_id: -1,
+            next_id: None,
             last_epoch: NO_EPOCH,
             timeout_ms: 60_000,
             state: TransactionState::Ongoing,
@@ -145,6 +154,22 @@ mod tests {
             &3_i64.to_be_bytes(),
         ];
         assert_eq!(value.unwrap()[..], expected.concat());
+    }
+
+    /// Kafka's own parser reads the fixture with the same values.
+    #[test]
+    fn a_change_of_producer_id_is_stored_in_version_1() {
+        let metadata = TransactionMetadata {
+            producer: Producer { id: 7, epoch: i16::MAX },
+            previous_id: 7,
+            next_id: Some(8),
+            state: TransactionState::PrepareCommit,
+            ..ongoing()
+        };
+        let stored = record("tx", &metadata);
+        let fixture = include_bytes!("../../tests/fixtures/transaction-value-1.bin");
+        assert_eq!(stored.value.as_deref(), Some(&fixture[..]));
+        assert_eq!(parse(&stored).unwrap().unwrap().metadata, Some(metadata));
     }
 
     #[test]

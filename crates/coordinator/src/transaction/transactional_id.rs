@@ -90,6 +90,21 @@ impl TransactionalId {
         Ok(next.map(|next| self.begin(next)))
     }
 
+    /// As [`Self::end`], in protocol version 2. Also returns the producer of the next transaction.
+    pub(super) fn end_and_bump(
+        &mut self,
+        producer: Producer,
+        result: TransactionResult,
+        now_ms: i64,
+        new_id: impl FnOnce() -> Result<i64, ErrorCode>,
+    ) -> Result<(Producer, Option<TransactionMetadata>), ErrorCode> {
+        let current = self.stands.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
+        self.check_quiet()?;
+        let next = current.end_and_bump(producer, result, now_ms, new_id)?;
+        let next_producer = next.as_ref().unwrap_or(current).next_producer();
+        Ok((next_producer, next.map(|next| self.begin(next))))
+    }
+
     /// Aborts a transaction that is open for too long, and fences its producer.
     pub(super) fn time_out(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
         let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use highwater_protocol::{
-    ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Message, Reader, Request, ResponseHeader,
-    frame,
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Message, Reader, Request,
+    ResponseHeader, frame,
 };
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -333,8 +333,7 @@ impl Connection {
             let what = format!("ApiVersions: {} returned {}", self.address, answer.error_code);
             return Err(CallError::Unsupported(what));
         }
-        let versions = answer.api_keys.iter();
-        Ok(versions.map(|api| (api.api_key, (api.min_version, api.max_version))).collect())
+        Ok(usable_versions(&answer))
     }
 
     /// `None` when the broker does not speak the version. Such an answer is in version 0 (KIP-511),
@@ -376,6 +375,23 @@ impl Connection {
             detail: error.to_string(),
         }
     }
+}
+
+/// Returns the broker's versions of each API, without those whose transaction rules the writer must not use.
+fn usable_versions(answer: &ApiVersionsResponse) -> HashMap<i16, (i16, i16)> {
+    let mut features = answer.finalized_features.iter();
+    let bumps_epoch =
+        features.any(|one| one.name == "transaction.version" && one.max_version_level >= 2);
+    let newest = |key| match ApiKey::try_from(key) {
+        // Version 12 adds partitions implicitly. Without an epoch per transaction, a delayed batch would open one.
+        Ok(ApiKey::Produce) => 11,
+        // Brokers list version 5 even if the cluster has not enabled it.
+        Ok(ApiKey::EndTxn) if !bumps_epoch => 4,
+        _ => i16::MAX,
+    };
+    let apis = answer.api_keys.iter();
+    apis.map(|api| (api.api_key, (api.min_version, api.max_version.min(newest(api.api_key)))))
+        .collect()
 }
 
 async fn dial(address: &str) -> std::io::Result<TcpStream> {

@@ -153,6 +153,15 @@ impl BatchQueue {
         self.hurried = !self.filling.is_empty();
     }
 
+    /// Numbers batches from 0 again, for a new epoch. The queue must be idle.
+    pub(super) fn restart_sequence(&mut self, is_new_id: bool) {
+        self.sequence = 0;
+        // A broker accepts any first sequence number from an unknown producer id; see `WARM`.
+        if is_new_id {
+            self.stored_at = None;
+        }
+    }
+
     /// Whether anything waits to be sent or is in flight.
     pub(super) fn is_busy(&self) -> bool {
         !self.filling.is_empty() || !self.sealed.is_empty()

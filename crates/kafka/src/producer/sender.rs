@@ -76,7 +76,6 @@ pub(super) struct Sender {
     transactions: Option<Arc<TransactionCoordinator>>,
     pub(super) linger: Duration,
     pub(super) delivery_timeout: Duration,
-    producer: Option<Producer>,
     routes: Vec<(Route, Backoff)>,
     introduction: Backoff,
     enlistment: Backoff,
@@ -103,7 +102,6 @@ impl Sender {
             transactions,
             linger,
             delivery_timeout,
-            producer: None,
             routes: Vec::new(),
             introduction: Backoff::default(),
             enlistment: Backoff::default(),
@@ -157,7 +155,6 @@ impl Sender {
     /// Moves one queue on; says when it wants to be looked at again.
     fn advance(&mut self, queue: usize, now: Instant) -> Option<Instant> {
         let shared = Arc::clone(&self.shared);
-        let producer = self.producer?;
         loop {
             let connection = match self.routes.get(queue).map(|(route, _)| route) {
                 Some(Route::Known(_, connection)) => Some(Arc::clone(connection)),
@@ -165,6 +162,8 @@ impl Sender {
                 _ => return Some(now + LOOK_AGAIN),
             };
             let mut state = shared.state();
+            // Read under the same lock as the queue, because the epoch changes between transactions.
+            let producer = state.producer?;
             let its = state.queues.get_mut(queue).filter(|queue| queue.is_busy())?;
             let Some(connection) = connection else {
                 let (topic, partition) = (Arc::clone(&its.topic), its.partition);
@@ -227,7 +226,6 @@ impl Sender {
     fn take(&mut self, event: Event) {
         match event {
             Event::Introduced(Ok(producer)) => {
-                self.producer = Some(producer);
                 let mut state = self.shared.state();
                 (state.producer, state.trouble) = (Some(producer), None);
                 drop(state);
@@ -271,8 +269,15 @@ impl Sender {
 
     /// Looks for a batch in the log, while it stays in flight. Apache Kafka's snapshot of a producer holds its
     /// last batch alone: after a restart it calls the repeat of an earlier one out of order.
-    fn look_for(&mut self, queue: usize, its: &BatchQueue, sequence: i32, otherwise: Verdict) {
-        let (cluster, known) = (Arc::clone(&self.cluster), self.producer.zip(its.landmark));
+    fn look_for(
+        &mut self,
+        queue: usize,
+        its: &BatchQueue,
+        producer: Option<Producer>,
+        sequence: i32,
+        otherwise: Verdict,
+    ) {
+        let (cluster, known) = (Arc::clone(&self.cluster), producer.zip(its.landmark));
         let (topic, partition) = (Arc::clone(&its.topic), its.partition);
         let search = async move {
             let (Producer { id, epoch, .. }, from) = known?;
@@ -292,11 +297,12 @@ impl Sender {
     fn follow(&mut self, queue: usize, sequence: i32, verdict: Verdict) {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state();
+        let producer = state.producer;
         let Some(its) = state.queues.get_mut(queue) else { return };
         let topic = Arc::clone(&its.topic);
         match verdict {
             Verdict::Unplaced(code, detail) => {
-                self.look_for(queue, its, sequence, Verdict::Broken(code, detail))
+                self.look_for(queue, its, producer, sequence, Verdict::Broken(code, detail))
             }
             Verdict::Stored(offset) => {
                 if !its.is_behind(sequence) {
@@ -347,10 +353,9 @@ impl Sender {
 
     /// Makes the partitions of what waits to be sent part of the transaction, after a pause.
     fn enlist(&mut self, pause: Duration) {
-        let (Some(transactions), Some(producer)) = (&self.transactions, self.producer) else {
-            return;
-        };
+        let Some(transactions) = &self.transactions else { return };
         let state = self.shared.state();
+        let Some(producer) = state.producer else { return };
         let waits = state.queues.iter().any(|queue| queue.is_busy() && !queue.enlisted);
         if self.enlisting || !waits {
             return;

@@ -125,11 +125,16 @@ impl State {
         self.queues.iter().any(|queue| queue.enlisted)
     }
 
-    /// The transaction is committed: what comes next belongs to another.
-    pub(super) fn end_transaction(&mut self) {
+    /// Prepares for the next transaction, under the `next` producer if the coordinator named one.
+    pub(super) fn end_transaction(&mut self, next: Option<Producer>) {
+        let is_new_id = next.zip(self.producer).is_some_and(|(next, last)| next.id != last.id);
         for queue in &mut self.queues {
             queue.enlisted = false;
+            if next.is_some() {
+                queue.restart_sequence(is_new_id);
+            }
         }
+        self.producer = next.or(self.producer);
     }
 
     /// Everything goes out without waiting to grow.

@@ -1,10 +1,10 @@
 //! What a transactional producer asks its coordinator (KIP-98).
 //!
-//! Spoken as by clients before KIP-890's second part, which both our own broker and Apache Kafka take:
-//! partitions are added by AddPartitionsToTxn, and the epoch stays from one transaction to the next.
-//! What KIP-890 guards against, a batch that arrives in the transaction after its own, cannot
-//! happen here: a transaction is ended only once all its batches are answered. One that cannot be
-//! ended so is left to whoever takes the transactional id next, under a higher epoch.
+//! On a cluster with `transaction.version` 2, each EndTxn raises the epoch (KIP-890, part 2), so a delayed copy
+//! of a request cannot affect the next transaction. On other clusters the epoch stays the same.
+//!
+//! Partitions are added with AddPartitionsToTxn on both. One request adds many of them, whereas adding them
+//! through Produce would cost the coordinator one synced write per partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,8 +87,13 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Commits the open transaction, or aborts it. Asking again is harmless.
-    pub(crate) async fn end(&self, producer: Producer, committed: bool) -> Result<(), Failure> {
+    /// Commits the open transaction, or aborts it. A retry is harmless. Returns the producer of the next
+    /// transaction, if its id or epoch has changed.
+    pub(crate) async fn end(
+        &self,
+        producer: Producer,
+        committed: bool,
+    ) -> Result<Option<Producer>, Failure> {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
             producer_id: producer.id,
@@ -100,7 +105,9 @@ impl TransactionCoordinator {
             let end = if committed { "commit" } else { "abort" };
             format!("{end} a transaction of {}", self.id)
         };
-        self.coordinator.check(answer.error_code, what).await
+        self.coordinator.check(answer.error_code, what).await?;
+        let next = Producer { id: answer.producer_id, epoch: answer.producer_epoch, ..producer };
+        Ok((next.id >= 0).then_some(next))
     }
 }
 

@@ -78,7 +78,10 @@ impl Transactional {
     /// producer by the same.
     fn explained(&self, error: KafkaError) -> KafkaError {
         let fenced = [ErrorCode::PRODUCER_FENCED, ErrorCode::INVALID_PRODUCER_EPOCH];
-        if !fenced.into_iter().any(|code| error.is(code)) {
+        // Protocol version 2 takes a commit after the coordinator's own abort for a contradictory retry.
+        let aborted =
+            matches!(self.phase, Phase::Ending(_)) && error.is(ErrorCode::INVALID_TXN_STATE);
+        if !aborted && !fenced.into_iter().any(|code| error.is(code)) {
             return error;
         }
         let TransactionSettings { id, timeout } = &self.transactions;
@@ -134,14 +137,18 @@ impl Transactional {
         self.phase = Phase::Ending(since);
         if self.accumulator.state().has_transaction() {
             let producer = self.introduced().await?;
-            self.ask_for_end(producer, committed).await?;
-            self.accumulator.state().end_transaction();
+            let next = self.ask_for_end(producer, committed).await?;
+            self.accumulator.state().end_transaction(next);
         }
         self.phase = Phase::Empty;
         Ok(())
     }
 
-    async fn ask_for_end(&self, producer: Producer, committed: bool) -> Result<(), KafkaError> {
+    async fn ask_for_end(
+        &self,
+        producer: Producer,
+        committed: bool,
+    ) -> Result<Option<Producer>, KafkaError> {
         let ended = self.coordinator.persist(|| self.coordinator.end(producer, committed)).await;
         ended.map_err(|error| match &error {
             KafkaError::Refused { code, .. } if !ErrorCode(*code).is_retriable() => {

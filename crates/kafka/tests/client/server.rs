@@ -33,8 +33,14 @@ impl Server {
 
     /// Apache Kafka, whose clients are told of the proxy.
     pub(crate) async fn apache() -> Self {
+        Self::apache_with(&[]).await
+    }
+
+    /// As [`Self::apache`], with more settings for `kafka.sh`.
+    pub(crate) async fn apache_with(settings: &[&str]) -> Self {
         let proxy = Proxy::start().await;
-        let node = apache::start(&[&format!("advertise={}", proxy.address)]).await;
+        let advertise = format!("advertise={}", proxy.address);
+        let node = apache::start(&[settings, &[advertise.as_str()]].concat()).await;
         proxy.lead_to(node.address);
         Self { proxy, engine: Engine::Apache(node) }
     }

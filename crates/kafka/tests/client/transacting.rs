@@ -3,9 +3,14 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
 use highwater_kafka::{
     Admin, KafkaError, ReadRecord, TransactionSettings, Writer, WriterSettings, writer,
 };
+use highwater_protocol::records::batches;
+use highwater_protocol::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, Message, frame};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::contract::{self, SOON, record};
@@ -194,6 +199,42 @@ async fn an_admin_fences_who_has_a_transactional_id(server: &mut Server) {
     assert!(matches!(&fenced, KafkaError::Fenced { .. }), "{fenced}");
 }
 
+/// Commits three transactions, and returns the producer epoch of each one's batch.
+async fn epochs(server: &Server) -> Vec<i16> {
+    server.create_trail().await;
+    let mut writer = begun(server).await;
+    for value in 0..3 {
+        write(&mut *writer, value).await.unwrap();
+        writer.commit().await.unwrap();
+    }
+    assert_eq!(settled(server).await, [0, 1, 2]);
+    let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: "trail".to_owned(), partitions }];
+    let mut bytes = BytesMut::new();
+    frame::encode_request(&mut bytes, 4, 1, None, &FetchRequest { topics, ..Default::default() });
+    let mut stream = TcpStream::connect(server.proxy.address).await.unwrap();
+    stream.write_all(&bytes).await.unwrap();
+    let mut body = vec![0; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut body).await.unwrap();
+    let mut response = FetchResponse::decode_body(body.split_off(4).into(), 4).unwrap();
+    let records = response.responses.remove(0).partitions.remove(0).records.unwrap();
+    let headers = batches(records.into_bytes()).map(|batch| batch.unwrap().header);
+    headers.filter(|header| !header.is_control()).map(|header| header.producer_epoch).collect()
+}
+
+async fn each_transaction_has_its_own_epoch(server: &mut Server) {
+    let epochs = epochs(server).await;
+    assert_eq!(epochs, [epochs[0], epochs[0] + 1, epochs[0] + 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transaction_version_1_keeps_the_epoch_on_apache_kafka() {
+    let mut server = Server::apache_with(&["feature=transaction.version=1"]).await;
+    assert_eq!(epochs(&server).await, [0, 0, 0]);
+    server.clear().await;
+    the_older_of_two_writers_is_fenced_and_nothing_of_it_is_seen(&mut server).await;
+}
+
 macro_rules! keeps {
     ($($contract:ident)*; $($check:ident)*) => {
         $(
@@ -241,6 +282,7 @@ keeps! {
     breaks_when_its_topic_is_deleted
     refuses_a_record_above_its_own_limit
     ;
+    each_transaction_has_its_own_epoch
     a_transaction_is_seen_whole_or_not_at_all
     the_older_of_two_writers_is_fenced_and_nothing_of_it_is_seen
     what_a_killed_writer_left_open_is_never_seen

@@ -21,5 +21,9 @@ schema! {
         throttle_time_ms: i32, 0..;
         /// What went wrong.
         error_code: ErrorCode, 0..;
+        /// The producer id for the next transaction, or -1.
+        producer_id: i64 = -1, 5..;
+        /// The epoch for the next transaction, or -1.
+        producer_epoch: i16 = -1, 5..;
     }
 }

@@ -78,7 +78,7 @@ fn a_response_frame_of_each_header() {
 
 #[test]
 fn produce_is_advertised_from_0() {
-    assert_eq!(ApiKey::Produce.advertised(), 0..=11);
+    assert_eq!(ApiKey::Produce.advertised(), 0..=12);
     assert_eq!(ApiKey::Fetch.advertised(), 4..=12);
 }
 

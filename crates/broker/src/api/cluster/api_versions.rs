@@ -1,9 +1,16 @@
 //! ApiVersions: what is offered.
 
-use highwater_protocol::{ApiKey, ApiVersion, ApiVersionsRequest, ApiVersionsResponse, ErrorCode};
+use highwater_protocol::{
+    ApiKey, ApiVersion, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, FinalizedFeatureKey,
+    SupportedFeatureKey,
+};
 
 /// The first version in which a client names its software (KIP-511).
 const NAMED_SINCE: i16 = 3;
+
+/// Clients use transaction protocol version 2 only if this feature has that level (KIP-890).
+const TRANSACTION_FEATURE: &str = "transaction.version";
+const TRANSACTION_LEVEL: i16 = 2;
 
 pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let named = is_name(&request.client_software_name) && is_name(&request.client_software_version);
@@ -13,7 +20,21 @@ pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsR
             ..Default::default()
         };
     }
-    ApiVersionsResponse { api_keys: offered(), ..Default::default() }
+    ApiVersionsResponse {
+        api_keys: offered(),
+        supported_features: vec![SupportedFeatureKey {
+            name: TRANSACTION_FEATURE.to_owned(),
+            min_version: TRANSACTION_LEVEL,
+            max_version: TRANSACTION_LEVEL,
+        }],
+        finalized_features_epoch: 1,
+        finalized_features: vec![FinalizedFeatureKey {
+            name: TRANSACTION_FEATURE.to_owned(),
+            min_version_level: TRANSACTION_LEVEL,
+            max_version_level: TRANSACTION_LEVEL,
+        }],
+        ..Default::default()
+    }
 }
 
 /// The answer to a version that we do not speak; it is read as one of version 0.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use highwater_coordinator::blocking;
 use highwater_log::{Appended, LogError, Partition};
-use highwater_protocol::records::BatchHeader;
 use highwater_protocol::{
     BatchIndexAndErrorMessage, ErrorCode, PartitionProduceData, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
@@ -36,6 +35,7 @@ struct Sender<'a> {
     version: i16,
     acks_are_valid: bool,
     transactional_id: Option<&'a str>,
+    not_added: Option<ErrorCode>,
 }
 
 /// What became of the data for a partition.
@@ -57,7 +57,9 @@ pub(crate) async fn begin(
     let deadline = Instant::now() + patience(request.timeout_ms);
     let node = Arc::clone(node);
     let version = call.version;
-    let mut entries = blocking(move || append(&node, version, acks.is_some(), request)).await;
+    let not_added = verification::add_partitions(&node, version, &request).await.err();
+    let mut entries =
+        blocking(move || append(&node, version, acks.is_some(), not_added, request)).await;
     let response = |entries| {
         let mut response = response(entries);
         refused.add_to(&mut response);
@@ -87,10 +89,16 @@ fn patience(timeout_ms: i32) -> Duration {
 }
 
 /// Appends what every partition was sent. Blocks on the disk.
-fn append(node: &Node, version: i16, acks_are_valid: bool, request: ProduceRequest) -> Entries {
+fn append(
+    node: &Node,
+    version: i16,
+    acks_are_valid: bool,
+    not_added: Option<ErrorCode>,
+    request: ProduceRequest,
+) -> Entries {
     let refusal = refusal(&request);
     let id = request.transactional_id;
-    let sender = Sender { version, acks_are_valid, transactional_id: id.as_deref() };
+    let sender = Sender { version, acks_are_valid, transactional_id: id.as_deref(), not_added };
     let of_partition = |topic: &str, data: PartitionProduceData| Entry {
         index: data.index,
         outcome: match &refusal {
@@ -117,9 +125,7 @@ fn refusal(request: &ProduceRequest) -> Option<ApiError> {
 }
 
 fn is_transactional(data: &PartitionProduceData) -> bool {
-    let batches = data.records.as_ref();
-    let header = batches.and_then(|batches| BatchHeader::parse(batches).ok());
-    header.is_some_and(|header| header.is_transactional())
+    data.records.as_ref().and_then(verification::transactional_header).is_some()
 }
 
 fn append_one(
@@ -136,10 +142,11 @@ fn append_one(
         let text = "acks must be -1, 0 or 1";
         return Err(ApiError::new(ErrorCode::INVALID_REQUIRED_ACKS, text));
     }
-    let Sender { version, transactional_id, .. } = sender;
-    let claim = Claim { version, transactional_id, topic, index: data.index };
+    let Sender { version, transactional_id, not_added, .. } = sender;
+    let claim = Claim { version, transactional_id, topic, index: data.index, not_added };
     let options = verification::options(node, claim, &partition, &batches)?;
-    let appended = partition.append(batches, options);
+    let in_order = verification::check_first_sequence(version, &partition, &batches);
+    let appended = in_order.and_then(|()| partition.append(batches, options));
     let appended = appended.map_err(|error| refused(&partition, error))?;
     Ok((partition, appended))
 }

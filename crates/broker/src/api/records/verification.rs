@@ -1,19 +1,27 @@
-//! Whether a batch belongs to an open transaction of its producer (KIP-890, part 1).
+//! Checks that a batch belongs to an open transaction of its producer (KIP-890). From Produce version 12, the
+//! partition is first added to the transaction.
 //!
 //! It is asked of every transactional batch before it is appended. That the transaction does not end between
 //! question and append, the log sees to: it refuses the batch if a marker came in between.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use highwater_coordinator::Producer;
-use highwater_log::{AppendOptions, Partition, now_ms};
-use highwater_protocol::ErrorCode;
+use highwater_log::{AppendOptions, LogError, Partition, now_ms};
 use highwater_protocol::records::BatchHeader;
+use highwater_protocol::{ErrorCode, ProduceRequest, TopicPartition};
 
+use super::produce_checks;
+use crate::api::topics::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
 use crate::node::Node;
 
 /// The first version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_SINCE: i16 = 11;
+
+/// The first version that needs no AddPartitionsToTxn (KIP-890, part 2).
+const ADDS_SINCE: i16 = 12;
 
 /// Where a batch is to go, and in whose name it came.
 #[derive(Clone, Copy)]
@@ -22,6 +30,40 @@ pub(super) struct Claim<'a> {
     pub(super) transactional_id: Option<&'a str>,
     pub(super) topic: &'a str,
     pub(super) index: i32,
+    /// The error of [`add_partitions`].
+    pub(super) not_added: Option<ErrorCode>,
+}
+
+/// Adds the partitions of a request's transactional batches to the transaction, if its version requires that.
+pub(super) async fn add_partitions(
+    node: &Node,
+    version: i16,
+    request: &ProduceRequest,
+) -> Result<(), ErrorCode> {
+    let id = request.transactional_id.as_ref().filter(|_| version >= ADDS_SINCE);
+    let Some(id) = id else { return Ok(()) };
+    let (mut first, mut partitions) = (None, BTreeSet::new());
+    for topic in request.topic_data.iter().filter(|topic| check_not_internal(&topic.name).is_ok()) {
+        for data in &topic.partition_data {
+            let Some(batches) = &data.records else { continue };
+            let Some(header) = transactional_header(batches) else { continue };
+            let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
+            // A batch of any other producer fails its verification.
+            if node.log.partition(&topic.name, data.index).is_some()
+                && produce_checks::check(version, batches).is_ok()
+                && *first.get_or_insert(producer) == producer
+            {
+                partitions.insert(TopicPartition::new(topic.name.as_str(), data.index));
+            }
+        }
+    }
+    let Some(producer) = first else { return Ok(()) };
+    node.coordinator.transactions().add_for_write(id, producer, partitions).await
+}
+
+/// Returns the header of the first batch, if that is transactional.
+pub(super) fn transactional_header(batches: &Bytes) -> Option<BatchHeader> {
+    BatchHeader::parse(batches).ok().filter(BatchHeader::is_transactional)
 }
 
 /// How the batches are to be appended.
@@ -32,15 +74,35 @@ pub(super) fn options(
     batches: &Bytes,
 ) -> Result<AppendOptions, ApiError> {
     // What is no batch, the log refuses.
-    let header = BatchHeader::parse(batches).ok().filter(BatchHeader::is_transactional);
-    let Some(header) = header else { return Ok(AppendOptions::client(now_ms())) };
+    let Some(header) = transactional_header(batches) else {
+        return Ok(AppendOptions::client(now_ms()));
+    };
     // Before the question: a marker behind it came after the answer.
     let origin = partition.begin_verification(&header, now_ms())?;
     let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
     let id = claim.transactional_id.unwrap_or_default();
     let verified = node.coordinator.transactions().verify(id, producer, claim.topic, claim.index);
-    verified.map_err(|error| refusal(claim.version, error))?;
+    verified.map_err(|error| refusal(claim.version, claim.not_added.unwrap_or(error)))?;
     Ok(AppendOptions { now_ms: now_ms(), origin })
+}
+
+/// From version 12 each transaction starts at sequence 0, so an unknown producer cannot start anywhere else.
+pub(super) fn check_first_sequence(
+    version: i16,
+    partition: &Partition,
+    batches: &Bytes,
+) -> Result<(), LogError> {
+    let header = transactional_header(batches).filter(|_| version >= ADDS_SINCE);
+    let Some(BatchHeader { producer_id, base_sequence: found @ 1.., .. }) = header else {
+        return Ok(());
+    };
+    let is_known = partition.is_in_transaction(producer_id)
+        || partition.producer_states().iter().any(|state| state.producer_id == producer_id);
+    if is_known {
+        Ok(())
+    } else {
+        Err(LogError::OutOfOrderSequence { producer_id, expected: 0, found })
+    }
 }
 
 /// In codes that producers know how to go on from, as Apache Kafka chooses them.
@@ -53,6 +115,12 @@ fn refusal(version: i16, error: ErrorCode) -> ApiError {
         ErrorCode::PRODUCER_FENCED => {
             let text = "a newer producer is using the transactional id";
             ApiError::new(ErrorCode::INVALID_PRODUCER_EPOCH, text)
+        }
+        ErrorCode::CONCURRENT_TRANSACTIONS if version >= ADDS_SINCE => {
+            ApiError::new(error, "the previous transaction is still completing")
+        }
+        ErrorCode::POLICY_VIOLATION => {
+            ApiError::new(error, "transaction state has reached its size limit")
         }
         // Old clients give up on these; this one they try again after, and ask nobody for metadata.
         ErrorCode::CONCURRENT_TRANSACTIONS

@@ -24,11 +24,16 @@ pub(crate) async fn answer(
 }
 
 async fn add(node: &Node, request: AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    let partition = offsets_partition(node).await?;
+    let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+    let transactions = node.coordinator.transactions();
+    transactions.add_partitions(&request.transactional_id, producer, [partition].into()).await
+}
+
+/// Returns the partition that holds group offsets, and creates it if necessary.
+pub(super) async fn offsets_partition(node: &Node) -> Result<TopicPartition, ErrorCode> {
     let groups = Arc::clone(node.coordinator.groups());
     let offsets = blocking(move || groups.offsets_partition()).await;
     let (topic, partition) = offsets.map_err(|error| error.kafka_code())?;
-    let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-    let partition = TopicPartition::new(topic, partition);
-    let transactions = node.coordinator.transactions();
-    transactions.add_partitions(&request.transactional_id, producer, [partition].into()).await
+    Ok(TopicPartition::new(topic, partition))
 }

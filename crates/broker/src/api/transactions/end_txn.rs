@@ -9,12 +9,25 @@ use crate::node::Node;
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED_SINCE: i16 = 2;
 
+/// The first version that raises the producer's epoch (KIP-890, part 2).
+const BUMPS_SINCE: i16 = 5;
+
 pub(crate) async fn answer(node: &Node, version: i16, request: EndTxnRequest) -> EndTxnResponse {
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let result =
         if request.committed { TransactionResult::Commit } else { TransactionResult::Abort };
-    let ended = node.coordinator.transactions().end(&request.transactional_id, producer, result);
-    let error = ended.await.err().unwrap_or_default();
+    let (transactions, id) = (node.coordinator.transactions(), &request.transactional_id);
+    if version >= BUMPS_SINCE {
+        return match transactions.end_and_bump(id, producer, result).await {
+            Ok(next) => EndTxnResponse {
+                producer_id: next.id,
+                producer_epoch: next.epoch,
+                ..Default::default()
+            },
+            Err(error_code) => EndTxnResponse { error_code, ..Default::default() },
+        };
+    }
+    let error = transactions.end(id, producer, result).await.err().unwrap_or_default();
     let error_code = producer_fenced::as_known_to(version, FENCED_SINCE, error);
     EndTxnResponse { error_code, ..Default::default() }
 }

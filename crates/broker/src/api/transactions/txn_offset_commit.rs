@@ -13,6 +13,7 @@ use highwater_protocol::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 
+use super::add_offsets_to_txn::offsets_partition;
 use crate::node::Node;
 
 /// What became of each offset, by topic and partition.
@@ -24,13 +25,38 @@ const LOADING_SINCE: i16 = 2;
 /// The first version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_SINCE: i16 = 4;
 
+/// The first version that needs no AddOffsetsToTxn (KIP-890, part 2).
+pub(crate) const ADDS_SINCE: i16 = 5;
+
+/// Adds the offsets partition to the transaction, then commits the offsets.
+pub(crate) async fn add_and_answer(
+    node: &Arc<Node>,
+    version: i16,
+    request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
+    let not_added = add(node, &request).await.err();
+    begin(node, version, request, not_added).await
+}
+
+async fn add(node: &Node, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
+    if request.group_id.is_empty() || known(node, &request.topics).is_empty() {
+        return Ok(());
+    }
+    let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+    let partitions = [offsets_partition(node).await?].into();
+    let transactions = node.coordinator.transactions();
+    transactions.add_for_write(&request.transactional_id, producer, partitions).await
+}
+
+/// Starts the commit. `not_added` is the error of an attempt to add the offsets partition.
 pub(crate) fn begin(
     node: &Arc<Node>,
     version: i16,
     request: TxnOffsetCommitRequest,
+    not_added: Option<ErrorCode>,
 ) -> impl Future<Output = TxnOffsetCommitResponse> + Send + use<> {
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-    let still_open = still_open(node, request.transactional_id, producer);
+    let still_open = still_open(node, request.transactional_id, producer, not_added);
     let topics = request.topics;
     let known = known(node, &topics);
     let refused = match (request.group_id.is_empty(), known.is_empty()) {
@@ -84,7 +110,12 @@ fn asked(one: &TxnOffsetCommitRequestPartition) -> OffsetCommitRequestPartition 
 }
 
 /// Asked right before the append, so that the transaction does not end in between.
-fn still_open(node: &Arc<Node>, transactional_id: String, producer: Producer) -> StillOpen {
+fn still_open(
+    node: &Arc<Node>,
+    transactional_id: String,
+    producer: Producer,
+    not_added: Option<ErrorCode>,
+) -> StillOpen {
     let transactions = node.coordinator.transactions().clone();
     let offsets = node.log.partition(CONSUMER_OFFSETS, 0);
     Box::new(move || {
@@ -98,7 +129,8 @@ fn still_open(node: &Arc<Node>, transactional_id: String, producer: Producer) ->
         if transactional_id.is_empty() {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        transactions.verify(&transactional_id, producer, CONSUMER_OFFSETS, 0)
+        let verified = transactions.verify(&transactional_id, producer, CONSUMER_OFFSETS, 0);
+        verified.map_err(|error| not_added.unwrap_or(error))
     })
 }
 

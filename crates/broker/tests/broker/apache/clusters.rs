@@ -25,9 +25,8 @@ use crate::apache::client::Client;
 pub(crate) const NODE: i32 = 1;
 
 /// Settings of the node. Retention and compaction run often: rows of the table wait for them.
-const SETTINGS: [&str; 7] = [
+const SETTINGS: [&str; 6] = [
     "auto.create.topics.enable=false",
-    "feature=transaction.version=1",
     "log.retention.check.interval.ms=500",
     "log.initial.task.delay.ms=100",
     "log.cleaner.backoff.ms=500",

@@ -9,7 +9,14 @@ use highwater_protocol::{
 use crate::apache::names::{Names, clock};
 use crate::apache::normal::{Normal, plain};
 
-plain! { AddOffsetsToTxnResponse EndTxnResponse TxnOffsetCommitResponse }
+plain! { AddOffsetsToTxnResponse TxnOffsetCommitResponse }
+
+impl Normal for EndTxnResponse {
+    fn normalise(&mut self, names: &mut Names) {
+        self.throttle_time_ms = 0;
+        self.producer_id = names.given(self.producer_id);
+    }
+}
 
 impl Normal for AddPartitionsToTxnResponse {
     fn normalise(&mut self, _names: &mut Names) {

@@ -213,7 +213,7 @@ fn after(sent: Sent) -> i32 {
 pub(crate) const PRODUCERS: usize = 4;
 
 pub(crate) fn produce(pair: &mut Pair, world: &mut World) {
-    let version = world.random.version(3..=11);
+    let version = world.random.version(3..=12);
     let acks = world.random.one_of(&[-1, -1, -1, -1, -1, -1, 1, 1, 1, 5]);
     let plans: Vec<_> = world
         .partitions(3)

@@ -1,4 +1,4 @@
-//! Steps of the generator: transactions (TV1: each partition is added before it is written).
+//! Steps of the generator: transactions, with requests of both protocol versions mixed.
 
 use std::collections::HashMap;
 
@@ -155,7 +155,7 @@ fn add(
 }
 
 pub(crate) fn produce_in_txn(pair: &mut Pair, world: &mut World) {
-    let version = world.random.version(3..=11);
+    let version = if world.random.percent(40) { 12 } else { world.random.version(3..=11) };
     let Speaker { id, producer, epoch } = writer(world);
     let added = world.transactions.0.get(id).map(|known| known.added.clone()).unwrap_or_default();
     let (name, index) = match added.len() {
@@ -225,7 +225,7 @@ pub(crate) fn add_offsets_to_txn(pair: &mut Pair, world: &mut World) {
 }
 
 pub(crate) fn txn_offset_commit(pair: &mut Pair, world: &mut World) {
-    let version = world.random.version(0..=4);
+    let version = if world.random.percent(40) { 5 } else { world.random.version(0..=4) };
     let Speaker { id, producer, epoch } = writer(world);
     let random = &mut world.random;
     let partition = TxnOffsetCommitRequestPartition {
@@ -255,7 +255,7 @@ pub(crate) fn txn_offset_commit(pair: &mut Pair, world: &mut World) {
 }
 
 pub(crate) fn end_txn(pair: &mut Pair, world: &mut World) {
-    let version = world.random.version(0..=4);
+    let version = if world.random.percent(50) { 5 } else { world.random.version(0..=4) };
     let Speaker { id, producer, epoch } = speaker(world);
     let committed = world.random.percent(50);
     end(pair, world, &Speaker { id, producer, epoch }, version, committed);
@@ -272,6 +272,11 @@ fn end(pair: &mut Pair, world: &mut World, speaker: &Speaker, version: i16, comm
     if answer.error_code.is_ok() {
         pair.until_ended(id);
         ended(pair, world, id);
+        let known = world.transactions.0.get_mut(id);
+        if let Some(known) = known.filter(|known| answer.producer_epoch > known.epoch) {
+            known.epoch = answer.producer_epoch;
+            known.next.clear();
+        }
     }
 }
 
@@ -313,6 +318,12 @@ pub(crate) fn time_out(pair: &mut Pair, world: &mut World) {
     pair.ask("DescribeTransactions", 0, |_| request.clone());
     write(pair, world, &speaker, 11, place, 2);
     end(pair, world, &speaker, 3, true);
+    end(pair, world, &speaker, 5, true);
+    match world.random.below(3) {
+        0 => end(pair, world, &speaker, 5, false),
+        1 => _ = begin(pair, world, id, 4, LONG_MS, Some((speaker.producer, speaker.epoch))),
+        _ => {}
+    }
     // Who guesses the next epoch would begin another short one, which each side ends at a time of its own.
     begin(pair, world, id, 3, LONG_MS, None);
 }

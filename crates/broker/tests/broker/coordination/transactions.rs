@@ -481,3 +481,23 @@ async fn transactions_take_no_more_memory_than_they_may() {
     };
     assert!(until(ErrorCode::NONE).await, "what has ended takes nothing");
 }
+
+#[tokio::test]
+async fn a_delayed_request_cannot_affect_the_next_transaction() {
+    let server = Server::start().await;
+    server.topic("t");
+    let mut producer = Producer::start(&server).await;
+    assert_eq!(producer.send_at(12, "t", "committed").await.error_code, ErrorCode::NONE);
+    assert_eq!(producer.end_at(5, true).await, ErrorCode::NONE);
+    let mut delayed = Producer { client: server.client().await, ..producer };
+    (producer.epoch, producer.sequence) = (producer.epoch + 1, 0);
+    assert_eq!(producer.send_at(12, "t", "aborted").await.base_offset, 2);
+    assert_eq!(delayed.end_at(5, true).await, ErrorCode::PRODUCER_FENCED);
+    assert_eq!(
+        delayed.send_at(12, "t", "late").await.error_code,
+        ErrorCode::INVALID_PRODUCER_EPOCH
+    );
+    assert_eq!(state(&server).await, "Ongoing");
+    assert_eq!(producer.end_at(5, false).await, ErrorCode::NONE);
+    assert_eq!(described(&server).await.producer_epoch, 2);
+}

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use crate::transaction::metadata::{
     Init, NO_EPOCH, Producer, TransactionMetadata, TransactionResult, TransactionState,
 };
+use crate::transaction::record;
 use crate::transaction::transactional_id::TransactionalId;
 
 const PARTITIONS: i32 = 3;
@@ -25,6 +26,10 @@ enum Op {
     Add(usize, BTreeSet<i32>),
     Produce(usize, i32),
     End(usize, TransactionResult),
+    /// An EndTxn of protocol version 2.
+    EndAndBump(usize, TransactionResult),
+    /// A delayed copy of such a request that was already answered.
+    Replay(usize),
     /// What is being written is safe on disk, or not at all.
     Settle(bool),
     Mark(i32),
@@ -49,6 +54,8 @@ fn op() -> impl Strategy<Value = Op> {
         4 => (who.clone(), partitions)
             .prop_map(|(who, partitions)| Op::Add(who, partitions)),
         6 => (who.clone(), partition.clone()).prop_map(|(who, at)| Op::Produce(who, at)),
+        3 => (who.clone(), result.clone()).prop_map(|(who, result)| Op::EndAndBump(who, result)),
+        3 => who.clone().prop_map(Op::Replay),
         3 => (who, result).prop_map(|(who, result)| Op::End(who, result)),
         12 => prop::bool::weighted(0.9).prop_map(Op::Settle),
         6 => partition.prop_map(Op::Mark),
@@ -78,6 +85,8 @@ enum Answer {
     /// To an AddPartitionsToTxn.
     Added(Producer, u64),
     Ended(Producer, u64, TransactionResult),
+    /// To an EndTxn of protocol version 2, with the transaction if one was open, and the next producer.
+    Bumped(Producer, Option<u64>, TransactionResult, Producer),
     None,
 }
 
@@ -99,6 +108,8 @@ struct World {
     commits: usize,
     /// Which transaction each instance takes its own to be, from its first partition to its end.
     believed: Vec<(Producer, u64)>,
+    /// The answered EndTxn requests of protocol version 2, and their answers.
+    bumps: Vec<(Producer, TransactionResult, Producer)>,
 }
 
 fn partition(index: i32) -> TopicPartition {
@@ -124,6 +135,8 @@ impl World {
             Op::Add(who, indexes) => self.add(*who, indexes),
             Op::Produce(who, at) => self.produce(*who, *at),
             Op::End(who, result) => self.end(*who, *result),
+            Op::EndAndBump(who, result) => self.end_and_bump(*who, *result),
+            Op::Replay(nth) => self.replay(*nth),
             Op::Settle(stored) => self.settle(*stored),
             Op::Mark(at) => self.mark(*at),
             Op::Complete => self.complete(),
@@ -201,6 +214,33 @@ impl World {
         }
     }
 
+    fn end_and_bump(&mut self, who: usize, result: TransactionResult) {
+        let Some(producer) = self.instance(who) else { return };
+        let transaction = self.id.is_open().then_some(self.transaction);
+        self.next_id += 1;
+        let new_id = self.next_id;
+        match self.id.end_and_bump(producer, result, self.now, || Ok(new_id)) {
+            Ok((successor, Some(next))) => {
+                let answer = Answer::Bumped(producer, transaction, result, successor);
+                self.writing = Some(Writing { next, answer });
+            }
+            // Taken for a retry: the producer's transaction must have ended that way.
+            Ok((successor, None)) => {
+                assert!(successor.epoch < i16::MAX, "the last epoch is reserved for fencing");
+                let believed = self.believed.iter().filter(|(one, _)| *one == producer);
+                self.answered.extend(believed.map(|(_, transaction)| (*transaction, result)));
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn replay(&mut self, nth: usize) {
+        let Some(&(producer, result, successor)) = self.bumps.iter().rev().nth(nth) else { return };
+        if let Ok(answer) = self.id.end_and_bump(producer, result, self.now, no_id) {
+            assert_eq!(answer, (successor, None), "a delayed copy had an effect");
+        }
+    }
+
     fn settle(&mut self, stored: bool) {
         let Some(writing) = self.writing.take() else { return };
         if !stored {
@@ -218,6 +258,13 @@ impl World {
                 self.believed.retain(|(one, _)| *one != producer);
                 self.commits += usize::from(result == TransactionResult::Commit);
                 self.answered.push((transaction, result));
+            }
+            Answer::Bumped(producer, transaction, result, successor) => {
+                assert!(successor.epoch < i16::MAX && !self.instances.contains(&successor));
+                self.commits += usize::from(result == TransactionResult::Commit);
+                self.answered.extend(transaction.map(|transaction| (transaction, result)));
+                self.instances.push(successor);
+                self.bumps.push((producer, result, successor));
             }
             Answer::Init | Answer::None => {}
         }
@@ -273,7 +320,8 @@ impl World {
         }
         self.writing = None;
         let restored = |disk: TransactionMetadata| {
-            TransactionalId::stored(TransactionMetadata { last_epoch: NO_EPOCH, ..disk })
+            let logged = record::parse(&record::record("tx", &disk)).unwrap().unwrap();
+            TransactionalId::stored(logged.metadata.unwrap())
         };
         self.id = self.disk.clone().map_or_else(TransactionalId::default, restored);
     }
@@ -333,8 +381,10 @@ fn any_history_keeps_a_transaction_whole() {
     let mut runner = proptest::test_runner::TestRunner::new(highwater_testkit::config(1000));
     let commits = std::cell::Cell::new(0);
     let histories = prop::collection::vec(op(), 1..120);
-    let run = runner.run(&histories, |ops| {
-        let mut world = World::default();
+    let epochs = prop_oneof![Just(0), i16::MAX - 5..i16::MAX];
+    let run = runner.run(&(histories, epochs), |(ops, epoch)| {
+        let id = TransactionalId::stored(at_epoch(epoch));
+        let mut world = World { id, next_id: 7, ..World::default() };
         [Op::Init, Op::Settle(true)].iter().for_each(|op| world.step(op));
         ops.iter().for_each(|op| world.step(op));
         world.finish();
@@ -437,6 +487,32 @@ fn each_state_answers_as_kafka_does() {
             _ => Ok(State::Empty),
         };
         assert_eq!(init, expected, "init in {state:?}");
+    }
+}
+
+/// The table in Kafka's `TransactionCoordinator.endTransaction`. `Ok(true)` raises the epoch.
+#[test]
+fn each_state_answers_protocol_version_2_as_kafka_does() {
+    use TransactionResult::{Abort, Commit};
+    use TransactionState as State;
+    let (fenced, invalid) = (Err(ErrorCode::PRODUCER_FENCED), Err(ErrorCode::INVALID_TXN_STATE));
+    for (state, expected) in [
+        (State::Empty, [fenced, Ok(true), fenced, invalid]),
+        (State::Ongoing, [fenced, Ok(true), fenced, Ok(true)]),
+        (State::CompleteAbort, [Ok(false), Ok(true), invalid, invalid]),
+        (State::CompleteCommit, [invalid, Ok(true), Ok(false), invalid]),
+    ] {
+        let metadata = TransactionMetadata { state, ..at_epoch(5) };
+        let end = |(result, epoch)| {
+            let next = metadata.end_and_bump(Producer { id: 7, epoch }, result, 1, no_id)?;
+            Ok(next.is_some_and(|next| next.producer.epoch == 6))
+        };
+        assert_eq!(
+            [(Abort, 4), (Abort, 5), (Commit, 4), (Commit, 5)].map(end),
+            expected,
+            "{state:?}"
+        );
+        assert_eq!([(Abort, 3), (Commit, 6)].map(end), [fenced; 2], "{state:?}");
     }
 }
 

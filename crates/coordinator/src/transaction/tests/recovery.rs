@@ -102,6 +102,51 @@ async fn what_was_decided_is_carried_out_after_a_crash() {
     }
 }
 
+/// The same crash in protocol version 2, also at the last epoch of a producer id.
+#[tokio::test]
+async fn a_retried_commit_gets_the_same_producer_after_each_crash() {
+    let commit = TransactionResult::Commit;
+    for epoch in [0, i16::MAX - 1] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = open(dir.path()).await;
+        log.create_topic("a", 1, TopicConfig::default()).unwrap();
+        let coordinator = start(&log);
+        let producer = Producer { epoch, ..begin(&coordinator, &["a"]).await };
+        write(&log.partition("a", 0).unwrap(), producer).await;
+        let ongoing = TransactionMetadata { producer, ..described(&coordinator).await };
+        let decided = ongoing.end_and_bump(producer, commit, 5, || Ok(99)).unwrap().unwrap();
+        coordinator.shutdown().await;
+        let topic = StateTopic::new(log.clone(), TRANSACTION_STATE);
+        let written = topic.append(&[record::record(ID, &decided)], None, 5).unwrap();
+        written.durable().await.unwrap();
+        drop((coordinator, topic, written, log));
+
+        let next = if epoch == 0 {
+            Producer { epoch: 1, ..producer }
+        } else {
+            Producer { id: 99, epoch: 0 }
+        };
+        for is_last in [false, true] {
+            let log = open(dir.path()).await;
+            let coordinator = start(&log);
+            let transactions = coordinator.transactions();
+            stable(&log, "a", 2).await;
+            let retry = || transactions.end_and_bump(ID, producer, commit);
+            while retry().await.is_err_and(ErrorCode::is_retriable) {
+                tokio::task::yield_now().await;
+            }
+            assert_eq!(retry().await, Ok(next));
+            if is_last {
+                let partitions = [TopicPartition::new("a", 0)].into();
+                transactions.add_for_write(ID, next, partitions).await.unwrap();
+                assert!(retry().await.is_err());
+                assert_eq!(described(&coordinator).await.state, TransactionState::Ongoing);
+            }
+            coordinator.shutdown().await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn an_answer_stands_after_a_crash_at_any_time() {
     let dir = tempfile::tempdir().unwrap();
