@@ -221,6 +221,8 @@ impl World {
         let new_id = self.next_id;
         match self.id.end_and_bump(producer, result, self.now, || Ok(new_id)) {
             Ok((successor, Some(next))) => {
+                // An abort without an open transaction counts as an empty one.
+                self.transaction += u64::from(transaction.is_none());
                 let answer = Answer::Bumped(producer, transaction, result, successor);
                 self.writing = Some(Writing { next, answer });
             }
