@@ -57,12 +57,17 @@ impl Plan {
         request: &Request<'_>,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, CliError> {
-        let invalid = |cause: String| {
-            CliError::usage(format!("the database URL cannot be used: {cause}")).remedy(
+        let (url, forms) = match sqlserver::has_scheme(request.url) {
+            true => (sqlserver::parse(request.url), sqlserver::URL_FORMS),
+            false => (
+                DatabaseUrl::parse(request.url),
                 "write it as postgres://USER@HOST:PORT/DATABASE; or begin with mysql:// or sqlserver://",
-            )
+            ),
         };
-        let url = DatabaseUrl::parse(request.url).map_err(invalid)?;
+        let invalid = |cause: String| {
+            CliError::usage(format!("the database URL cannot be used: {cause}")).remedy(forms)
+        };
+        let url = url.map_err(invalid)?;
         let source = match url.scheme.as_str() {
             "postgres" | "postgresql" => Source::Postgres,
             "mysql" | "mariadb" => Source::MySql,
@@ -86,6 +91,16 @@ impl Plan {
                 "--name must be 2 to {MAX_NAME} letters, digits, - or _, and start with a letter"
             );
             return Err(CliError::usage(what).remedy(format!("use --name {}", name_for(&name))));
+        }
+        if source == Source::SqlServer && database.contains(',') {
+            if request.needs_trail {
+                let what = "the URL lists several databases, but a trail holds one";
+                return Err(CliError::usage(what).remedy(
+                    "run this command once for each database; or, for one connector with per-table \
+                     topics, add --print and pass the output to highwater connector create --file",
+                ));
+            }
+            keys.insert("topic.routing".to_owned(), "table".to_owned());
         }
         keys.extend(table_lists(source, &database, request.tables)?);
         let mut given: Map<_, _> =

@@ -17,13 +17,60 @@ const DRIVER: [&str; 5] = [
     "applicationIntent",
 ];
 
+pub(super) const URL_FORMS: &str = "write it as sqlserver://USER@HOST:PORT/DATABASE?NAME=VALUE, or in \
+    quotes as 'jdbc:sqlserver://HOST:PORT;databaseName=DATABASE;user=USER'";
+
+/// Returns true if the text has a scheme of SQL Server.
+pub(super) fn has_scheme(text: &str) -> bool {
+    let scheme = text.trim().trim_start_matches("jdbc:").split(':').next().unwrap_or_default();
+    ["sqlserver", "mssql"].iter().any(|it| it.eq_ignore_ascii_case(scheme))
+}
+
+/// Splits a URL. It may end in `;NAME=VALUE` properties, as those of Microsoft's JDBC driver do.
+pub(super) fn parse(text: &str) -> Result<DatabaseUrl, String> {
+    let (address, mut rest) = text.trim().split_once(';').unwrap_or((text, ""));
+    // Otherwise the semicolon is part of a password.
+    let has_properties = !address.contains('?')
+        && rest.split('=').next().is_some_and(|it| it.trim().chars().all(char::is_alphanumeric));
+    let (Ok(mut url), true) = (DatabaseUrl::parse(address), has_properties) else {
+        let is_jdbc = text.trim().starts_with("jdbc:") && !address.contains(['?', '@']);
+        return DatabaseUrl::parse(if is_jdbc { address } else { text });
+    };
+    while !rest.is_empty() {
+        let (name, after) = rest.split_once('=').ok_or("a property has no value")?;
+        let (value, after) = property_value(after.trim_start()).ok_or("a { has no matching }")?;
+        url.parameters.push((name.trim().to_ascii_lowercase(), value));
+        rest = after.trim_start_matches([';', ' ']);
+    }
+    Ok(url)
+}
+
+/// Splits off a value. Braces quote it, and `}}` inside them is one brace.
+fn property_value(text: &str) -> Option<(String, &str)> {
+    let Some(mut rest) = text.strip_prefix('{') else {
+        let (value, rest) = text.split_once(';').unwrap_or((text, ""));
+        return Some((value.trim_end().to_owned(), rest));
+    };
+    let mut value = String::new();
+    loop {
+        let (part, after) = rest.split_once('}')?;
+        value += part;
+        let Some(after) = after.strip_prefix('}') else { return Some((value, after)) };
+        value.push('}');
+        rest = after;
+    }
+}
+
 /// Returns the keys of the connection and the database.
 pub(super) fn connection(
     url: &DatabaseUrl,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<BTreeMap<String, String>, String> {
-    if url.host.contains([';', '\\']) {
-        return Err("write a named instance as its port, and parameters as ?NAME=VALUE".to_owned());
+    if url.host.contains(';') {
+        return Err("a property is not NAME=VALUE".to_owned());
+    }
+    if url.host.contains('\\') {
+        return Err("it names an instance; give the instance's port instead".to_owned());
     }
     let port = if url.port.is_empty() { "1433" } else { &url.port };
     let mut keys = BTreeMap::new();
@@ -42,6 +89,8 @@ pub(super) fn connection(
             (_, Some(name)) => set(&format!("driver.{name}"), value),
             (name @ ("user" | "password"), _) => set(&format!("database.{name}"), value),
             ("database" | "databasename", _) => set(DATABASES, value),
+            // Azure's portal puts these into its URLs. The connector has fixed values.
+            ("logintimeout" | "applicationname", _) => {}
             _ => return Err(format!("it has {}; use {}", url.unknown(name), DRIVER.join(", "))),
         }
     }
@@ -65,7 +114,7 @@ mod tests {
     use super::*;
 
     fn keys(url: &str) -> Result<BTreeMap<String, String>, String> {
-        connection(&DatabaseUrl::parse(url).unwrap(), &|_| Some("from-env".to_owned()))
+        connection(&parse(url)?, &|_| Some("from-env".to_owned()))
     }
 
     #[test]
@@ -78,5 +127,25 @@ mod tests {
         assert!(!keys("jdbc:sqlserver://h;password=Secret").unwrap_err().contains("Secret"));
         let patterns = ["orders", "sales.*", "[a.b]"].map(table_pattern);
         assert_eq!(patterns, [r"dbo\.orders", r"sales\..*", r"dbo\.a\.b"]);
+    }
+
+    #[test]
+    fn jdbc_properties_are_read() {
+        let names = ["hostname", "port", "names", "user", "password"];
+        let parts = |url| names.map(|it| keys(url).unwrap()[&format!("database.{it}")].clone());
+        let jdbc =
+            "jdbc:sqlserver://h:14;databaseName=Shop;User=u@s;password={a;}}@x/y};loginTimeout=30;";
+        assert_eq!(parts(jdbc), ["h", "14", "Shop", "u@s", "a;}@x/y"]);
+        assert_eq!(parts("sqlserver://u@h;database=Shop"), ["h", "1433", "Shop", "u", "from-env"]);
+        assert_eq!(parts("sqlserver://u:a;b=c@h/Shop"), ["h", "1433", "Shop", "u", "a;b=c"]);
+        for bad in [
+            "h;Password=a;secret=b",
+            "h;password={secret",
+            "h;password=a;secret",
+            r"h\i;user=secret",
+        ] {
+            let error = keys(&format!("jdbc:sqlserver://{bad}")).unwrap_err();
+            assert!(!error.contains("secret"), "{error}");
+        }
     }
 }
