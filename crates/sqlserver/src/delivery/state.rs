@@ -197,3 +197,45 @@ impl State {
         records
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::{OwnRecord, Position as _, SourceOffset};
+    use serde_json::Value;
+
+    use super::*;
+    use crate::position::{Offset, Partial};
+
+    /// Commit e3ca52d6 wrote the fixture. Its state topic belongs to the offset `in_snapshot`.
+    #[test]
+    fn the_first_stored_form_opens_whole() {
+        let fixture: Value =
+            serde_json::from_str(include_str!("../../tests/fixtures/stored-form-1.json")).unwrap();
+        let [snapshot, transaction, idle] = ["in_snapshot", "in_transaction", "idle"].map(|name| {
+            let stored: SourceOffset = serde_json::from_value(fixture[name].clone()).unwrap();
+            let offset = Offset::read(&stored).unwrap().unwrap();
+            assert_eq!(offset.offset(), stored);
+            offset
+        });
+        assert_eq!(idle.first_unread().to_string(), "00000027:00000160:0003");
+        assert!(
+            matches!(transaction.partial, Some(Partial::After(key, 2)) if key.command == Some(2))
+        );
+
+        let mut records = StoredRecords::default();
+        for record in fixture["state"].as_array().unwrap() {
+            let [key, value] = [0, 1].map(|at| Some(record[at].to_string().into()));
+            records.add(&OwnRecord { offset: 0, key, value });
+        }
+        let state = State::load(records, snapshot.state);
+        assert_eq!(Some(state.mark()), snapshot.state);
+        assert_eq!(state.header().signals["shop.signals"], 0);
+        let keyless = &state.tables()["dbo.k"];
+        assert_eq!(keyless.capture.unwrap().instance, 357_576_312);
+        assert_eq!(keyless.last.as_ref().unwrap().read_until, Some(1_798_348_426_693_841));
+        let (reading, (table, job)) = (snapshot.reading.unwrap(), state.waiting().next().unwrap());
+        assert_eq!((table, job.is_first), (&reading.table, true));
+        assert_eq!(reading.frontier, ["x", "2"]);
+        assert!(reading.began.0.ends_with(&job.tag(&reading.order)));
+    }
+}

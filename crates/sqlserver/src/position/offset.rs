@@ -217,3 +217,89 @@ impl Position for Offset {
         stored
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::{collection, option, sample};
+    use serde_json::Value;
+
+    use super::*;
+
+    const LSN_TEXT: &str = "[0-9a-fA-F]{8}:[0-9a-f]{8}:[0-9a-f]{4}|(0x)?(f{20}|0{20})";
+
+    fn lsn() -> impl Strategy<Value = Lsn> {
+        any::<[u8; 10]>().prop_map(|bytes| Lsn::from_bytes(&bytes).unwrap())
+    }
+
+    fn value() -> impl Strategy<Value = Value> {
+        prop_oneof![
+            4 => LSN_TEXT.prop_map(Value::from),
+            2 => (0..3).prop_map(Value::from),
+            1 => "NULL|true|[0-9a-f:@/{}é-]{0,24}".prop_map(Value::from),
+            1 => any::<i64>().prop_map(Value::from),
+            1 => any::<Option<bool>>().prop_map(Value::from),
+        ]
+    }
+
+    proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
+        #[test]
+        fn lsn_texts_are_read_back_and_sort_as_the_bytes(left in lsn(), right in lsn()) {
+            prop_assert_eq!(left.to_string().parse(), Ok(left));
+            prop_assert_eq!(format!("0x{}", left.sortable().to_uppercase()).parse(), Ok(left));
+            prop_assert_eq!(left.sortable().cmp(&right.sortable()), left.bytes().cmp(&right.bytes()));
+        }
+
+        #[test]
+        fn an_lsn_has_twenty_digits(text in "(0x)?[0-9a-f:]{18,24}é?") {
+            let digits = text.trim_start_matches("0x").replace(':', "");
+            prop_assert_eq!(text.parse::<Lsn>().is_ok(), digits.len() == 20 && digits.is_ascii());
+        }
+
+        #[test]
+        fn an_offset_is_read_back(
+            (lsn, seqval, time) in (lsn(), lsn(), any::<i64>()),
+            row in option::of((any::<Option<i32>>(), any::<i32>(), 1..5, 0..u64::MAX / 2)),
+            frontier in option::of(collection::vec(".{0,8}", 0..3)),
+            (epoch, sequence, is_first) in any::<(u64, u64, bool)>(),
+        ) {
+            let partial = row.map(|(command, instance, operation, events)| {
+                Partial::After(RowKey { lsn, command, seqval, instance, operation }, events)
+            });
+            let reading = frontier.map(|frontier| {
+                let (table, began) = ("dbo.t".to_owned(), (lsn.sortable(), Generation::from_bits(1)));
+                Arc::new(Reading { table, began, order: String::new(), frontier, rows: sequence })
+            });
+            let (anchor, state) = (Some(Anchor { lsn, time }), Some(Mark { epoch, sequence, entries: 1 }));
+            let offset = Offset { lsn, change: Some((seqval, 2)), partial, anchor, state, is_first, reading };
+            prop_assert_eq!(Offset::read(&offset.offset()), Ok(Some(offset)));
+        }
+
+        #[test]
+        fn debeziums_offset_resumes_inside_its_transaction(lsn in lsn(), seqval in lsn(), serial in 0..9_u64) {
+            let mut stored = SourceOffset::default();
+            stored.set("commit_lsn", lsn.to_string());
+            stored.set("change_lsn", seqval.to_string());
+            stored.set("event_serial_no", serial);
+            let offset = Offset::read(&stored).unwrap().unwrap();
+            prop_assert_eq!((offset.first_unread(), offset.change), (lsn, Some((seqval, serial))));
+            stored.set("snapshot", "INITIAL");
+            prop_assert_eq!(Offset::read(&stored), Ok(None));
+        }
+
+        #[test]
+        fn any_fields_are_rejected_or_keep_their_meaning(
+            commit in value(),
+            fields in collection::vec((sample::select(&FIELDS[1..]), value()), 0..4),
+        ) {
+            let fields = fields.into_iter().chain([("commit_lsn", commit)]);
+            let stored = SourceOffset(fields.map(|(key, value)| (key.to_owned(), value)).collect());
+            if let Ok(Some(offset)) = Offset::read(&stored) {
+                prop_assert!(offset.first_unread() >= offset.lsn);
+                prop_assert_eq!(Offset::read(&offset.offset()), Ok(Some(offset)));
+            }
+        }
+    }
+}
