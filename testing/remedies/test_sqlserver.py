@@ -130,6 +130,19 @@ class Errors(SqlServerTest):
         self.create()
         self.recover("SQLSERVER_PERMISSION")
 
+    def test_masked_column(self) -> None:
+        self.session.run("ALTER TABLE t ALTER COLUMN note ADD MASKED WITH (FUNCTION = 'default()')")
+        self.create()
+        self.recover("SQLSERVER_PERMISSION")
+        self.expect("first")
+
+    def test_row_security(self) -> None:
+        self.session.run(f"GRANT VIEW DEFINITION TO {CAPTURE}; EXEC sim.filter_rows 'tenants', 't', 0")
+        self.create()
+        exempt = partial(self.session.run, "EXEC sim.filter_rows 'tenants', 't', 99")
+        self.recover("SQLSERVER_PERMISSION", "accept all rows", exempt)
+        self.expect("first")
+
     def test_login(self) -> None:
         self.create({"database.password": "wrong"})
         self.recover("SQLSERVER_LOGIN", patch={"database.password": CAPTURE_PASSWORD})

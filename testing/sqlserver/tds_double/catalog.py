@@ -116,13 +116,13 @@ def tables(context: Context, database: Database) -> Iterator[Row]:
 
 @view("sys.columns", """object_id int, name, column_id int, system_type_id tinyint, user_type_id int,
     max_length smallint, precision tinyint, scale tinyint, collation_name, is_nullable bit, is_identity bit,
-    is_computed bit""")  # fmt: skip
+    is_computed bit, is_masked bit""")  # fmt: skip
 def columns(context: Context, database: Database) -> Iterator[Row]:
     for table in visible(context, database):
         for it in table.columns:
             type_id = TYPE_IDS[it.type.name]
             ids = it.id, CLR_TYPE_ID if it.type.family == "clr" else type_id, type_id
-            flags = int(it.is_nullable), int(it.is_identity), int(bool(it.computed))
+            flags = int(it.is_nullable), int(it.is_identity), int(bool(it.computed)), int(it.is_masked)
             yield table.id, it.name, *ids, *dimensions(it.type), it.type.collation or None, *flags
 
 
@@ -137,11 +137,35 @@ def indexes(context: Context, database: Database) -> Iterator[Row]:
         yield from ((table.id, number, name, 1, int(number == 1), 0, 0) for number, name, _ in indexes_of(table))
 
 
-@view("sys.index_columns", "object_id int, index_id int, column_id int, key_ordinal tinyint")
+@view("sys.index_columns", "object_id int, index_id int, column_id int, key_ordinal tinyint, is_descending_key bit")
 def index_columns(context: Context, database: Database) -> Iterator[Row]:
     for table in visible(context, database):
         for number, _, names in indexes_of(table):
-            yield from ((table.id, number, table.columns[table.position(it)].id, n) for n, it in enumerate(names, 1))
+            for ordinal, it in enumerate((table.columns[table.position(name)] for name in names), 1):
+                yield table.id, number, it.id, ordinal, int(number == 1 and it.is_descending)
+
+
+@view("sys.partitions", "object_id int, index_id int, rows bigint")
+def partitions(context: Context, database: Database) -> Iterator[Row]:
+    for table in visible(context, database):
+        count = sum(row is not None for _, row, _ in table.versions.values())
+        yield from ((table.id, it, count) for it in {int(bool(table.key)), *(index[0] for index in indexes_of(table))})
+
+
+def policies(context: Context, database: Database) -> list[tuple[int, str, int]]:
+    """Returns the id, name and table of each security policy. SELECT on the table does not reveal it."""
+    tables = database.tables.values() if context.may(database, "view definition") else ()
+    return [(it.id + 1, it.policy[0], it.id) for it in tables if it.policy]
+
+
+@view("sys.security_policies", "object_id int, name, is_enabled bit")
+def security_policies(context: Context, database: Database) -> Iterator[Row]:
+    return ((number, name, 1) for number, name, _ in policies(context, database))
+
+
+@view("sys.security_predicates", "object_id int, target_object_id int, predicate_type int")
+def security_predicates(context: Context, database: Database) -> Iterator[Row]:
+    return ((number, table, 0) for number, _, table in policies(context, database))
 
 
 @view("sys.dm_server_services", "servicename nvarchar(256), status int, status_desc nvarchar(256)")
@@ -162,6 +186,9 @@ def scan_sessions(context: Context, database: Database) -> Iterator[Row]:
         first, last = (lsn_text(it.commits[at].lsn) if it.commits else zero for at in (0, -1))
         moment = it.commits[-1].ended if it.commits else None
         yield it.id, it.started, it.ended, "Done", 0, first, last, len(it.commits), last, moment, it.empty_scans
+    if database.scan_began:
+        number = database.scans[-1].id + 1 if database.scans else 1
+        yield number, database.scan_began, None, "Second scan", 0, zero, None, 0, zero, None, 0
     if scans := database.scans:
         yield 0, scans[0].started, scans[-1].ended, "Aggregate", 0, zero, zero, 0, zero, None, 0
 
@@ -178,7 +205,8 @@ def errors(context: Context, database: Database) -> Iterable[Row]:
 def change_tables(_context: Context, database: Database) -> Iterator[Row]:
     for it in database.instances.values():
         index = indexes_of(it.source)[0][1] if it.source.key else None
-        yield it.table.id, 0, it.source.id, it.name, it.start_lsn, None, 0, None, it.role, index, None, it.created, 1
+        pending = 1 if it.has_drop_pending else None
+        yield it.table.id, 0, it.source.id, it.name, it.start_lsn, None, 0, pending, it.role, index, None, it.created, 1
 
 
 @view(

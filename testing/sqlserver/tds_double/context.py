@@ -139,6 +139,17 @@ class Context:
             raise SqlError(3961, "The object has been modified by a DDL statement since the start of this transaction.")
         return transaction.view
 
+    def restricted(
+        self, database: Database, table: Table, rows: Iterator[tuple[Key, Row]]
+    ) -> Iterator[tuple[Key, Row]]:
+        """Applies row-level security and the default masks of numbers and strings. Neither raises an error."""
+        if (policy := table.policy) and self.login != ADMIN:
+            rows = (it for it in rows if it[1][0] <= policy[1])
+        masks = {at: "xxxx" if it.type.family == "string" else 0 for at, it in enumerate(table.columns) if it.is_masked}
+        if masks and not self.may(database, "unmask", table.schema.lower(), table.id):
+            rows = ((key, tuple(masks.get(at, value) for at, value in enumerate(row))) for key, row in rows)
+        return rows
+
     def scan(self, table: Table, view: float | None, low: Key, high: Key, step: int) -> Iterator[tuple[Key, Row]]:
         """Yields the rows whose keys are from `low` up to, but not including, `high`."""
         keys, own = table.keys, self.transaction

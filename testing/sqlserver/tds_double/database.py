@@ -30,6 +30,7 @@ class Instance:
     created: int
     enabled_lsn: bytes
     start_lsn: bytes | None
+    has_drop_pending: bool = False
 
 
 @dataclass
@@ -82,6 +83,8 @@ class Database:
         self.instances: dict[str, Instance] = {}
         self.ddl_history: list[Row] = []
         self.scans: deque[Scan] = deque(maxlen=32)
+        # The start of a scan that has not ended.
+        self.scan_began: int | None = None
         self.errors: list[Row] = []
         self.is_job_running = True
         self.last_mapped = time.monotonic()
@@ -180,10 +183,14 @@ class Database:
             commit.changes, self.last_mapped = [], moment
         for instance in self.instances.values() if due else ():
             instance.start_lsn = instance.start_lsn or instance.enabled_lsn
+        for instance in self.instances.values():
+            instance.has_drop_pending = instance.source not in self.tables.values()
         self.commit(transaction, now)
         # A real scan reads to the end of the log, so one that leaves commits for later is still in progress.
         if self.log and not due:
+            self.scan_began = self.scan_began or now
             return
+        self.scan_began = None
         if not due and self.scans and self.scans[-1].empty_scans:
             self.scans[-1].ended = now
             self.scans[-1].empty_scans += 1

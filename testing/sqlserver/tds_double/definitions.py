@@ -87,7 +87,7 @@ def alter(
     instances, now = database.instances_of(table), context.server.now()
     match action, arguments:
         case "drop_table", _:
-            for instance in instances:
+            for instance in () if context.server.switches.late_drops else instances:
                 database.disable_table(instance)
             del database.tables[table.schema.lower(), table.name.lower()]
             return
@@ -104,6 +104,9 @@ def alter(
         case "drop_column", [str(name)]:
             at = table.position(name)
             table.rewrite(table.columns[:at] + table.columns[at + 1 :], lambda row: row[:at] + row[at + 1 :])
+        case "mask_column", [str(name)]:
+            at = table.position(name)
+            table.columns = [replace(it, is_masked=it.is_masked or n == at) for n, it in enumerate(table.columns)]
         case "alter_column", [Column() as column]:
             at = table.position(column.name)
             change_type(table, at, replace(table.columns[at], type=column.type, is_nullable=column.is_nullable))

@@ -62,6 +62,15 @@ def object_part(part: str) -> Callable[..., Any]:
     return call
 
 
+def has_permission(context: Context, database: Database, name: str, kind: str, permission: str, *_column: str) -> int:
+    """Returns HAS_PERMS_BY_NAME for the current database, or for one of its tables."""
+    path = parse_path(name)
+    if kind.lower() == "database":
+        return int(path == (database.name,) and context.may(database, permission.lower()))
+    table = context.table(path)[1]
+    return int(context.may(database, permission.lower(), table.schema.lower(), table.id))
+
+
 def database_id(context: Context, database: Database, name: str = "") -> int | None:
     found = context.server.databases.get((name or database.name).lower())
     return found.id if found else None
@@ -126,6 +135,8 @@ FUNCTIONS = {
     "object_name": Function(SYSNAME, [INT, INT], object_part("name"), optional=1),
     "object_schema_name": Function(SYSNAME, [INT, INT], object_part("schema"), optional=1),
     "is_member": Function(INT, [SYSNAME], lambda context, database, role: int(context.is_member(database, role))),
+    "has_perms_by_name": Function(INT, [TEXT] * 5, has_permission, optional=2),
+    "quotename": pure(TEXT, [SYSNAME], lambda name: f"[{name.replace(']', ']]')}]"),
     "serverproperty": Function(VARIANT, [SYSNAME], server_property),
     "databasepropertyex": pure(
         VARIANT, [SYSNAME, SYSNAME], lambda _, name: text_variant({"updateability": "READ_WRITE"}.get(name.lower()))

@@ -256,6 +256,16 @@ def sim_fail_capture(context: Context, database: Database, number: int, message:
 
 
 @procedure
+def sim_fail(_context: Context, _database: Database, number: int) -> None:
+    raise SqlError(number, "The statement failed on request.")
+
+
+@procedure
+def sim_filter_rows(_context: Context, database: Database, policy: str, table: str, highest: int) -> None:
+    source_table(database, "dbo", table).policy = policy, highest
+
+
+@procedure
 def sim_backup(context: Context, _database: Database, database: str, name: str) -> None:
     context.server.backups[name] = copy.deepcopy(context.server.database(database))
 

@@ -14,7 +14,7 @@ from .errors import SqlError, unsupported
 from .expressions import Aggregate, Getter, Scope, Source, Value, column_value, comparable, unify
 from .query_parser import From, Node, Select
 from .sqltypes import INT, INTEGER_BYTES, sort_key
-from .storage import HIGHEST, Column, Key, Row
+from .storage import HIGHEST, Column, Key, Reversed, Row
 
 Rows = Callable[[], Iterator[Row]]
 # A comparison of a key column, by its position in the key, with a value that is known before the table is read.
@@ -83,7 +83,11 @@ def open_source(table: From, scope: Scope) -> Source:
     if "tablock" in table.hints or "tablockx" in table.hints:
         context.lock(stored, is_whole=True)
     visible = context.view(database, stored, table.hints)
-    return Source(table.alias, stored.columns, lambda *bounds: context.scan(stored, visible, *bounds), stored)
+
+    def read(low: Key, high: Key, step: int) -> Iterator[tuple[Key, Row]]:
+        return context.restricted(database, stored, context.scan(stored, visible, low, high, step))
+
+    return Source(table.alias, stored.columns, read, stored)
 
 
 def key_range(alternatives: list[list[Bound]]) -> tuple[Key, Key]:
@@ -183,7 +187,8 @@ class Query:
         if any(node[0] != "column" or node[1][-1] in aliases for node, _ in order):
             return 0
         is_key = [self.key_position(sources[0], node) for node, _ in order] == list(range(len(sources[0].table.key)))
-        directions = {-1 if is_descending else 1 for _, is_descending in order}
+        stored = [sources[0].columns[sources[0].table.position(it)].is_descending for it in sources[0].table.key]
+        directions = {1 if wanted == own else -1 for (_, wanted), own in zip(order, stored, strict=False)}
         return directions.pop() if is_key and len(directions) == 1 else 0
 
     def seek(self, level: int) -> list[list[Bound]]:
@@ -214,7 +219,11 @@ class Query:
             return []
         # There is no seek if the comparison converts the column to a type that sorts differently.
         is_same_order = sort_key(value.type) is sort_key(column.type) and value.type.family == column.type.family
-        return [(position, symbol, value.get)] if is_same_order and column.type.name != "datetime" else []
+        if not is_same_order or column.type.name == "datetime":
+            return []
+        if scope.sources[level].columns[scope.column(left[1])[1]].is_descending:
+            return [(position, MIRRORED[symbol], value.map(value.type, Reversed).get)]
+        return [(position, symbol, value.get)]
 
     def matches(self, step: int = 1, level: int = 0) -> Iterator[None]:
         """Sets each source's row for every combination that satisfies the conditions."""

@@ -32,6 +32,7 @@ class Switches:
     deferred_updates: int = 0
     shared_seqvals: int = 0
     command_ids_per_table: int = 0
+    late_drops: int = 0
     scramble: int = 1
     begin_at_commit: int = 0
     keep_log: int = 0

@@ -13,7 +13,7 @@ cursor_close_on_commit datefirst dateformat deadlock_priority implicit_transacti
 numeric_roundabort quoted_identifier textsize xact_abort""".split()  # noqa: SIM905
 LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable", "snapshot")
 PERMISSIONS = ("select", "view database state", "view database performance state", "view server state",
-               "view server performance state", "view definition", "connect")  # fmt: skip
+               "view server performance state", "view definition", "connect", "unmask")  # fmt: skip
 
 
 class StatementParser(QueryParser):
@@ -133,6 +133,11 @@ class StatementParser(QueryParser):
                 return self.create_table()
             case "alter", "table":
                 path, action = self.path(), self.expect("add", "drop column", "alter column")
+                if self.words[self.at + 1 : self.at + 3] == ["add", "masked"]:
+                    name = self.name()
+                    self.expect("add masked with ( function =")
+                    self.closed(self.primary())
+                    return "mask_column", path, name
                 return action.split()[0] + "_column", path, self.name() if action == "drop column" else self.column([])
             case "drop", "table":
                 return "drop_table", self.path()
@@ -163,18 +168,20 @@ class StatementParser(QueryParser):
     def create_table(self) -> Node:
         path, columns = self.path(), []
         key: list[str] = []
+        directions: dict[str, bool] = {}
 
         def element() -> None:
             if self.accept("constraint"):
                 self.name()
             if self.accept("primary key"):
                 self.accept("clustered", "nonclustered")
-                key.extend(self.enclosed(lambda: self.ordering()[0][1][0]))
+                directions.update({node[1][0]: is_descending for node, is_descending in self.enclosed(self.ordering)})
+                key.extend(directions)
             else:
                 columns.append(self.column(key))
 
         self.enclosed(element)
-        return "create_table", path, columns, key
+        return "create_table", path, [replace(it, is_descending=directions.get(it.name, False)) for it in columns], key
 
     def column(self, key: list[str]) -> Column:
         name = self.name()

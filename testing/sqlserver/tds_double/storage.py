@@ -26,6 +26,19 @@ class Highest:
 HIGHEST = Highest()
 
 
+@dataclass(frozen=True)
+class Reversed:
+    """The part of a key that its index sorts in descending order."""
+
+    value: Any
+
+    def __lt__(self, other: object) -> bool:
+        return bool(other.value < self.value) if isinstance(other, Reversed) else NotImplemented
+
+    def __le__(self, other: object) -> bool:
+        return self == other or self < other
+
+
 @dataclass
 class Column:
     """A column of a table or of a result. `default` and `computed` are parsed expressions."""
@@ -37,6 +50,8 @@ class Column:
     default: tuple[Any, ...] | None = None
     computed: tuple[Any, ...] | None = None
     is_identity: bool = False
+    is_descending: bool = False
+    is_masked: bool = False
 
 
 @dataclass
@@ -88,6 +103,8 @@ class Table:
         self.keys: list[Key] = []
         self.versions: dict[Key, Version] = {}
         self.unique: dict[str, list[str]] = {}
+        # A row-level security policy: its name, and the highest first column of the rows that it lets pass.
+        self.policy: tuple[str, int] | None = None
         self.last_column_id = len(columns)
         self.serial = self.identity = self.modified = self.altered = 0
 
@@ -100,7 +117,12 @@ class Table:
 
     def key_function(self) -> Callable[[Row], Key]:
         """Returns the function that gives a new row its key."""
-        parts = [(index, sort_key(self.columns[index].type)) for index in map(self.position, self.key)]
+
+        def order_of(column: Column) -> Callable[[Any], Any]:
+            ascending = sort_key(column.type)
+            return (lambda value: Reversed(ascending(value))) if column.is_descending else ascending
+
+        parts = [(index, order_of(self.columns[index])) for index in map(self.position, self.key)]
 
         def serial(_row: Row) -> Key:
             self.serial += 1

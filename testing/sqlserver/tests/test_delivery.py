@@ -1,6 +1,7 @@
 """Order, schema changes, snapshots, and the features that all sources share."""
 
 import json
+import re
 import struct
 from functools import partial
 
@@ -146,6 +147,30 @@ class Switched(SourceTest):
         self.start({"streaming.fetch.size": "1"})
         self.sql("BEGIN TRAN; INSERT a VALUES (1), (2), (3); INSERT b VALUES (4), (5); INSERT a VALUES (6); COMMIT")
         self.assertCountEqual(self.ids(), [f"c{n}" for n in range(1, 7)])
+
+    def test_pages_share_a_few_statements(self):
+        self.table("t", "id int PRIMARY KEY, body varchar(8000)")
+        self.start()
+        for row in range(5):
+            self.sql(f"INSERT INTO t VALUES ({row}, REPLICATE('x', {3000 + 20 * row}))")
+            self.records()
+        pages = {text for text, _ in self.statements() if re.search(PAGE + ".*dbo_t_CT", text)}
+        sizes = {int(re.findall(r"TOP \((\d+)", text)[0]) for text in pages}
+        self.assertEqual([it for it in sizes if it.bit_count() > 1 and it != 5000], [])
+
+    def test_a_trail_of_several_databases_is_rejected_with_a_working_remedy(self):
+        other, session = self.new_database()
+        session.run("INSERT INTO zz_marker VALUES (1)")
+        names = f"{self.name},{other}"
+        self.assertIn("set topic.routing=table", self.refusal({"database.names": names}))
+        url = f"sqlserver://{READER}@127.0.0.1:{self.address.port}/{names}?encrypt=disable"
+        self.assertIn("add --print", self.cli("capture", url))
+        printed = json.JSONDecoder().raw_decode(self.cli("capture", url, "--name", self.name, "--print"))[0]
+        printed["config"]["database.password"] = PASSWORD
+        self.server.rest("POST", "/connectors", printed)
+        self.follow()
+        for database in (self.name, other):
+            self.connector.wait("its row arrives", partial(self.connector.records, f"{self.name}.{database}.dbo.zz_marker"))
 
     def test_avro(self):
         registry = Registry()

@@ -1,7 +1,9 @@
 """Lost connections, a stopped capture job, restores, logins and TLS."""
 
+import json
+
 import processes
-from harness import PAGE, READER, SourceTest, certificate
+from harness import PAGE, PASSWORD, READER, SourceTest, certificate
 from sqlserver_pipeline import TIMEOUT
 
 
@@ -63,6 +65,26 @@ class Switched(SourceTest):
         self.start()
         self.assertIn("hidden_instance", self.cli("doctor"))
 
+    def test_the_capture_command_prints_the_remedy_for_each_missing_prerequisite(self):
+        self.table("t", "id int PRIMARY KEY", "(7)")
+        login = f"{READER}_new"
+        self.address.session().run(f"CREATE LOGIN {login} WITH PASSWORD = '{PASSWORD}'")
+        url = f"jdbc:sqlserver://127.0.0.1:{self.address.port};databaseName={self.name};user={login};password={PASSWORD}"
+        options = ("--tables", "t", "--count", "0")
+        self.assertRegex(self.cli("capture", url, *options), "(?s)does not offer TLS.*encrypt=disable")
+        for remedy in (
+            f"CREATE USER [{login}] FOR LOGIN [{login}]",
+            f"GRANT SELECT ON SCHEMA::cdc TO [{login}]",
+            f"GRANT SELECT ON [dbo].[t] TO [{login}]",
+        ):
+            output = self.cli("capture", f"{url};encrypt=disable", *options)
+            self.assertIn(remedy, output)
+            self.assertNotIn("\\", output)
+            self.sql(remedy)
+        output = self.cli("capture", f"{url};encrypt=disable", *options)
+        self.follow()
+        self.connector.wait(f"the row arrives after {output}", lambda: self.has("r", "t"))
+
     def test_tls(self):
         authority, cert, key = certificate()
         self.use_own_double("--cert", cert, "--key", key, "--force-tls")
@@ -114,6 +136,29 @@ class Long(SourceTest):
         self.start({"capture.stall.timeout.ms": "1000"})
         self.session.switch(agent=0)
         processes.wait_until("the doctor reports it", TIMEOUT, lambda: "capture job" in self.cli("doctor"))
+
+    def test_a_long_scan_is_not_a_stopped_job(self):
+        self.use_own_double()
+        self.start()
+        self.session.switch(capture_delay=3600)
+        self.mark()
+        active = "SELECT 1 FROM sys.dm_cdc_log_scan_sessions WHERE end_time IS NULL"
+        self.connector.wait("the scan begins", lambda: self.sql(active))
+        self.session.switch(clock_shift=120)
+        self.assertNotIn("SQLSERVER_CAPTURE_STOPPED", self.cli("doctor"))
+        self.session.switch(clock_shift=1000)
+        self.assertIn("has not ended", self.cli("doctor"))
+
+    def test_a_capture_instance_that_outlives_its_table(self):
+        self.use_own_double(late_drops=1)
+        for name in "tu":
+            self.table(name, "id int PRIMARY KEY")
+        self.start({"capture.stall.timeout.ms": "1000"})
+        self.sql("EXEC sys.sp_cdc_stop_job; DROP TABLE t; INSERT INTO u VALUES (1)")
+        self.connector.wait("it retries", lambda: "no longer visible" in json.dumps(self.connector.rest("GET", "/status")))
+        self.sql("EXEC sys.sp_cdc_start_job")
+        self.assertEqual(self.ids(), ["c1"])
+        self.connector.wait("it warns", lambda: "dropped or renamed" in self.cli("connector", "show", self.name))
 
     def test_encryption_of_the_login_only(self):
         _, cert, key = certificate()

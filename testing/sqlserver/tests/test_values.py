@@ -56,6 +56,13 @@ class AnyServer(SourceTest):
         self.sql("INSERT INTO t VALUES (1, CAST(0x61003DD8 AS nvarchar(9)), CAST(0x61003DD8 AS nvarchar(9)))")
         self.assertEqual(self.changes(), [("c", None, {"id": 1, "short": "a\ufffd", "long": "a\ufffd"})])
 
+    def test_half_of_a_surrogate_pair_in_a_variant(self):
+        self.table("t", "id int PRIMARY KEY, v sql_variant, n int", "(1, CAST(0x61003DD8 AS nvarchar(9)), 5)")
+        self.start()
+        self.sql("INSERT INTO t VALUES (2, CAST(0x61003DD8 AS nvarchar(9)), 5)")
+        rows = [after for _, _, after in self.changes("rc")]
+        self.assertEqual(rows, [{"id": id, "v": "a\ufffd", "n": 5} for id in (1, 2)])
+
     def test_a_snapshot_pages_by_every_type_of_key(self):
         for kind, values in KEYS.items():
             rows = ", ".join(f"({value}, {part})" for value in values for part in (1, 2))

@@ -47,15 +47,18 @@ impl Table {
 
     /// Describes the order of a snapshot. A frontier means nothing in another order.
     pub(crate) fn order_text(&self) -> String {
-        let columns = self.layout.order().into_iter().map(|(_, name, sql_type)| {
-            format!("{name} {sql_type} {}", sql_type.collation.as_deref().unwrap_or_default())
+        let columns = self.layout.order().into_iter().map(|it| {
+            let collation = it.sql_type.collation.as_deref().unwrap_or_default();
+            format!("{} {} {collation}{}", it.name, it.sql_type, it.direction())
         });
         columns.collect::<Vec<_>>().join(",")
     }
 
     /// Returns the number of rows, up to `most`, that probably fit into `budget` bytes.
     pub(crate) fn page_rows(&self, most: usize, budget: usize) -> usize {
-        (budget / self.row_bytes.load(Ordering::Relaxed)).max(4).min(most)
+        let fitting = (budget / self.row_bytes.load(Ordering::Relaxed)).max(4);
+        // The server compiles and caches a plan for each number, so few numbers are used.
+        if fitting < most { 1 << fitting.ilog2() } else { most }
     }
 
     /// Adjusts that estimate. It falls slowly, because large rows may follow small ones.

@@ -2,6 +2,7 @@
 
 mod changes;
 mod recovery;
+mod schedule;
 mod signals;
 mod snapshots;
 mod start;
@@ -79,6 +80,8 @@ pub(crate) struct Engine {
     /// The reason that the capture job appears to be stopped.
     stall: Option<String>,
     has_backlog: bool,
+    /// The tables whose last snapshot statement was blocked by a lock.
+    blocked: BTreeMap<String, schedule::Backoff>,
 }
 
 impl Engine {

@@ -82,5 +82,5 @@ fn frontier(table: &Table, key: &[u8]) -> Option<Vec<String>> {
         text if text.starts_with('"') => serde_json::from_str(text).ok(),
         number => Some(number.to_owned()),
     };
-    table.layout.order().iter().map(|it| text(it.0)).collect()
+    table.layout.order().iter().map(|it| text(it.index)).collect()
 }

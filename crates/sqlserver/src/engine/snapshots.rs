@@ -16,8 +16,8 @@ use crate::delivery::state::{Job, JobId, Outcome};
 use crate::delivery::{SourceBlock, Table};
 use crate::error::{Result, transient};
 use crate::position::{Offset, Reading};
-use crate::preflight::tables;
-use crate::schema::{Image, Instance, Style, Values, text};
+use crate::preflight::{Session, row_security, tables};
+use crate::schema::{Image, SortColumn, Style, Values, text};
 use crate::server::history::{self, Clock};
 use crate::server::{Connection, Failure, sql};
 
@@ -64,9 +64,7 @@ struct Chunk {
 impl Engine {
     /// Returns true if it made progress.
     pub(super) async fn read_chunk(&mut self) -> Result<bool> {
-        let begun = self.offset.reading.as_ref().map(|it| &it.table);
-        let next = self.state.waiting().filter(|(name, job)| !self.awaits_switch(name, job));
-        let next = next.min_by_key(|(name, _)| Some(*name) != begun);
+        let next = self.next_job().filter(|(name, job)| self.obstacle(name, job).is_none());
         let next =
             next.and_then(|(name, job)| Some((Arc::clone(self.tables.get(name)?), job.clone())));
         let Some((table, mut job)) = next.filter(|_| !self.state.header().is_paused) else {
@@ -82,9 +80,6 @@ impl Engine {
                 table.is_signal_table.then_some("1 = 0").or(configured).map(str::to_owned);
         }
         let (time_us, is_paged) = (now_us(), !table.layout.order().is_empty());
-        if !is_paged && self.has_backlog || table.layout.is_being_altered() {
-            return Ok(false);
-        }
         let tag = job.tag(&table.order_text());
         let point = format!("{}/{time_us:016x}/{tag}", self.offset.lsn.sortable());
         let mut chunk = Chunk { table, job, point, time_us, index: 0 };
@@ -105,6 +100,9 @@ impl Engine {
             false => self.read_whole(&mut reader, &mut chunk).await?,
         };
         self.reader = Some(reader);
+        if read.is_ok() {
+            self.blocked.remove(&chunk.table.id);
+        }
         match read {
             Ok(false) => {}
             Ok(true) => self.finish(&mut chunk).await?,
@@ -113,14 +111,42 @@ impl Engine {
         Ok(true)
     }
 
-    /// A snapshot that is requested after a second capture instance was added is meant to read its columns.
-    pub(super) fn awaits_switch(&self, name: &str, job: &Job) -> bool {
-        let is_begun = self.offset.reading.as_ref().is_some_and(|it| it.table == name);
-        let table = self.tables.get(name).filter(|_| job.request.is_some() && !is_begun);
-        table.map(|it| &it.instance).is_some_and(|own| {
-            let is_newer = |it: &Instance| it.source == own.source && it.created > own.created;
-            self.session.catalog.instances.iter().any(is_newer)
-        })
+    /// Returns true if it ended a request because row-level security may filter the table. Any other
+    /// snapshot of such a table stops the task.
+    async fn refuse_filtered(&mut self, Chunk { table, job, .. }: &Chunk) -> Result<bool> {
+        let (connection, source) = (&mut self.session.connection, (&table.name, &table.instance));
+        match row_security::filtered(&self.settings, connection, source).await? {
+            None => return Ok(false),
+            Some(error) if job.request.is_none() => return Err(error),
+            Some(error) => self.abandon(table, error.what),
+        }
+        Ok(true)
+    }
+
+    /// As [`Self::refuse_filtered`], for a policy that only the number of rows reveals.
+    async fn refuse_incomplete(&mut self, chunk: &Chunk, rows: u64) -> Result<bool> {
+        let (Chunk { table, job, .. }, Session { connection, database, .. }) =
+            (chunk, &mut self.session);
+        let (subject, source) = ((&*self.settings, &*database), (&table.name, &table.instance));
+        let Some(error) = row_security::incomplete(subject, connection, source, rows).await? else {
+            return Ok(false);
+        };
+        if job.request.is_some() {
+            self.abandon(table, error.what);
+            return Ok(true);
+        }
+        // A restart must not continue after these rows. It finds them by the job's id.
+        self.state.table_mut(&table.id).jobs.iter_mut().for_each(|it| it.id = JobId::default());
+        self.save();
+        self.offset.reading = None;
+        self.checkpoint().await?;
+        Err(error)
+    }
+
+    fn abandon(&mut self, table: &Table, reason: String) {
+        self.end_job(&table.id, "failed", Some(reason));
+        self.save();
+        self.offset.reading = None;
     }
 
     async fn open_reader(&mut self) -> Result<Connection> {
@@ -153,7 +179,8 @@ impl Engine {
             Err(failure) => return Ok(Err(failure)),
         };
         table.observe(&page);
-        if self.follow_catalog().await? {
+        // These checks follow the read, so that a new mask or policy cannot have affected the page.
+        if self.follow_catalog().await? || self.refuse_filtered(chunk).await? {
             return Ok(Ok(false));
         }
         if begun.is_none() {
@@ -163,8 +190,8 @@ impl Engine {
         let first = begun.map_or(0, |it| it.rows) + 1;
         chunk.index = first;
         for (rows, (at, values)) in (first..).zip(page.rows.iter().enumerate()) {
-            let part = |it: &(usize, _, _)| {
-                Some(text(values.get(it.0)?, Style::Sql, &mut buffer)?.to_owned())
+            let part = |it: &SortColumn<'_>| {
+                Some(text(values.get(it.index)?, Style::Sql, &mut buffer)?.to_owned())
             };
             let frontier = columns.iter().map(part).collect::<Option<_>>();
             let frontier =
@@ -187,6 +214,9 @@ impl Engine {
         reader: &mut Connection,
         chunk: &mut Chunk,
     ) -> Result<Result<bool, Failure>> {
+        if self.follow_catalog().await? || self.refuse_filtered(chunk).await? {
+            return Ok(Ok(false));
+        }
         let (table, mut count) = (Arc::clone(&chunk.table), 0);
         let source = (&table.name, table.source_list.as_str());
         let query = sql::chunk(source, (&[], &[]), chunk.job.condition.as_deref(), None);
@@ -201,7 +231,8 @@ impl Engine {
                 Ok(Some(values)) => values,
                 end => {
                     self.offset.reading.iter_mut().for_each(|it| Arc::make_mut(it).rows = count);
-                    return Ok(end.map(|_| true));
+                    let is_whole = end.is_ok() && !self.refuse_filtered(chunk).await?;
+                    return Ok(end.map(|_| is_whole));
                 }
             };
             count += 1;
@@ -272,6 +303,9 @@ impl Engine {
         let (table, Some(reading)) = (Arc::clone(&chunk.table), self.offset.reading.clone()) else {
             return Ok(());
         };
+        if chunk.job.condition.is_none() && self.refuse_incomplete(chunk, reading.rows).await? {
+            return Ok(());
+        }
         let has_keys = self.settings.options.has_row_keys() && !table.layout.key.is_empty();
         if self.settings.is_per_table
             && has_keys
@@ -315,21 +349,24 @@ impl Engine {
         table.last = Some(Outcome { state: state.to_owned(), rows, job, read_until: None });
     }
 
-    async fn fail(&mut self, Chunk { table, job, .. }: &Chunk, failure: Failure) -> Result<()> {
+    async fn fail(&mut self, chunk: &Chunk, failure: Failure) -> Result<()> {
+        let Chunk { table, job, time_us, .. } = chunk;
         if failure.number.is_none() {
             return Err(failure.into());
+        }
+        if failure.is_blocked() {
+            let spent = Duration::from_micros((now_us() - time_us).try_into().unwrap_or(0));
+            self.back_off(&table.id, spent);
         }
         if failure.is_blocked() || self.follow_catalog().await? {
             tracing::warn!("a chunk of {} is read again: {}", table.id, failure.message);
             return Ok(());
         }
         match (&job.request, failure.is_denied()) {
-            (Some(_), _) => self.end_job(&table.id, "failed", Some(failure.message)),
+            (Some(_), _) => self.abandon(table, failure.message),
             (None, true) => return Err(tables::denied(&self.session.database, &table.name)),
             (None, false) => return Err(failure.into()),
         }
-        self.save();
-        self.offset.reading = None;
         Ok(())
     }
 

@@ -50,6 +50,7 @@ impl Engine {
             dropped: Vec::new(),
             stall: None,
             has_backlog: false,
+            blocked: BTreeMap::new(),
         };
         let stored = start.offset.filter(|it| !it.0.is_empty());
         let resumed = match stored_offset(settings, stored.as_ref()) {

@@ -32,13 +32,12 @@ impl Engine {
             (None, None) => format!("waiting for changes after LSN {lsn}"),
         };
         facts.extend(age.map(|seconds| ("last_commit_seconds", seconds.to_string())));
-        let reading = self.offset.reading.as_ref().map(|it| (&it.table, it.rows));
-        if let Some((table, rows)) = reading.or(self.state.waiting().next().map(|it| (it.0, 0))) {
+        if let Some((table, job)) = self.next_job() {
+            let reading = self.offset.reading.as_ref().filter(|it| it.table == *table);
+            let rows = reading.map_or(0, |it| it.rows);
             let left = self.state.waiting().count().saturating_sub(1);
             activity += &format!("; snapshot of {table}: {rows} rows, {left} more tables");
-            let waits = self.state.waiting().all(|(name, job)| self.awaits_switch(name, job));
-            activity
-                .extend(waits.then_some(", waiting until changes reach the new capture instance"));
+            activity.extend(self.obstacle(table, job).map(|it| format!(", waiting {it}")));
             activity.extend(self.state.header().is_paused.then_some(", paused by a signal"));
             facts.extend([("snapshot_table", table.clone()), ("snapshot_rows", rows.to_string())]);
         }

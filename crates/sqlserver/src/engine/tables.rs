@@ -143,8 +143,17 @@ impl Engine {
             let (schema, table) = name.split_once('.').unwrap_or(("dbo", name));
             let table = TableName { schema: schema.to_owned(), table: table.to_owned() };
             if self.settings.selects(name) {
-                tracing::warn!("the table of capture instance {instance} is no longer visible");
-                return Err(tables::denied(database, &table));
+                // Only the capture job marks the instance of a dropped table, so this is retried.
+                let what = format!(
+                    "{name} is no longer visible to user {}, but its capture instance {instance} exists",
+                    database.user
+                );
+                let remedy = format!(
+                    "if the table was dropped, wait for the capture job's next scan; otherwise {}",
+                    tables::denied(database, &table).remedy
+                );
+                let error = ConnectorError::again(code::PERMISSION, ErrorKind::Source, what);
+                return Err(ConnectorError { remedy, ..error });
             }
         }
         self.tables.remove(name);

@@ -3,6 +3,7 @@
 pub(crate) mod instances;
 pub(crate) mod move_plan;
 pub(crate) mod request;
+pub(crate) mod row_security;
 pub(crate) mod tables;
 
 use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset};
@@ -126,6 +127,9 @@ pub(crate) async fn examine(
     if errors.is_empty() {
         let first = offset.as_ref().map_or(Lsn::ZERO, Offset::first_unread);
         findings.extend(tables::warnings(settings, (database, catalog), &all, first));
+    }
+    if settings.snapshot != SnapshotMode::NoData {
+        findings.extend(row_security::warning(settings, database, connection).await?);
     }
     let mut note = |what: &str, reason, sql| {
         let finding = advice(what.to_owned(), reason, database, sql);

@@ -9,7 +9,7 @@ use highwater_connector::{
 };
 use serde_json::{Value, json};
 
-use super::{Session, stored_offset};
+use super::{Session, row_security, stored_offset};
 use crate::delivery::state::{State, StoredRecords, TableState};
 use crate::error::Result;
 use crate::position::Reading;
@@ -56,6 +56,11 @@ async fn resolve(settings: &Settings, arguments: &Arguments) -> Result<Vec<Strin
             let what =
                 format!("{} has no key, so consumers would get the rows twice", name.plain());
             return Err(invalid(what, "request the whole table, without a condition"));
+        }
+        if let Some(error) =
+            row_security::filtered(settings, &mut connection, (name, instance)).await?
+        {
+            return Err(invalid(error.what, error.remedy));
         }
         let trial = sql::chunk((name, "NULL"), (&[], &[]), condition, Some(0));
         match connection.all(trial).await {

@@ -1,11 +1,10 @@
 //! Compares the configuration with the tables and their capture instances.
 
-use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
 
-use super::advice;
 use super::instances::choose;
+use super::{advice, row_security};
 use crate::delivery::describe;
 use crate::error::{Result, code, unprepared, wrong_config};
 use crate::position::Lsn;
@@ -46,20 +45,37 @@ pub(crate) fn missing(
     if !tracked.is_empty() && unmatched(&tracked).is_empty() {
         return None;
     }
-    let (unknown, untracked) = (unmatched(&names(false)).join(", "), untracked(settings, all));
+    let (unknown, untracked) = (unmatched(&names(false)), untracked(settings, all));
     if unknown.is_empty() && !untracked.is_empty() {
         let what = format!("change data capture is not enabled for {}", listed(&untracked));
         let sql = remedy::within(name, untracked.into_iter().map(remedy::enable_table));
         return Some(unprepared(code::CDC_DISABLED, what, sql));
     }
-    let subject = if unknown.is_empty() { "the table lists".to_owned() } else { unknown };
+    let named: Option<Vec<_>> = unknown.iter().map(|pattern| literal_name(pattern)).collect();
+    let (subject, objects) = match named {
+        Some(named) if !named.is_empty() => {
+            (listed(&Vec::from_iter(&named)), named.iter().map(sql::table).collect())
+        }
+        Some(_) => ("the table lists".to_owned(), vec!["SCHEMA::dbo".to_owned()]),
+        None => (unknown.join(", "), vec!["SCHEMA::dbo".to_owned()]),
+    };
+    let grants = remedy::within(name, objects.iter().map(|it| database.grant_select(it)));
     Some(ConnectorError {
         remedy: format!(
-            "correct table.include.list, whose patterns match schema.table, or grant SELECT on the \
-             tables to {user}"
+            "correct table.include.list, whose patterns match schema.table; or, if the tables \
+             exist, grant SELECT on them as a database administrator: {}",
+            grants.join("; ")
         ),
         ..wrong_config(format!("no table that user {user} can see in {name} matches {subject}"))
     })
+}
+
+/// Returns the table of a pattern that is only a name, such as `dbo\.orders`.
+fn literal_name(pattern: &str) -> Option<TableName> {
+    let (schema, table) = pattern.split_once(r"\.").or(pattern.split_once('.'))?;
+    let is_plain = |it: char| it.is_alphanumeric() || "_- #@".contains(it);
+    let is_literal = [schema, table].iter().all(|it| !it.is_empty() && it.chars().all(is_plain));
+    is_literal.then(|| TableName { schema: schema.to_owned(), table: table.to_owned() })
 }
 
 /// Tries to read each table, and returns the errors that a task would meet.
@@ -80,6 +96,8 @@ pub(super) async fn unreadable(
                     Err(failure) if failure.is_denied() => errors.push(denied(database, name)),
                     other => drop(other?),
                 }
+                errors
+                    .extend(row_security::filtered(settings, connection, (name, instance)).await?);
             }
             other => errors.extend(other.err()),
         }
@@ -99,12 +117,6 @@ pub(super) fn with_large_columns<'a>(catalog: &'a Catalog, database: &Database) 
         layout.is_ok_and(|it| it.columns.iter().any(|column| column.sql_type.is_large()))
     };
     catalog.tables().find(|(_, instances)| instances.iter().any(has_large)).map(|it| it.0)
-}
-
-fn is_wanted(settings: &Settings, table: &TableName, column: &str) -> bool {
-    let mut column = ColumnSchema::new(column, LogicalType::Text, true);
-    settings.options.columns.apply(&table.plain(), &mut column, None);
-    !column.is_excluded
 }
 
 /// Returns the warnings for the status and the doctor. `first` is the lowest unread LSN.
@@ -150,7 +162,7 @@ pub(crate) fn warnings(
         let old = instances.iter().find(|it| it.id != newest.id);
         let is_switched = choose(&instances, None, first).is_some_and(|it| it.0.id == newest.id);
         let retire = old.filter(|_| is_switched).map(|old| remedy::drop_instance(name, &old.name));
-        let wanted = layout.missing.iter().filter(|it| is_wanted(settings, name, it));
+        let wanted = layout.missing.iter().filter(|it| settings.delivers(&name.plain(), it));
         let missing = wanted.map(String::as_str).collect::<Vec<_>>().join(", ");
         if !missing.is_empty() {
             let instance = &newest.name;

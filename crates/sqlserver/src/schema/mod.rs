@@ -48,6 +48,8 @@ pub(crate) struct Instance {
     /// The times at which the source table and the change table were last altered.
     pub(crate) modified: [Option<i64>; 2],
     pub(crate) last_ddl: Option<Lsn>,
+    /// Whether the user has `UNMASK` on the database.
+    pub(crate) may_unmask: bool,
 }
 
 /// A captured column.
@@ -62,6 +64,22 @@ pub(crate) struct Column {
     pub(crate) is_nullable: bool,
     /// The column's bit in the update mask, from 1.
     pub(crate) ordinal: usize,
+    /// Whether dynamic data masking applies to it, unless the user has `UNMASK` on the database.
+    pub(crate) is_masked: bool,
+}
+
+/// A column by which a snapshot pages, with its name and type in the source table.
+pub(crate) struct SortColumn<'a> {
+    pub(crate) index: usize,
+    pub(crate) name: &'a str,
+    pub(crate) sql_type: &'a SqlType,
+    pub(crate) is_descending: bool,
+}
+
+impl SortColumn<'_> {
+    pub(crate) const fn direction(&self) -> &'static str {
+        if self.is_descending { " DESC" } else { "" }
+    }
 }
 
 /// The columns of a capture instance, without computed ones, which are always NULL there.
@@ -70,6 +88,8 @@ pub(crate) struct Layout {
     pub(crate) columns: Vec<Column>,
     /// The indexes of the primary key's columns, or of a unique index without NULLs.
     pub(crate) key: Vec<usize>,
+    /// The key's columns that its index sorts in the opposite direction to the first.
+    pub(crate) reversed: Vec<usize>,
     /// The source table's columns that the instance lacks.
     pub(crate) missing: Vec<String>,
     pub(crate) last_ddl: Option<Lsn>,
@@ -84,11 +104,12 @@ impl Layout {
         self.columns.iter().any(differs)
     }
 
-    /// Returns the columns by which a snapshot can page, with their names and types in the source table.
-    pub(crate) fn order(&self) -> Vec<(usize, &str, &SqlType)> {
-        let column = |index: &usize| {
-            let (name, sql_type) = self.columns.get(*index)?.source.as_ref()?;
-            sql_type.can_page().then_some((*index, name.as_str(), sql_type))
+    /// Returns the columns by which a snapshot can page, in an order that the key's index provides.
+    pub(crate) fn order(&self) -> Vec<SortColumn<'_>> {
+        let column = |&index: &usize| {
+            let (name, sql_type) = self.columns.get(index)?.source.as_ref()?;
+            let is_descending = self.reversed.contains(&index);
+            sql_type.can_page().then_some(SortColumn { index, name, sql_type, is_descending })
         };
         self.key.iter().map(column).collect::<Option<_>>().unwrap_or_default()
     }

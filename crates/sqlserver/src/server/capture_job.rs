@@ -1,7 +1,7 @@
 //! Tells a stopped capture job from an idle database. No query fails while the job is stopped.
 
 use super::history::{self, Clock};
-use super::{Connection, Database, sql};
+use super::{Connection, Database, Fields, sql};
 use crate::error::Result;
 use crate::settings::Settings;
 
@@ -36,9 +36,20 @@ pub(crate) async fn read(
         true => None,
         false => connection.if_allowed(sql::AGENT).await?.and_then(|row| row.number(0)),
     };
+    let current = match scan {
+        Some(_) => connection.if_allowed(sql::CURRENT_SCAN).await?,
+        None => None,
+    };
+    let is_active =
+        |row: &Fields| row.text(1).as_deref() != Some("Done") && row.number(2) == Some(0);
+    let active = current.filter(is_active).and_then(|row| row.time(0)).map(age);
     let mut stall = match (scan, commit) {
         _ if agent == Some(0) => Some("SQL Server Agent is stopped".to_owned()),
         (_, Some(age)) if age <= limit => None,
+        // The scan of a large transaction is slow. A job that was killed may leave its scan unfinished.
+        _ if active.is_some() => active
+            .filter(|age| *age > limit.max(IDLE_ROW_SECONDS * 1_000_000))
+            .map(|age| format!("the scan that began {} s ago has not ended", age / 1_000_000)),
         (Some(Some(age)), _) => Some(format!("its last scan ended {} s ago", age / 1_000_000)),
         (Some(None), Some(_)) => {
             Some("it has not scanned the log since the server started".to_owned())

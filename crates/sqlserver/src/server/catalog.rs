@@ -70,6 +70,8 @@ pub(crate) struct Catalog {
     selected: BTreeMap<String, Vec<usize>>,
     layouts: HashMap<i32, Arc<Layout>>,
     denied: HashSet<i32>,
+    /// The columns of each instance that the connector delivers, but could only read masked.
+    masked: HashMap<i32, Vec<String>>,
 }
 
 impl Catalog {
@@ -102,7 +104,12 @@ impl Catalog {
                 let columns = (&columns.get(&it.id)?[..], &columns.get(&it.source)?[..]);
                 layout(captured.get(&it.id)?, columns, keys, it.last_ddl)
             };
-            self.layouts.extend(parts().map(|layout| (it.id, Arc::new(layout))));
+            let Some(layout) = parts() else { continue };
+            let masked = layout.columns.iter().filter(|column| {
+                column.is_masked && !it.may_unmask && settings.delivers(&name.plain(), &column.name)
+            });
+            self.masked.insert(it.id, masked.map(|column| column.name.clone()).collect());
+            self.layouts.insert(it.id, Arc::new(layout));
         }
         self.instances = instances;
         Ok(true)
@@ -133,6 +140,14 @@ impl Catalog {
             );
             return Err(database.denied(&what, sql));
         }
+        if let Some(masked) = self.masked.get(id).filter(|it| !it.is_empty()) {
+            let table = table.as_ref().map(TableName::qualified).unwrap_or_default();
+            let what = format!(
+                "would read masked values from these columns of {table}: {}",
+                masked.join(", ")
+            );
+            return Err(database.denied(&what, vec![remedy::grant("UNMASK", &database.user)]));
+        }
         let changed =
             || transient(format!("the columns of capture instance {name} cannot be read"));
         self.layouts.get(id).ok_or_else(changed)
@@ -156,6 +171,7 @@ fn instance(row: &Fields) -> Option<Instance> {
         table: row.text(6).zip(row.text(7)).map(|(schema, table)| TableName { schema, table }),
         modified: [row.time(8), row.time(9)],
         last_ddl: row.lsn(10),
+        may_unmask: row.flag(11),
     })
 }
 
@@ -189,12 +205,14 @@ fn layout(
             continue;
         }
         ids.push(row.int(2));
+        let stored = stored.get(&row.text(1))?;
         columns.push(Column {
             name: row.text(1)?,
-            sql_type: sql_type(stored.get(&row.text(1))?),
+            sql_type: sql_type(stored),
             source: source.and_then(|it| Some((it.text(2)?, sql_type(it)))),
             is_nullable: source.is_none_or(|it| it.flag(8)),
             ordinal: row.number(3)?.try_into().ok()?,
+            is_masked: stored.flag(11) || source.is_some_and(|it| it.flag(11)),
         });
     }
     let mut indexes: Vec<_> = keys.chunk_by(|left, right| left.int(1) == right.int(1)).collect();
@@ -202,8 +220,15 @@ fn layout(
     let part = |row: &Fields| {
         ids.iter().position(|id| *id == row.int(3)).filter(|at| !columns[*at].is_nullable)
     };
-    let key = indexes.into_iter().find_map(|index| index.iter().map(part).collect());
+    let usable = |index: &[Fields]| -> Option<Vec<_>> {
+        index.iter().map(|row| Some((part(row)?, row.flag(4)))).collect()
+    };
+    let parts = indexes.into_iter().find_map(usable).unwrap_or_default();
+    // An index can be read backwards, so only a difference between its columns matters.
+    let reversed = parts.iter().filter(|it| parts.first().is_some_and(|first| first.1 != it.1));
+    let (key, reversed) =
+        (parts.iter().map(|it| it.0).collect(), reversed.map(|it| it.0).collect());
     let missing = source.iter().filter(|it| !it.flag(9) && !ids.contains(&it.int(1)));
     let missing = missing.filter_map(|it| it.text(2)).collect();
-    Some(Layout { columns, key: key.unwrap_or_default(), missing, last_ddl })
+    Some(Layout { columns, key, reversed, missing, last_ddl })
 }

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt as _};
 
-use super::sql::{self, Query};
+use super::sql::{self, Query, remedy};
 use crate::error::{Result, code, patch, transient};
 use crate::position::Lsn;
 use crate::schema::{Values, clock_micros, size};
@@ -121,8 +121,25 @@ impl Rows<'_> {
     /// Returns the next row. The driver reports an error only after the last one.
     pub(crate) async fn next(&mut self) -> Result<Option<Values>, Failure> {
         let row = timeout(self.timeout, self.stream.try_next()).await;
-        Ok(row.map_err(|_| Failure::silence(self.timeout))??.map(|row| row.into_iter().collect()))
+        Ok(row.map_err(|_| Failure::silence(self.timeout))??.map(values))
     }
+}
+
+/// Returns a row's values, with the two columns of each `sql_variant` joined.
+fn values(row: tiberius::Row) -> Values {
+    let is_text = |column: &tiberius::Column| column.name() == sql::VARIANT_TEXT;
+    if !row.columns().iter().any(is_text) {
+        return row.into_iter().collect();
+    }
+    let (texts, mut values) = (Vec::from_iter(row.columns().iter().map(is_text)), Values::new());
+    for (value, is_text) in row.into_iter().zip(texts) {
+        match (values.last_mut().filter(|_| is_text), value) {
+            (Some(_), ColumnData::String(None)) => {}
+            (Some(variant), text) => *variant = text,
+            (None, value) => values.push(value),
+        }
+    }
+    values
 }
 
 /// The rows of a query with `TOP` that fit into a memory budget.
@@ -237,9 +254,11 @@ async fn log_in(login: &Login) -> Result<Client<Compat<TcpStream>>, Error> {
 
 /// A rejected password is not retried, so that the account is not locked (rule R8).
 fn refusal(login: &Login, error: Error) -> ConnectorError {
-    let Login { host, port, database, .. } = login;
+    let Login { host, port, database, user, .. } = login;
+    let lacks_tls = matches!(&error, Error::Protocol(text) if text.contains("encryption level"));
     let text = match &error {
         Error::Server(error) => error.message().trim_end_matches('.').to_owned(),
+        _ if lacks_tls => "the server does not offer TLS".to_owned(),
         other => other.to_string(),
     };
     let what = format!("cannot log in to database {database} at {host}:{port}: {text}");
@@ -255,14 +274,16 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
         }
         // The database is also unavailable during a failover or a restore.
         Error::Server(error) if error.code() == 4_060 => ConnectorError {
-            remedy:
-                "check database.names, and that the login has a user in that database; the task \
-                     retries automatically"
-                    .to_owned(),
+            remedy: format!(
+                "check the database's name; or, if the login has no user in it, run this as a \
+                 database administrator: {}",
+                remedy::within(database, [remedy::create_user(user)]).join("; ")
+            ),
             ..transient(&what)
         },
-        Error::Protocol(_) if text.contains("encryption level") => stop(format!(
-            "enable TLS on the server, unless encrypt=disable is acceptable; or, to connect without it: {}",
+        _ if lacks_tls => stop(format!(
+            "enable TLS on the server (in a URL, encrypt=disable connects without TLS); or, to \
+             connect without it: {}",
             patch("driver.encrypt=disable")
         )),
         Error::Tls(_) | Error::Io { .. } if text.to_lowercase().contains("certificate") => {

@@ -4,7 +4,7 @@
 use tiberius::ColumnData;
 
 use crate::position::{Lsn, RowKey};
-use crate::schema::{Instance, Layout, SqlType, TableName};
+use crate::schema::{Instance, Layout, SortColumn, SqlType, TableName};
 
 /// A statement and the values of `@P1`, `@P2` and so on.
 #[derive(Debug)]
@@ -42,14 +42,17 @@ pub(super) const CLOCK: &str = "SELECT SYSDATETIMEOFFSET()";
 pub(super) const BOUNDS: &str = "SELECT MIN(start_lsn), MAX(start_lsn) FROM cdc.lsn_time_mapping";
 
 /// Estuary, `cdcListCaptureInstances` and `cdcGetDDLHistory`. An inner join would hide the tables on
-/// which the user has no permission.
+/// which the user has no permission. Microsoft's page on `cdc.change_tables` has `has_drop_pending`,
+/// and that on `HAS_PERMS_BY_NAME` the last column.
 pub(super) const INSTANCES: &str = "SELECT ct.object_id, ct.source_object_id, ct.capture_instance, \
     ct.start_lsn, ct.create_date, ct.role_name, sch.name, tbl.name, tbl.modify_date, chg.modify_date, \
-    (SELECT MAX(hist.ddl_lsn) FROM cdc.ddl_history AS hist WHERE hist.object_id = ct.object_id) \
+    (SELECT MAX(hist.ddl_lsn) FROM cdc.ddl_history AS hist WHERE hist.object_id = ct.object_id), \
+    HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'UNMASK') \
     FROM cdc.change_tables AS ct \
     LEFT JOIN sys.tables AS tbl ON tbl.object_id = ct.source_object_id \
     LEFT JOIN sys.schemas AS sch ON sch.schema_id = tbl.schema_id \
-    LEFT JOIN sys.tables AS chg ON chg.object_id = ct.object_id ORDER BY ct.object_id";
+    LEFT JOIN sys.tables AS chg ON chg.object_id = ct.object_id \
+    WHERE ct.has_drop_pending IS NULL OR ct.has_drop_pending = 0 ORDER BY ct.object_id";
 
 /// Debezium, `GET_MIN_LSN`. The function returns zeros to a user without access.
 pub(super) const ACCESS: &str =
@@ -59,16 +62,21 @@ pub(super) const ACCESS: &str =
 pub(super) const CAPTURED_COLUMNS: &str = "SELECT object_id, column_name, column_id, column_ordinal \
     FROM cdc.captured_columns ORDER BY object_id, column_ordinal";
 
-/// Debezium, `GET_ALL_COLUMNS`, with the types, and for the change tables too.
+/// Debezium, `GET_ALL_COLUMNS`, with the types, and for the change tables too. The last column is
+/// 1 for a mask without `UNMASK` on the column, which SQL Server 2022 can grant (Microsoft's pages on
+/// `sys.columns` and `HAS_PERMS_BY_NAME`).
 pub(super) const COLUMNS: &str = "SELECT col.object_id, col.column_id, col.name, \
     TYPE_NAME(col.system_type_id), TYPE_NAME(col.user_type_id), col.max_length, col.precision, \
-    col.scale, col.is_nullable, col.is_computed, col.collation_name FROM sys.columns AS col \
+    col.scale, col.is_nullable, col.is_computed, col.collation_name, \
+    CASE WHEN col.is_masked = 0 THEN 0 WHEN HAS_PERMS_BY_NAME(\
+    QUOTENAME(OBJECT_SCHEMA_NAME(col.object_id)) + '.' + QUOTENAME(OBJECT_NAME(col.object_id)), \
+    'OBJECT', 'UNMASK', col.name, 'COLUMN') = 1 THEN 0 ELSE 1 END FROM sys.columns AS col \
     WHERE col.object_id IN (SELECT object_id FROM cdc.change_tables \
     UNION SELECT source_object_id FROM cdc.change_tables) ORDER BY col.object_id, col.column_id";
 
-/// Estuary, `queryDiscoverSecondaryIndexes`.
-pub(super) const KEYS: &str = "SELECT idx.object_id, idx.index_id, idx.is_primary_key, ic.column_id \
-    FROM sys.indexes AS idx \
+/// Estuary, `queryDiscoverSecondaryIndexes`, and Microsoft's page on `sys.index_columns`.
+pub(super) const KEYS: &str = "SELECT idx.object_id, idx.index_id, idx.is_primary_key, ic.column_id, \
+    ic.is_descending_key FROM sys.indexes AS idx \
     JOIN sys.index_columns AS ic ON ic.object_id = idx.object_id AND ic.index_id = idx.index_id \
     WHERE idx.is_unique = 1 AND idx.has_filter = 0 AND idx.is_disabled = 0 AND ic.key_ordinal <> 0 \
     AND idx.object_id IN (SELECT source_object_id FROM cdc.change_tables) \
@@ -82,6 +90,18 @@ pub(super) const TABLES: &str = "SELECT sch.name, tbl.name, tbl.is_tracked_by_cd
 /// Estuary, `latestCDCLogScanSession`.
 pub(super) const LAST_SCAN: &str = "SELECT TOP (1) end_time FROM sys.dm_cdc_log_scan_sessions \
     WHERE scan_phase = 'Done' ORDER BY session_id DESC";
+
+/// Microsoft's page on `sys.dm_cdc_log_scan_sessions`. Session 0 is the total of all others.
+pub(super) const CURRENT_SCAN: &str = "SELECT TOP (1) start_time, scan_phase, error_count \
+    FROM sys.dm_cdc_log_scan_sessions WHERE session_id > 0 ORDER BY session_id DESC";
+
+/// Microsoft's page on `sys.security_predicates` names the permissions that reveal its rows.
+pub(crate) const SEES_POLICIES: &str = "SELECT \
+    HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'VIEW DEFINITION'), \
+    HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'ALTER ANY SECURITY POLICY')";
+
+/// The name of a result column that, unless it is NULL, replaces the column before it.
+pub(super) const VARIANT_TEXT: &str = "__$variant_text";
 
 /// Debezium, `AGENT_STATUS_QUERY`.
 pub(super) const AGENT: &str = "SELECT CASE WHEN dss.[status]=4 THEN 1 ELSE 0 END AS isRunning \
@@ -135,6 +155,26 @@ pub(crate) fn last_commit_before(time: &str) -> Query {
     Query { text: text.to_owned(), parameters: vec![string(time)] }
 }
 
+/// Microsoft's pages on `sys.security_predicates` and `sys.security_policies`. Type 0 is a filter.
+pub(crate) fn filter_policy(table: i32) -> Query {
+    let text = "SELECT pol.name FROM sys.security_predicates AS pre \
+                JOIN sys.security_policies AS pol ON pol.object_id = pre.object_id \
+                WHERE pre.target_object_id = @P1 AND pre.predicate_type = 0 AND pol.is_enabled = 1";
+    Query { text: text.to_owned(), parameters: vec![ColumnData::I32(Some(table))] }
+}
+
+/// Microsoft's page on `sys.partitions`. Index 0 is a heap, and index 1 the clustered index.
+pub(crate) fn stored_rows(table: i32) -> Query {
+    let text =
+        "SELECT SUM([rows]) FROM sys.partitions WHERE object_id = @P1 AND index_id IN (0, 1)";
+    Query { text: text.to_owned(), parameters: vec![ColumnData::I32(Some(table))] }
+}
+
+/// Microsoft's page on table hints. This counts uncommitted rows, as [`stored_rows`] does.
+pub(crate) fn visible_rows(name: &TableName) -> Query {
+    format!("SELECT COUNT_BIG(*) FROM {} WITH (READUNCOMMITTED)", table(name)).into()
+}
+
 /// Estuary, `cdcInstanceMaxLSNsQuery`.
 pub(crate) fn newest_changes<'a>(instances: impl Iterator<Item = &'a str>) -> Query {
     let select = |(index, instance)| {
@@ -163,10 +203,14 @@ fn expression(name: &str, sql_type: &SqlType) -> String {
         "char" | "varchar" | "text" | "ntext" | "xml" | "json" | "vector" => "nvarchar(max)",
         "money" | "smallmoney" => "decimal(19,4)",
         "image" | "geometry" | "geography" | "clr" => "varbinary(max)",
+        // Inside a variant, the driver also rejects an unpaired surrogate, so text has its own column.
         "sql_variant" => {
+            let base = format!("SQL_VARIANT_PROPERTY({name}, 'BaseType')");
+            let is_text = format!("{base} IN ('char', 'varchar', 'nchar', 'nvarchar')");
             return format!(
-                "CASE WHEN SQL_VARIANT_PROPERTY({name}, 'BaseType') IN ('money', 'smallmoney') \
-                 THEN CAST(CAST({name} AS decimal(19,4)) AS sql_variant) ELSE {name} END"
+                "CASE WHEN {is_text} THEN NULL WHEN {base} IN ('money', 'smallmoney') \
+                 THEN CAST(CAST({name} AS decimal(19,4)) AS sql_variant) ELSE {name} END, \
+                 CASE WHEN {is_text} THEN CAST({name} AS nvarchar(max)) END AS [{VARIANT_TEXT}]"
             );
         }
         _ => return name,
@@ -233,14 +277,17 @@ pub(crate) fn changes(
 /// Estuary, `buildScanQuery`. Without `rows` it reads the whole table, in any order.
 pub(crate) fn chunk(
     (name, list): (&TableName, &str),
-    (order, frontier): (&[(usize, &str, &SqlType)], &[String]),
+    (order, frontier): (&[SortColumn<'_>], &[String]),
     condition: Option<&str>,
     rows: Option<usize>,
 ) -> Query {
     let (mut equal, mut later, mut parameters) = (String::new(), Vec::new(), Vec::new());
-    for ((_, column, sql_type), text) in order.iter().zip(frontier) {
+    for (SortColumn { name: column, sql_type, is_descending, .. }, text) in
+        order.iter().zip(frontier)
+    {
         let (value, parameter) = key_value(sql_type, parameters.len() + 1, text);
-        later.push(format!("({equal}{} > {value})", quoted(column)));
+        let follows = if *is_descending { '<' } else { '>' };
+        later.push(format!("({equal}{} {follows} {value})", quoted(column)));
         equal += &format!("{} = {value} AND ", quoted(column));
         parameters.push(parameter);
     }
@@ -252,7 +299,7 @@ pub(crate) fn chunk(
         text += &format!(" WHERE ({})", conditions.join(") AND ("));
     }
     if !order.is_empty() {
-        let columns: Vec<_> = order.iter().map(|it| quoted(it.1)).collect();
+        let columns: Vec<_> = order.iter().map(|it| quoted(it.name) + it.direction()).collect();
         text += &format!(" ORDER BY {}", columns.join(", "));
     }
     Query { text, parameters }
@@ -328,6 +375,10 @@ pub(crate) mod remedy {
 
     pub(crate) fn grant(permission: &str, user: &str) -> String {
         format!("GRANT {permission} TO {}", quoted(user))
+    }
+
+    pub(crate) fn create_user(login: &str) -> String {
+        format!("CREATE USER {0} FOR LOGIN {0}", quoted(login))
     }
 
     pub(crate) fn join_role(role: &str, user: &str) -> String {

@@ -146,7 +146,7 @@ fn login_keys() -> Vec<ConfigKey> {
 
 fn capture_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
-    use KeyType::{Choice, Int, List, String};
+    use KeyType::{Boolean, Choice, Int, List, String};
     const MODES: &[&str] =
         &["initial", "initial_only", "always", "when_needed", "no_data", "schema_only", "recovery"];
     keys! {
@@ -162,6 +162,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// new snapshot. always: the connector starts over at every start. no_data, and the other values:
         /// tables are read only on request.
         "snapshot.mode": Choice(MODES), Some("initial"), High;
+        /// Confirms that row-level security hides no row from the login. Otherwise, a snapshot of a table
+        /// with a filter policy is refused.
+        "snapshot.row.security.exempt": Boolean, Some("false"), Low;
         /// Rows in one chunk of a snapshot. A chunk also ends at 16 MB.
         "incremental.snapshot.chunk.size": Int { min: 1, max: 1_000_000 }, Some("10000"), Low;
         /// The response when a table's changes were lost because its capture instance was replaced. snapshot:

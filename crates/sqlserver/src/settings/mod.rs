@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_cdc::debezium::Options;
 use highwater_cdc::encode::ValueModes;
 use highwater_cdc::filter::NameFilter;
+use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_cdc::settings::{self as shared, ChangeHandling, RECORD_LIMIT, Skipped};
 use highwater_connector::{CONNECTOR_NAME, Config, ConnectorError, Problem, Topics, patterns};
 use jiff::tz::TimeZone;
@@ -17,6 +18,7 @@ pub use keys::UNIMPLEMENTED_KEYS;
 pub(crate) use keys::definition;
 
 pub(crate) const TASK_DATABASES: &str = "task.databases";
+pub(crate) const POLICY_EXEMPT: &str = "snapshot.row.security.exempt";
 
 /// The number of table versions that each of several databases has in their common schema topic.
 pub(crate) const VERSIONS: u32 = 10_000;
@@ -37,6 +39,7 @@ pub(crate) struct Login {
     pub(crate) host: String,
     pub(crate) port: u16,
     pub(crate) database: String,
+    pub(crate) user: String,
     pub(crate) encryption: EncryptionLevel,
     /// The credentials and the TLS settings.
     pub(crate) driver: tiberius::Config,
@@ -60,6 +63,8 @@ pub(crate) struct Settings {
     pub(crate) options: Options,
     pub(crate) skipped: Skipped,
     pub(crate) snapshot: SnapshotMode,
+    /// Whether the operator has confirmed that row-level security hides no row from the user.
+    pub(crate) is_policy_exempt: bool,
     pub(crate) handling: ChangeHandling,
     pub(crate) zone: Option<TimeZone>,
     pub(crate) chunk_rows: usize,
@@ -102,6 +107,7 @@ impl Settings {
             options,
             skipped: Skipped::of(config),
             snapshot,
+            is_policy_exempt: config.flag(POLICY_EXEMPT),
             handling: match config.text("table.change.handling.mode") {
                 "snapshot" => ChangeHandling::Snapshot,
                 "" if repairs => ChangeHandling::Snapshot,
@@ -122,6 +128,13 @@ impl Settings {
     /// Returns true if the table with this `schema.table` name is to be captured.
     pub(crate) fn selects(&self, table: &str) -> bool {
         self.tables.accepts(table) || self.is_signal_table(table)
+    }
+
+    /// Returns false if the column lists exclude this column of a `schema.table`.
+    pub(crate) fn delivers(&self, table: &str, column: &str) -> bool {
+        let mut column = ColumnSchema::new(column, LogicalType::Text, true);
+        self.options.columns.apply(table, &mut column, None);
+        !column.is_excluded
     }
 
     pub(crate) fn is_signal_table(&self, table: &str) -> bool {
@@ -222,8 +235,9 @@ fn check_databases(config: &Config) -> Result<(), String> {
         return Err("must name a database".to_owned());
     }
     if names.len() > 1 && !shared::is_per_table(config) {
-        return Err("lists several databases, but a trail holds one; set topic.routing=table, or \
-                    create a connector for each database"
+        return Err("lists several databases, but a trail holds one; create a connector for each \
+                    database, or set topic.routing=table for per-table topics with at-least-once \
+                    delivery"
             .to_owned());
     }
     for (at, name) in names.iter().enumerate() {
@@ -312,6 +326,7 @@ fn login(config: &Config) -> Login {
         host: config.text("database.hostname").trim_matches(['[', ']']).to_owned(),
         port: u16::try_from(config.int("database.port")).unwrap_or(1433),
         database: database(config).to_owned(),
+        user: user.to_owned(),
         encryption,
         driver,
         connect_timeout: Duration::from_secs(30),

@@ -1,0 +1,98 @@
+//! Detects row-level security, which filters snapshots without an error, but not change tables.
+
+use highwater_connector::{ConnectorError, ErrorKind, Finding};
+
+use super::advice;
+use crate::error::{Result, code, patch};
+use crate::schema::{Instance, TableName};
+use crate::server::sql::{self, remedy};
+use crate::server::{Connection, Database};
+use crate::settings::{POLICY_EXEMPT, Settings};
+
+/// Returns the error for a table that has a filter policy. No query can tell whether the policy's
+/// function accepts all rows, so the operator must confirm that.
+pub(crate) async fn filtered(
+    settings: &Settings,
+    connection: &mut Connection,
+    (name, instance): (&TableName, &Instance),
+) -> Result<Option<ConnectorError>> {
+    if settings.is_policy_exempt || settings.is_signal_table(&name.plain()) {
+        return Ok(None);
+    }
+    let policy = connection.one(sql::filter_policy(instance.source)).await?.text(0);
+    Ok(policy.map(|policy| {
+        let (table, user) = (name.qualified(), &settings.login.user);
+        let what = format!(
+            "row-level security policy {policy} filters {table}, so its snapshot may lack rows"
+        );
+        let setting = format!("{POLICY_EXEMPT}=true");
+        let remedy = format!(
+            "make the policy's function accept all rows for login {user}, and set {setting} to \
+             confirm that; then: {}",
+            patch(&setting)
+        );
+        ConnectorError::stop(code::PERMISSION, ErrorKind::Source, what, remedy)
+    }))
+}
+
+/// Returns true if a policy could exist that [`filtered`] does not find.
+async fn may_be_hidden(settings: &Settings, connection: &mut Connection) -> Result<bool> {
+    if settings.is_policy_exempt {
+        return Ok(false);
+    }
+    let rights = connection.one(sql::SEES_POLICIES).await?;
+    Ok(!rights.flag(0) && !rights.flag(1))
+}
+
+fn reveal(database: &Database) -> Vec<String> {
+    vec![remedy::grant("VIEW DEFINITION", &database.user)]
+}
+
+/// Returns the doctor's warning for a user who cannot see the policies.
+pub(super) async fn warning(
+    settings: &Settings,
+    database: &Database,
+    connection: &mut Connection,
+) -> Result<Option<Finding>> {
+    let what = "the user cannot see row-level security policies";
+    let reason =
+        "if a policy filters a captured table, its snapshot may lack rows without an error";
+    let applies = may_be_hidden(settings, connection).await?;
+    Ok(applies.then(|| advice(what.to_owned(), reason, database, reveal(database))))
+}
+
+/// The catalog's row count is approximate, so only a large difference counts.
+fn lacks_rows(visible: u64, stored: u64) -> bool {
+    stored.saturating_sub(visible) >= (stored / 10).max(10)
+}
+
+/// Returns the error for a snapshot of `rows` rows that a hidden policy has evidently filtered.
+pub(crate) async fn incomplete(
+    (settings, database): (&Settings, &Database),
+    connection: &mut Connection,
+    (name, instance): (&TableName, &Instance),
+    rows: u64,
+) -> Result<Option<ConnectorError>> {
+    if !may_be_hidden(settings, connection).await? {
+        return Ok(None);
+    }
+    let mut count = async |query| -> Result<u64> {
+        let number = connection.one(query).await?.number(0);
+        Ok(number.and_then(|it| it.try_into().ok()).unwrap_or(0))
+    };
+    let before = count(sql::stored_rows(instance.source)).await?;
+    if !lacks_rows(rows, before) {
+        return Ok(None);
+    }
+    // The table may have grown during the snapshot.
+    let visible = count(sql::visible_rows(name)).await?;
+    let stored = count(sql::stored_rows(instance.source)).await?.min(before);
+    Ok(lacks_rows(visible, stored).then(|| {
+        let what = format!(
+            "can read only {visible} of about {stored} rows of {}, and cannot see whether a \
+             row-level security policy hides the others",
+            name.qualified()
+        );
+        database.denied(&what, reveal(database))
+    }))
+}
