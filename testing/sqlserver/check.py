@@ -20,7 +20,8 @@ import unittest
 from sqlserver_database import HERE, Address, Double, restart_with_packages
 
 ANY_SERVER = [f"{module}.AnyServer" for module in ("test_reports", "test_values", "test_delivery")]
-SHORT = ["test_double", *ANY_SERVER, *(f"test_{name}.Switched" for name in ("reports", "delivery", "faults", "snapshots"))]
+SWITCHED = [f"test_{name}.Switched" for name in ("reports", "delivery", "faults", "snapshots")]
+SHORT = ["test_double", *ANY_SERVER, *SWITCHED]
 LONG = ["test_drivers", "test_delivery.Long", "test_faults.Long", "test_snapshots.Long"]
 
 

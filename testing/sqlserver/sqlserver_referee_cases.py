@@ -80,6 +80,10 @@ LISTED = [
         "For these types, Debezium delivers its placeholder in that case.",
     ),
     Listed(
+        "types*", "*.types", "*.before.c_text|*.before.c_ntext|*.before.c_image", "null", "<absent>",
+        "A change table lacks these values of a deleted row. Debezium delivers null, and Highwater omits the field.",
+    ),
+    Listed(
         "types*", "*.types", "*.c_datetimeoffset_7", '"0000-12-30T*"', '"0001-01-01T*"',
         "Debezium moves a datetimeoffset in the year 1 by two days, the difference from the Julian calendar.",
     ),

@@ -170,7 +170,9 @@ class Switched(SourceTest):
         self.server.rest("POST", "/connectors", printed)
         self.follow()
         for database in (self.name, other):
-            self.connector.wait("its row arrives", partial(self.connector.records, f"{self.name}.{database}.dbo.zz_marker"))
+            self.connector.wait(
+                "its row arrives", partial(self.connector.records, f"{self.name}.{database}.dbo.zz_marker")
+            )
 
     def test_avro(self):
         registry = Registry()

@@ -69,7 +69,9 @@ class Switched(SourceTest):
         self.table("t", "id int PRIMARY KEY", "(7)")
         login = f"{READER}_new"
         self.address.session().run(f"CREATE LOGIN {login} WITH PASSWORD = '{PASSWORD}'")
-        url = f"jdbc:sqlserver://127.0.0.1:{self.address.port};databaseName={self.name};user={login};password={PASSWORD}"
+        url = (
+            f"jdbc:sqlserver://127.0.0.1:{self.address.port};databaseName={self.name};user={login};password={PASSWORD}"
+        )
         options = ("--tables", "t", "--count", "0")
         self.assertRegex(self.cli("capture", url, *options), "(?s)does not offer TLS.*encrypt=disable")
         for remedy in (
@@ -155,7 +157,9 @@ class Long(SourceTest):
             self.table(name, "id int PRIMARY KEY")
         self.start({"capture.stall.timeout.ms": "1000"})
         self.sql("EXEC sys.sp_cdc_stop_job; DROP TABLE t; INSERT INTO u VALUES (1)")
-        self.connector.wait("it retries", lambda: "no longer visible" in json.dumps(self.connector.rest("GET", "/status")))
+        self.connector.wait(
+            "it retries", lambda: "no longer visible" in json.dumps(self.connector.rest("GET", "/status"))
+        )
         self.sql("EXEC sys.sp_cdc_start_job")
         self.assertEqual(self.ids(), ["c1"])
         self.connector.wait("it warns", lambda: "dropped or renamed" in self.cli("connector", "show", self.name))
