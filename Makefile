@@ -115,9 +115,8 @@ fuzz:
 
 # Benchmarks measure the release build. The server is built last and alone, so it gets no test's features.
 RELEASE = HIGHWATER_BUILT="$(abspath $(or $(CARGO_TARGET_DIR),target))/release"
-bench-oracle: BENCH_TOOL = -p highwater --example bench_oracle
+bench-oracle bench-streams: BENCH_TOOL = -p highwater-bench-tools
 bench-servicenow: BENCH_TOOL = -p highwater-servicenow-sim
-bench-streams: BENCH_TOOL = -p highwater --example bench_streams
 
 release-build:
 	@testing/install/install.sh test

@@ -41,7 +41,9 @@ fn token(input: &[u8]) {
 /// What is inside of a token.
 fn body(input: &[u8]) {
     let Some((place, dedup)) = token::decode(input) else { return };
-    assert_eq!(token::decode(&token::encode(&place, &dedup)), Some((place, dedup.clone())));
+    let mut body = Vec::new();
+    token::write_body(&mut body, &place, &dedup);
+    assert_eq!(token::decode(&body), Some((place, dedup.clone())));
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
     let token = sealer.seal(&place, &dedup);
     if token.len() <= token::LONGEST {

@@ -8,8 +8,9 @@
 //! nonce which determinism asks for (RFC 8452). The key is no secret and the token no credential:
 //! sealing keeps clients from building on its content.
 
-use aes_gcm_siv::aead::{Aead, KeyInit, Payload};
-use aes_gcm_siv::{Aes256GcmSiv, Nonce};
+use std::sync::Arc;
+
+use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use highwater_cdc::decode::{DedupState, LaneMark};
@@ -60,7 +61,8 @@ pub(crate) enum TokenFault {
 #[derive(Clone)]
 pub(crate) struct Sealer {
     head: [u8; HEAD],
-    cipher: Aes256GcmSiv,
+    /// Always present, because only a key of the wrong length is rejected.
+    cipher: Option<Arc<LessSafeKey>>,
 }
 
 impl std::fmt::Debug for Sealer {
@@ -83,18 +85,22 @@ impl Sealer {
             .chain_update(topic_id.as_bytes())
             .chain_update(stream.as_bytes())
             .finalize();
-        Self { head, cipher: Aes256GcmSiv::new(&key) }
+        let cipher = UnboundKey::new(&AES_256_GCM_SIV, &key).ok();
+        Self { head, cipher: cipher.map(|key| Arc::new(LessSafeKey::new(key))) }
     }
 
     /// The token of the record at `place`, with the marks that hold once it was sent.
     pub(crate) fn seal(&self, place: &RecordPosition, dedup: &DedupState) -> String {
-        let body = encode(place, dedup);
-        let payload = Payload { msg: &body, aad: &self.head };
-        // The cipher refuses only messages of many gigabytes.
-        let sealed = self.cipher.encrypt(&Nonce::default(), payload).unwrap_or_default();
-        let mut token = Vec::with_capacity(HEAD + sealed.len());
+        let mut token = Vec::with_capacity(160);
         token.extend_from_slice(&self.head);
-        token.extend_from_slice(&sealed);
+        write_body(&mut token, place, dedup);
+        let (head, body) = token.split_at_mut(HEAD);
+        // The cipher refuses only messages of many gigabytes.
+        let seal = |cipher: &LessSafeKey| {
+            cipher.seal_in_place_separate_tag(nonce(), Aad::from(head), body).ok()
+        };
+        let Some(tag) = self.cipher.as_deref().and_then(seal) else { return String::new() };
+        token.extend_from_slice(tag.as_ref());
         URL_SAFE_NO_PAD.encode(token)
     }
 
@@ -104,13 +110,13 @@ impl Sealer {
     /// When it is damaged or belongs elsewhere.
     pub(crate) fn open(&self, token: &str) -> Result<(RecordPosition, DedupState), TokenFault> {
         let bytes = if token.len() > LONGEST { None } else { URL_SAFE_NO_PAD.decode(token).ok() };
-        let bytes = bytes.ok_or(TokenFault::Damaged)?;
-        let (head, sealed) = bytes.split_first_chunk::<HEAD>().ok_or(TokenFault::Damaged)?;
+        let mut bytes = bytes.ok_or(TokenFault::Damaged)?;
+        let (head, sealed) = bytes.split_first_chunk_mut::<HEAD>().ok_or(TokenFault::Damaged)?;
         self.check_head(head)?;
-        let payload = Payload { msg: sealed, aad: head };
-        let body =
-            self.cipher.decrypt(&Nonce::default(), payload).map_err(|_| TokenFault::Damaged)?;
-        decode(&body).ok_or(TokenFault::Damaged)
+        let open = |cipher: &LessSafeKey| {
+            decode(cipher.open_in_place(nonce(), Aad::from(head), sealed).ok()?)
+        };
+        self.cipher.as_deref().and_then(open).ok_or(TokenFault::Damaged)
     }
 
     fn check_head(&self, head: &[u8; HEAD]) -> Result<(), TokenFault> {
@@ -125,6 +131,10 @@ impl Sealer {
     }
 }
 
+fn nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; NONCE_LEN])
+}
+
 /// A short hash of one thing that a token is bound to.
 fn short(kind: &str, what: &[u8]) -> [u8; 4] {
     first(&Sha256::new().chain_update(kind).chain_update([0]).chain_update(what).finalize())
@@ -136,31 +146,29 @@ fn checksum(head: &[u8; HEAD]) -> [u8; 3] {
 }
 
 /// The body: varints, fixed bytes and texts behind their length, in this order.
-pub(crate) fn encode(place: &RecordPosition, dedup: &DedupState) -> Vec<u8> {
-    let mut out = Vec::with_capacity(96);
-    varint(&mut out, place.offset as u64);
-    varint(&mut out, u64::from(place.leader_epoch as u32));
+pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &DedupState) {
+    varint(out, place.offset as u64);
+    varint(out, u64::from(place.leader_epoch as u32));
     out.extend_from_slice(&place.contract.0);
     out.extend_from_slice(&place.fingerprint.0);
     let flags = [dedup.generation.is_some(), place.grants.is_some(), place.vacant > 0];
     out.push(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag)));
     for number in place.grants.into_iter().chain((place.vacant > 0).then_some(place.vacant.into()))
     {
-        varint(&mut out, number);
+        varint(out, number);
     }
     out.extend_from_slice(&dedup.generation.map_or(0, Generation::bits).to_be_bytes());
-    varint(&mut out, dedup.lanes.len() as u64);
+    varint(out, dedup.lanes.len() as u64);
     for (lane, mark) in &dedup.lanes {
-        text(&mut out, lane);
-        text(&mut out, &mark.position);
-        varint(&mut out, mark.index);
-        varint(&mut out, u64::from(mark.part));
+        text(out, lane);
+        text(out, &mark.position);
+        varint(out, mark.index);
+        varint(out, u64::from(mark.part));
     }
     // Streams without rules have tokens without these.
     if dedup.lanes.values().any(|mark| mark.shown > 0) {
-        dedup.lanes.values().for_each(|mark| varint(&mut out, mark.shown));
+        dedup.lanes.values().for_each(|mark| varint(out, mark.shown));
     }
-    out
 }
 
 pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {

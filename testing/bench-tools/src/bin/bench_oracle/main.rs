@@ -30,6 +30,10 @@ use highwater_worker::Plugin;
 
 use crate::session::{FileSession, Files};
 
+// The server's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn plugins(_: AllowedPaths) -> Vec<Plugin> {
     vec![Plugin::Source(Arc::new(OracleConnector::new(Arc::new(Files))))]
 }
