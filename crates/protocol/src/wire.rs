@@ -137,6 +137,8 @@ impl Counted for Bytes {
 
     fn write_counted(value: Option<&Self>, writer: &mut Writer<'_>) {
         writer.length(value.map(Bytes::len));
+        // With room for the fields after it, a large value is not copied again when the buffer grows.
+        writer.out.reserve(value.map_or(0, Bytes::len) + 64);
         writer.out.put_slice(value.map_or(&[], |bytes| bytes));
     }
 }

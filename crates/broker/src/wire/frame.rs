@@ -60,11 +60,13 @@ pub(crate) struct FrameReader<R> {
     source: R,
     buffer: BytesMut,
     pool: MemoryPool,
+    /// The length of the previous frame. The peer has sent that much, so it gets as much room at once.
+    proven: usize,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(source: R, pool: MemoryPool) -> Self {
-        Self { source, buffer: BytesMut::new(), pool }
+        Self { source, buffer: BytesMut::new(), pool, proven: 0 }
     }
 
     /// The next frame, or nothing when the peer has ended between two frames.
@@ -80,8 +82,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         check_length(length, &self.buffer, policy)?;
         rate.allow(length);
         self.fill(LENGTH + length, &mut share, rate).await?;
-        let mut bytes = self.buffer.split_to(LENGTH + length).freeze();
-        Ok(Some(Frame { bytes: bytes.split_off(LENGTH), share }))
+        self.proven = length;
+        Ok(Some(self.take(length, share)))
     }
 
     /// The next frame without a header, of at most `limit` bytes.
@@ -102,8 +104,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             .filter(|length| *length <= limit)
             .ok_or(FrameError::Length(promised))?;
         self.fill(LENGTH + length, &mut share, rate).await?;
+        Ok(Some(self.take(length, share)))
+    }
+
+    /// Takes a frame off the buffer as the only owner of its memory, so that the log can stamp a batch in place.
+    fn take(&mut self, length: usize, share: Share) -> Frame {
         let mut bytes = self.buffer.split_to(LENGTH + length).freeze();
-        Ok(Some(Frame { bytes: bytes.split_off(LENGTH), share }))
+        if self.buffer.len() < length {
+            self.buffer = BytesMut::from(&*self.buffer);
+        }
+        Frame { bytes: bytes.split_off(LENGTH), share }
     }
 
     /// Waits for a frame's first byte.
@@ -128,7 +138,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         rate: MinRate,
     ) -> Result<(), FrameError> {
         while self.buffer.len() < target {
-            let room = (target - self.buffer.len()).min(growth(self.buffer.len()));
+            let room = (target - self.buffer.len()).min(growth(self.buffer.len().max(self.proven)));
             timeout(rate.stall, self.pool.cover(share, self.buffer.len() + room))
                 .await
                 .map_err(|_| FrameError::NoMemory(rate.stall))?;

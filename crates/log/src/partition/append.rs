@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use highwater_protocol::records::{
     Batch, BatchError, BatchHeader, BatchMut, DECOMPRESSED_MAX, TimestampType, Validated, batches,
 };
@@ -298,11 +298,11 @@ impl Partition {
     }
 }
 
-/// A batch that was found good, in memory of its own where it had to be changed.
+/// A valid batch that can be stamped. It was copied only if its memory was shared.
 #[derive(Debug)]
 struct Checked {
     header: BatchHeader,
-    bytes: Vec<u8>,
+    bytes: BytesMut,
 }
 
 impl Checked {
@@ -324,7 +324,7 @@ fn check(
     let mut walk = batches(sent);
     let mut checked = Vec::new();
     for batch in walk.by_ref() {
-        checked.push(check_batch(&batch.map_err(classify)?, config, options)?);
+        checked.push(check_batch(batch.map_err(classify)?, config, options)?);
     }
     if !walk.rest().is_empty() {
         return Err(LogError::CorruptBatch { reason: "the last batch is truncated".to_owned() });
@@ -339,20 +339,20 @@ fn check(
 }
 
 fn check_batch(
-    batch: &Batch,
+    batch: Batch,
     config: &TopicConfig,
     options: AppendOptions,
 ) -> Result<Checked, LogError> {
-    check_header(batch, config, options.origin)?;
+    check_header(&batch, config, options.origin)?;
     let valid = batch.validate(DECOMPRESSED_MAX).map_err(classify)?;
-    check_records(batch, &valid, config, options.now_ms)?;
+    check_records(&batch, &valid, config, options.now_ms)?;
     stamp_time(batch.header, as_stored(batch, config)?, &valid, config, options.now_ms)
 }
 
 /// Gives a batch that was found good its time.
 fn stamp_time(
     came: BatchHeader,
-    mut bytes: Vec<u8>,
+    mut bytes: BytesMut,
     valid: &Validated,
     config: &TopicConfig,
     now_ms: i64,
@@ -395,11 +395,11 @@ fn check_header(batch: &Batch, config: &TopicConfig, origin: Origin) -> Result<(
 }
 
 /// The bytes as they came, or compressed anew where the topic has a codec of its own.
-fn as_stored(batch: &Batch, config: &TopicConfig) -> Result<Vec<u8>, LogError> {
+fn as_stored(batch: Batch, config: &TopicConfig) -> Result<BytesMut, LogError> {
     let came = batch.header.compression().map_err(classify)?;
     let Some(StoredAs { codec, level }) = config.stored_as.filter(|stored| stored.codec != came)
     else {
-        return Ok(batch.bytes.to_vec());
+        return Ok(batch.bytes.into());
     };
     let bytes = batch.recompressed(codec, level, DECOMPRESSED_MAX).map_err(classify)?;
     check_size(bytes.len(), config)?;

@@ -142,5 +142,5 @@ impl Iterator for Batches {
 
 /// The CRC of a batch's bytes.
 pub(super) fn crc(batch: &[u8]) -> u32 {
-    crc32c::crc32c(batch.get(CRC_FROM..).unwrap_or_default())
+    crc_fast::crc32_iscsi(batch.get(CRC_FROM..).unwrap_or_default())
 }

@@ -1,6 +1,6 @@
 //! Making a batch.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 
 use super::batch::crc;
 use super::header::{CRC_AT, CRC_FROM};
@@ -12,7 +12,7 @@ pub struct BatchBuilder {
     header: BatchHeader,
     compression: Compression,
     /// Room for the header, then the records.
-    batch: BytesMut,
+    batch: Vec<u8>,
 }
 
 impl BatchBuilder {
@@ -32,7 +32,7 @@ impl BatchBuilder {
             base_sequence: -1,
             record_count: 0,
         };
-        Self { header, compression, batch: BytesMut::zeroed(HEADER_SIZE) }
+        Self { header, compression, batch: vec![0; HEADER_SIZE] }
     }
 
     /// Sets the offset of the first record.
@@ -152,10 +152,11 @@ impl BatchBuilder {
         if let Some(field) = batch.get_mut(CRC_AT..CRC_FROM) {
             field.copy_from_slice(&crc.to_be_bytes());
         }
-        Ok(batch.freeze())
+        Ok(batch.into())
     }
 
     /// Takes a record with this timestamp into the header.
+    #[inline]
     fn count(&mut self, timestamp: i64) {
         if self.header.record_count == 0 {
             self.header.base_timestamp = timestamp;
@@ -167,7 +168,8 @@ impl BatchBuilder {
     }
 }
 
-fn put_bytes(out: &mut BytesMut, bytes: Option<&[u8]>) {
+#[inline]
+fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         Some(bytes) => {
             put_length(out, bytes.len());
@@ -177,29 +179,35 @@ fn put_bytes(out: &mut BytesMut, bytes: Option<&[u8]>) {
     }
 }
 
-pub(super) fn put_length(out: &mut BytesMut, length: usize) {
+#[inline]
+pub(super) fn put_length(out: &mut impl BufMut, length: usize) {
     put_varlong(out, i64::try_from(length).unwrap_or(i64::MAX));
 }
 
+#[inline]
 fn bytes_size(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| length_size(bytes.len()) + bytes.len())
 }
 
+#[inline]
 fn length_size(length: usize) -> usize {
     varlong_size(i64::try_from(length).unwrap_or(i64::MAX))
 }
 
+#[inline]
 fn zigzag(value: i64) -> u64 {
     (value << 1 ^ value >> 63) as u64
 }
 
+#[inline]
 pub(super) fn varlong_size(value: i64) -> usize {
     let bits = u64::BITS - (zigzag(value) | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }
 
 /// A zigzag variable-length integer; one of 32 bits has the same bytes.
-pub(super) fn put_varlong(out: &mut BytesMut, value: i64) {
+#[inline]
+pub(super) fn put_varlong(out: &mut impl BufMut, value: i64) {
     let mut rest = zigzag(value);
     while rest >= 0x80 {
         out.put_u8((rest & 0x7f) as u8 | 0x80);

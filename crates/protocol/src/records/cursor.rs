@@ -5,12 +5,14 @@
 pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
 
 impl<'a> Cursor<'a> {
+    #[inline(always)]
     pub(super) fn byte(&mut self) -> Option<u8> {
         let (first, rest) = self.0.split_first()?;
         self.0 = rest;
         Some(*first)
     }
 
+    #[inline(always)]
     pub(super) fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;
@@ -18,24 +20,28 @@ impl<'a> Cursor<'a> {
     }
 
     /// A zigzag variable-length integer of 32 bits.
+    #[inline(always)]
     pub(super) fn varint(&mut self) -> Option<i32> {
         let raw = u32::try_from(self.base_128(5)?).ok()?;
         Some((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
     /// A zigzag variable-length integer of 64 bits.
+    #[inline(always)]
     pub(super) fn varlong(&mut self) -> Option<i64> {
         let raw = self.base_128(10)?;
         Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
     /// Bytes with their length in front.
+    #[inline(always)]
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = self.varint()?;
         self.take(usize::try_from(length).ok()?)
     }
 
     /// Bytes with their length in front, -1 for null.
+    #[inline(always)]
     pub(super) fn nullable_bytes(&mut self) -> Option<Option<&'a [u8]>> {
         match self.varint()? {
             -1 => Some(None),
@@ -43,7 +49,22 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    #[inline(always)]
     fn base_128(&mut self, longest: u32) -> Option<u64> {
+        match *self.0 {
+            [low @ ..0x80, ref rest @ ..] => {
+                self.0 = rest;
+                Some(low.into())
+            }
+            [low, high @ ..0x80, ref rest @ ..] => {
+                self.0 = rest;
+                Some(u64::from(low & 0x7f) | u64::from(high) << 7)
+            }
+            _ => self.long_base_128(longest),
+        }
+    }
+
+    fn long_base_128(&mut self, longest: u32) -> Option<u64> {
         let mut value = 0_u64;
         for index in 0..longest {
             let byte = u64::from(self.byte()?);

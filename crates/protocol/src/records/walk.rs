@@ -49,6 +49,7 @@ impl Walk {
     }
 
     /// The next record. The walk ends with the first error; `body` must always be the same.
+    #[inline(always)]
     pub(super) fn next<'a>(
         &mut self,
         body: &'a [u8],
@@ -68,6 +69,7 @@ impl Walk {
         Some(record)
     }
 
+    #[inline(always)]
     fn record<'a>(&mut self, rest: &'a [u8]) -> Result<RecordView<'a>, BatchError> {
         if rest.is_empty() {
             return Err(self.miscounted("the batch contains fewer records"));
@@ -78,6 +80,7 @@ impl Walk {
         self.fields(Cursor(record))
     }
 
+    #[inline(always)]
     fn fields<'a>(&mut self, mut cursor: Cursor<'a>) -> Result<RecordView<'a>, BatchError> {
         cursor.byte().ok_or_else(|| self.malformed("invalid attributes"))?;
         let timestamp_delta =
@@ -90,6 +93,7 @@ impl Walk {
         Ok(RecordView { time, key, value, headers })
     }
 
+    #[inline(always)]
     fn time(&mut self, timestamp_delta: i64, offset_delta: i32) -> Result<RecordTime, BatchError> {
         if offset_delta <= self.last_delta || offset_delta > self.header.last_offset_delta {
             return Err(self.malformed("the offset does not increase or is outside the batch"));
@@ -114,6 +118,7 @@ impl Walk {
 
 impl<'a> Headers<'a> {
     /// Reads the count and goes through the headers; `None` if they do not fill the bytes exactly.
+    #[inline(always)]
     fn read(mut cursor: Cursor<'a>) -> Option<Self> {
         let count = usize::try_from(cursor.varint()?).ok()?;
         let mut headers = Self { count, cursor };
@@ -124,6 +129,7 @@ impl<'a> Headers<'a> {
         headers.cursor.0.is_empty().then_some(whole)
     }
 
+    #[inline(always)]
     fn header(&mut self) -> Option<(&'a [u8], Option<&'a [u8]>)> {
         let name = self.cursor.bytes()?;
         Some((name, self.cursor.nullable_bytes()?))
