@@ -27,7 +27,9 @@
 mod backoff;
 pub mod http;
 mod limiter;
+mod throttle;
 pub mod tls;
 
 pub use backoff::{Backoff, Jitter};
 pub use limiter::{ConnectionLimiter, ConnectionSlot, Eviction};
+pub use throttle::Throttle;

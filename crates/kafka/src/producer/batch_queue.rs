@@ -29,6 +29,12 @@ const FRAMING: usize = 1 << 10;
 /// refuses.
 const WARM: Duration = Duration::from_secs(60);
 
+/// The longest linger that an idle writer skips. A longer one was chosen to save requests.
+const SKIPPED_LINGER: Duration = Duration::from_millis(5);
+
+/// After a batch of this size the flow is heavy, and lingering saves enough to be worth its delay.
+const HEAVY_BYTES: usize = 32 << 10;
+
 /// Who the broker takes us for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producer {
@@ -82,6 +88,8 @@ pub(super) struct BatchQueue {
     pub(super) partition: i32,
     /// Bytes of a batch at most, unless one record has more.
     limit: usize,
+    /// The size of the last batch that was sent.
+    last_size: usize,
     filling: VecDeque<Filling>,
     sealed: VecDeque<Sealed>,
     /// Sequence number of the next batch.
@@ -108,6 +116,7 @@ impl BatchQueue {
             topic,
             partition,
             limit,
+            last_size: 0,
             filling: VecDeque::new(),
             sealed: VecDeque::new(),
             sequence: 0,
@@ -136,10 +145,9 @@ impl BatchQueue {
         let fits = self.filling.back().is_some_and(fits);
         if !fits {
             let mut filling = Filling::new(now);
-            // After a full batch another is likely, and growing by doubling would waste up to half.
-            if self.filling.back().is_some_and(|full| full.builder.size() > self.limit / 2) {
-                filling.builder.reserve(self.limit + FRAMING);
-            }
+            // A batch is likely to be as large as the previous one, and growing would copy it.
+            let previous = self.filling.back().map_or(self.last_size, |full| full.builder.size());
+            filling.builder.reserve((2 * previous).min(self.limit + FRAMING));
             self.filling.push_back(filling);
         }
         if let Some(filling) = self.filling.back_mut() {
@@ -151,6 +159,12 @@ impl BatchQueue {
     /// What is being filled goes out without waiting to grow.
     pub(super) fn hurry(&mut self) {
         self.hurried = !self.filling.is_empty();
+    }
+
+    /// Returns true if the next batch would gain little from lingering: the flow is light, and nothing is in flight.
+    pub(super) fn is_idle(&self, linger: Duration) -> bool {
+        let is_light = self.filling.is_empty() || self.last_size < HEAVY_BYTES;
+        linger <= SKIPPED_LINGER && self.sealed.is_empty() && is_light
     }
 
     /// Numbers batches from 0 again, for a new epoch. The queue must be idle.
@@ -212,6 +226,7 @@ impl BatchQueue {
             self.hurried &= !self.filling.is_empty();
             let batch = filling.seal(producer, self.sequence)?;
             self.sequence = after(self.sequence, batch.records());
+            self.last_size = batch.bytes.len();
             self.sealed.push_back(batch);
         }
         let Some(batch) = self.sealed.iter_mut().find(|batch| !batch.sent) else { return Ok(None) };

@@ -81,7 +81,7 @@ pub struct WriterSettings {
     pub max_in_flight_bytes: usize,
     /// How long a record may stay unacknowledged before the writer fails.
     pub delivery_timeout: Duration,
-    /// How long a batch may wait to grow.
+    /// How long a batch may wait to grow. An idle writer without transactions skips a wait of up to 5 ms.
     pub linger: Duration,
     /// Largest request; a record above the topic's limit fails with its own error.
     pub max_request_bytes: usize,

@@ -141,6 +141,11 @@ impl Sender {
             let mut state = shared.state();
             state.expire(now, self.delivery_timeout);
             state.check().ok()?;
+            // Records of a transaction wait for its commit anyway.
+            if self.transactions.is_none() && state.queues.iter().all(|it| it.is_idle(self.linger))
+            {
+                state.hurry();
+            }
             state.queues.len()
         };
         self.enlist(Duration::ZERO);

@@ -9,7 +9,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_net::Backoff;
+use highwater_net::{Backoff, Throttle};
 use highwater_protocol::{
     ErrorCode, FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
@@ -28,8 +28,9 @@ use crate::reader::{OffsetSpec, Watermarks};
 /// records, such as the log start, is seen within this time.
 const HOLD: Duration = Duration::from_millis(500);
 
-/// The least time between two answers: many appends in a millisecond are one piece of news.
+/// The pause after this many answers within as long a time, so that a burst of appends is reported once.
 const GATHER: Duration = Duration::from_millis(1);
+const BURST: u32 = 3;
 
 type Partition = (String, i32);
 
@@ -168,12 +169,20 @@ struct Poll {
     added: Arc<Notify>,
     connection: Option<Connection>,
     backoff: Backoff,
+    answers: Throttle,
 }
 
 impl Poll {
     fn new(watches: Arc<Watches>, address: String) -> Self {
         let (added, backoff) = (Arc::new(Notify::new()), Backoff::default());
-        Self { watches, address, added, connection: None, backoff }
+        Self {
+            watches,
+            address,
+            added,
+            connection: None,
+            backoff,
+            answers: Throttle::new(BURST, GATHER),
+        }
     }
 
     async fn run(mut self) {
@@ -183,7 +192,10 @@ impl Poll {
                 return;
             }
             let pause = self.round(&partitions).await;
-            sleep(pause).await;
+            // Even a sleep of zero lasts until the timer's next tick.
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
         }
     }
 
@@ -203,7 +215,7 @@ impl Poll {
             Ok(answer) => match self.take(partitions, answer).await {
                 News::Some => {
                     self.backoff.reset();
-                    GATHER
+                    self.answers.pause(Instant::now())
                 }
                 News::None if began.elapsed() >= HOLD / 2 => {
                     self.backoff.reset();

@@ -209,7 +209,8 @@ const SENDING_KEYS: &[ConfigKey] = &[
         number(0, 60_000),
         Some("5"),
         Importance::Low,
-        "Time in milliseconds to wait for more records before a batch is sent.",
+        "Time in milliseconds to wait for more records before a batch is sent. At 5 or less, an at-least-once \
+         task with a light flow sends at once when nothing is in flight.",
     ),
     ConfigKey::new(
         DELIVERY_TIMEOUT,
