@@ -29,6 +29,12 @@ impl Generation {
     pub const fn bits(self) -> u64 {
         self.0
     }
+
+    /// Returns the text form without the cost of a formatter.
+    #[inline]
+    pub(crate) fn digits(self) -> [u8; 16] {
+        std::array::from_fn(|at| b"0123456789abcdef"[(self.0 >> (60 - 4 * at) & 15) as usize])
+    }
 }
 
 impl fmt::Display for Generation {

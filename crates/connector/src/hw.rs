@@ -1,13 +1,13 @@
 //! The `hw` header (rule P6): what `streams` orders and suppresses by, whatever the database.
 
 use std::fmt;
-use std::io::Write as _;
 
+use bytes::BufMut;
 use serde::Deserialize;
 #[cfg(test)]
 use serde::Serialize;
 
-use crate::Generation;
+use crate::{Generation, Json};
 
 /// Name of the record header that holds an encoded [`Hw`].
 pub const HW_HEADER: &str = "hw";
@@ -106,50 +106,94 @@ fn is_zero(part: &u32) -> bool {
     *part == 0
 }
 
-/// A member whose value is a text.
-fn text(out: &mut Vec<u8>, name: &str, text: &str) {
-    out.extend_from_slice(name.as_bytes());
-    // Texts always serialise into a vector.
-    let _ = serde_json::to_writer(out, text);
+#[inline(always)]
+fn put_text(out: &mut impl BufMut, name: &str, text: Option<&str>) {
+    let Some(text) = text else { return };
+    out.put_slice(name.as_bytes());
+    if Json::is_plain(text) {
+        out.put_slice(b"\"");
+        out.put_slice(text.as_bytes());
+        out.put_slice(b"\"");
+    } else {
+        out.put_slice(serde_json::Value::from(text).to_string().as_bytes());
+    }
+}
+
+#[inline(always)]
+fn put_number(out: &mut impl BufMut, name: &str, number: Option<impl itoa::Integer>) {
+    let Some(number) = number else { return };
+    out.put_slice(name.as_bytes());
+    out.put_slice(itoa::Buffer::new().format(number).as_bytes());
+}
+
+/// Reads a header in the exact form that [`Hw::write`] gives it, which is several times faster than a JSON parser.
+/// A member that is missing or has another form stays unread.
+struct Members<'a>(&'a str);
+
+impl<'a> Members<'a> {
+    #[inline(always)]
+    fn text(&mut self, name: &str) -> Option<&'a str> {
+        let rest = self.0.strip_prefix(name)?.strip_prefix('"')?;
+        let end = rest.bytes().position(|byte| byte < b' ' || byte == b'"' || byte == b'\\')?;
+        let (text, rest) = rest.split_at_checked(end)?;
+        self.0 = rest.strip_prefix('"')?;
+        Some(text)
+    }
+
+    #[inline(always)]
+    fn number<N: TryFrom<u64>>(&mut self, name: &str) -> Option<N> {
+        let rest = self.0.strip_prefix(name)?;
+        let (digits, rest) =
+            rest.split_at_checked(rest.bytes().position(|byte| !byte.is_ascii_digit())?)?;
+        let number: u64 =
+            digits.parse().ok().filter(|_| digits.len() == 1 || !digits.starts_with('0'))?;
+        let number = N::try_from(number).ok()?;
+        self.0 = rest;
+        Some(number)
+    }
+
+    fn read(mut self) -> Option<Hw> {
+        self.number::<u8>("{\"v\":").filter(|version| *version == VERSION)?;
+        let hw = Hw {
+            generation: self.text(",\"g\":")?.parse().ok()?,
+            lane: self.text(",\"lane\":").map(str::to_owned),
+            position: self.text(",\"pos\":")?.to_owned(),
+            index: self.number(",\"i\":")?,
+            part: self.number(",\"part\":").unwrap_or(0),
+            commit_time_us: self.number(",\"ct\":"),
+            table_version: self.number(",\"tv\":"),
+            xid: self.text(",\"xid\":").map(str::to_owned),
+            count: self.number(",\"n\":"),
+            repeats_from_us: self.number(",\"rf\":"),
+        };
+        (self.0 == "}").then_some(hw)
+    }
 }
 
 impl Hw {
     /// The header's bytes: JSON with `v`, `g`, `lane`, `pos`, `i`, `part`, `ct`, `tv`, `xid`, `n`, `rf`.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(160);
-        let mut numbers = itoa::Buffer::new();
-        let number = |out: &mut Vec<u8>, name: &str, text: &str| {
-            out.extend_from_slice(name.as_bytes());
-            out.extend_from_slice(text.as_bytes());
-        };
-        number(&mut out, "{\"v\":", numbers.format(VERSION));
-        // Writing into a vector cannot fail.
-        let _ = write!(out, ",\"g\":\"{}\"", self.generation);
-        if let Some(lane) = &self.lane {
-            text(&mut out, ",\"lane\":", lane);
-        }
-        text(&mut out, ",\"pos\":", &self.position);
-        number(&mut out, ",\"i\":", numbers.format(self.index));
-        if self.part != 0 {
-            number(&mut out, ",\"part\":", numbers.format(self.part));
-        }
-        if let Some(time) = self.commit_time_us {
-            number(&mut out, ",\"ct\":", numbers.format(time));
-        }
-        if let Some(version) = self.table_version {
-            number(&mut out, ",\"tv\":", numbers.format(version));
-        }
-        if let Some(xid) = &self.xid {
-            text(&mut out, ",\"xid\":", xid);
-        }
-        if let Some(count) = self.count {
-            number(&mut out, ",\"n\":", numbers.format(count));
-        }
-        if let Some(time) = self.repeats_from_us {
-            number(&mut out, ",\"rf\":", numbers.format(time));
-        }
-        out.push(b'}');
+        self.write(&mut out);
         out
+    }
+
+    /// Appends the header's bytes to `out`.
+    pub fn write(&self, out: &mut impl BufMut) {
+        put_number(out, "{\"v\":", Some(VERSION));
+        out.put_slice(b",\"g\":\"");
+        out.put_slice(&self.generation.digits());
+        out.put_slice(b"\"");
+        put_text(out, ",\"lane\":", self.lane.as_deref());
+        put_text(out, ",\"pos\":", Some(&self.position));
+        put_number(out, ",\"i\":", Some(self.index));
+        put_number(out, ",\"part\":", Some(self.part).filter(|part| *part != 0));
+        put_number(out, ",\"ct\":", self.commit_time_us);
+        put_number(out, ",\"tv\":", self.table_version);
+        put_text(out, ",\"xid\":", self.xid.as_deref());
+        put_number(out, ",\"n\":", self.count);
+        put_number(out, ",\"rf\":", self.repeats_from_us);
+        out.put_slice(b"}");
     }
 
     /// Reads a header.
@@ -157,9 +201,12 @@ impl Hw {
     /// # Errors
     /// When it is not such JSON, or of a later version.
     pub fn decode(bytes: &[u8]) -> Result<Self, HwError> {
-        // Checked at once it costs less than text by text.
-        let wire: Wire = str::from_utf8(bytes)
-            .map_or_else(|_| serde_json::from_slice(bytes), serde_json::from_str)?;
+        let usual = str::from_utf8(bytes).ok().and_then(|text| Members(text).read());
+        usual.map_or_else(|| Self::parse(bytes), Ok)
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, HwError> {
+        let wire: Wire = serde_json::from_slice(bytes)?;
         if wire.v > VERSION {
             return Err(HwError::Version(wire.v));
         }
@@ -186,13 +233,11 @@ impl Hw {
     /// # Ok::<(), highwater_connector::HwError>(())
     /// ```
     pub fn record_id_text(&self) -> String {
-        let (mut text, bits) =
-            (String::with_capacity(self.position.len() + 32), self.generation.bits());
-        text.extend(
-            (0..16).rev().filter_map(|at| char::from_digit((bits >> (4 * at)) as u32 & 15, 16)),
-        );
+        let (mut text, generation) =
+            (String::with_capacity(self.position.len() + 48), self.generation.digits());
         let (mut index, mut part) = (itoa::Buffer::new(), itoa::Buffer::new());
         text.extend([
+            str::from_utf8(&generation).unwrap_or_default(),
             ":",
             &self.position,
             ":",
@@ -272,6 +317,19 @@ mod tests {
         }
 
         #[test]
+        fn the_fast_reader_agrees_with_the_parser_on_damaged_headers(
+            hw in any_hw(),
+            at in any::<prop::sample::Index>(),
+            removed in 0..3_usize,
+            inserted in r#"[-0-9e.,:" }\\\n]{0,2}"#,
+        ) {
+            let mut bytes = hw.encode();
+            let at = at.index(bytes.len());
+            bytes.splice(at..bytes.len().min(at + removed), inserted.bytes());
+            prop_assert_eq!(Hw::decode(&bytes).ok(), Hw::parse(&bytes).ok());
+        }
+
+        #[test]
         fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let _ = Hw::decode(&bytes);
         }
@@ -293,6 +351,12 @@ mod tests {
         };
         let text = String::from_utf8(hw.encode()).unwrap();
         assert_eq!(text, r#"{"v":1,"g":"00000000000000a1","pos":"p","i":3}"#);
+    }
+
+    #[test]
+    fn a_usual_header_needs_no_parser() {
+        let text = r#"{"v":1,"g":"00000000000000a1","lane":"pg","pos":"0/1A","i":0,"part":2,"ct":17,"tv":1,"xid":"9","n":10,"rf":5}"#;
+        assert_eq!(Members(text).read(), Some(Hw::parse(text.as_bytes()).unwrap()));
     }
 
     #[test]

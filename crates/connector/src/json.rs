@@ -26,6 +26,12 @@ impl Json {
         Self { java: true, ..Self::default() }
     }
 
+    /// Returns true if a text needs no escapes in a string.
+    #[inline]
+    pub fn is_plain(text: &str) -> bool {
+        first_special(text.as_bytes()).is_none()
+    }
+
     /// Text that already is JSON.
     #[inline]
     pub fn raw(&mut self, json: &str) {
@@ -33,6 +39,7 @@ impl Json {
     }
 
     /// A whole number.
+    #[inline]
     pub fn int(&mut self, number: i128) {
         let mut digits = itoa::Buffer::new();
         match i64::try_from(number) {
@@ -92,6 +99,7 @@ impl Json {
     }
 
     /// Drops what was written since the last [`Json::finish`].
+    #[inline]
     pub fn discard(&mut self) {
         self.text.clear();
     }
@@ -175,12 +183,19 @@ fn first_special(text: &[u8]) -> Option<usize> {
         }
         plain += 8;
     }
+    // The last word overlaps the others, which saves a loop over the remaining bytes.
+    if plain + 8 > text.len()
+        && text.last_chunk().is_some_and(|word| is_plain(u64::from_ne_bytes(*word)))
+    {
+        return None;
+    }
     let special = |byte: &u8| *byte < 0x20 || *byte == b'"' || *byte == b'\\';
     Some(plain + text.get(plain..)?.iter().position(special)?)
 }
 
 /// Whether none of eight bytes is to be escaped: `x - 1 & !x & 0x80` is set for a byte that is zero
 /// (and, through a borrow, perhaps for the byte above one that is).
+#[inline]
 const fn is_plain(word: u64) -> bool {
     const ONES: u64 = u64::MAX / 0xff;
     const HIGH: u64 = ONES << 7;

@@ -119,6 +119,11 @@ pub(crate) struct UsedTopics {
 }
 
 impl UsedTopics {
+    /// Returns true if the topics were reset since the last [`Self::note`].
+    pub(crate) fn is_reset(&self) -> bool {
+        self.resets != self.all.resets.load(Ordering::Relaxed)
+    }
+
     /// The task uses a topic. Cheap when that is known.
     pub(crate) async fn note(&mut self, topic: &Arc<str>) {
         let resets = self.all.resets.load(Ordering::Relaxed);

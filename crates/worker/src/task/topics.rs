@@ -21,6 +21,9 @@ pub(crate) struct TopicFacts {
 /// See the module's text.
 pub(crate) struct TaskTopics {
     known: HashMap<Arc<str>, TopicFacts>,
+    /// The topics that need no further preparation, and the one of them that was used last.
+    prepared: HashMap<Arc<str>, TopicFacts>,
+    last: Option<(Arc<str>, TopicFacts)>,
     /// Who is told of the topics that are written to, and of which it was not yet.
     used: Option<UsedTopics>,
     /// How topics of tables are made; without it none is.
@@ -32,7 +35,8 @@ pub(crate) struct TaskTopics {
 impl TaskTopics {
     /// These topics and no others.
     pub(crate) fn fixed(known: impl IntoIterator<Item = (Arc<str>, TopicFacts)>) -> Self {
-        Self { known: known.into_iter().collect(), used: None, tables: None, forbidden: Vec::new() }
+        let (prepared, last, used, tables, forbidden) = Default::default();
+        Self { known: known.into_iter().collect(), prepared, last, used, tables, forbidden }
     }
 
     /// These topics, and those of tables as they come, but for these of the worker itself.
@@ -53,14 +57,37 @@ impl TaskTopics {
         self
     }
 
+    /// Returns the result of [`Self::ready`] if that would have nothing to do.
+    pub(crate) fn prepared(&mut self, topic: &Arc<str>) -> Option<TopicFacts> {
+        if self.used.as_ref().is_some_and(UsedTopics::is_reset) {
+            return None;
+        }
+        if !self.last.as_ref().is_some_and(|(last, _)| Arc::ptr_eq(last, topic)) {
+            self.last = Some((Arc::clone(topic), *self.prepared.get(topic)?));
+        }
+        self.last.as_ref().map(|(_, facts)| *facts)
+    }
+
     /// The topic, ready to be written to.
     ///
     /// # Errors
     /// When it cannot be made, or an existing one would break a promise.
     pub(crate) async fn ready(&mut self, topic: &Arc<str>) -> Result<TopicFacts, ConnectorError> {
+        if let Some(facts) = self.prepared(topic) {
+            return Ok(facts);
+        }
         if let Some(used) = &mut self.used {
+            if used.is_reset() {
+                (self.prepared, self.last) = Default::default();
+            }
             used.note(topic).await;
         }
+        let facts = self.ensure(topic).await?;
+        self.prepared.insert(Arc::clone(topic), facts);
+        Ok(facts)
+    }
+
+    async fn ensure(&mut self, topic: &Arc<str>) -> Result<TopicFacts, ConnectorError> {
         if let Some(facts) = self.known.get(topic) {
             return Ok(*facts);
         }

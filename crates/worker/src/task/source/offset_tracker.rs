@@ -12,7 +12,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_connector::{Hw, Position, SourceOffset, Tail, TailEntry};
+use highwater_connector::{Hw, Position, RecordId, SourceOffset, Tail, TailEntry};
 use highwater_kafka::Acknowledgement;
 
 /// Offset-only writes are at most one a second (rule P1).
@@ -25,7 +25,8 @@ const TAIL_BYTES: usize = 3_000;
 #[derive(Debug)]
 struct InFlight {
     sequence: u64,
-    hw: Option<Hw>,
+    id: Option<RecordId>,
+    commit_time_us: Option<i64>,
     position: Arc<dyn Position>,
 }
 
@@ -36,7 +37,7 @@ struct Touched {
     topic: Arc<str>,
     partition: i32,
     offset: i64,
-    hw: Option<Hw>,
+    id: Option<RecordId>,
 }
 
 /// An offset record to write.
@@ -124,7 +125,14 @@ impl OffsetTracker {
     /// A record was given to the writer as number `sequence`.
     pub(crate) fn sent(&mut self, sequence: u64, hw: Option<Hw>, position: Arc<dyn Position>) {
         self.idle = None;
-        self.in_flight.push_back(InFlight { sequence, hw, position });
+        let commit_time_us = hw.as_ref().and_then(|hw| hw.commit_time_us);
+        let id = hw.map(|Hw { generation, position, index, part, .. }| RecordId {
+            generation,
+            position,
+            index,
+            part,
+        });
+        self.in_flight.push_back(InFlight { sequence, id, commit_time_us, position });
     }
 
     /// The source moved on to `position` without a record.
@@ -149,9 +157,8 @@ impl OffsetTracker {
     pub(crate) fn acknowledged(&mut self, ack: &Acknowledgement) -> Result<(), OutOfOrder> {
         match self.in_flight.pop_front() {
             Some(next) if next.sequence == ack.sequence => {
-                let commit_time = next.hw.as_ref().and_then(|hw| hw.commit_time_us);
-                self.commit_time_us = commit_time.or(self.commit_time_us);
-                self.touch(ack, next.hw);
+                self.commit_time_us = next.commit_time_us.or(self.commit_time_us);
+                self.touch(ack, next.id);
                 self.safe = Some(next.position);
                 Ok(())
             }
@@ -163,13 +170,16 @@ impl OffsetTracker {
         }
     }
 
-    fn touch(&mut self, ack: &Acknowledgement, hw: Option<Hw>) {
+    fn touch(&mut self, ack: &Acknowledgement, id: Option<RecordId>) {
         let &Acknowledgement { sequence, ref topic, partition, offset } = ack;
-        let touched = Touched { sequence, topic: Arc::clone(topic), partition, offset, hw };
-        if let Some(before) = self.newest.replace(touched)
-            && (before.partition != partition || before.topic != *topic)
-        {
-            self.touched.insert(before.key(), before);
+        match &mut self.newest {
+            Some(newest) if newest.partition == partition && newest.topic == *topic => {
+                (newest.sequence, newest.offset, newest.id) = (sequence, offset, id);
+            }
+            newest => {
+                let touched = Touched { sequence, topic: Arc::clone(topic), partition, offset, id };
+                self.touched.extend(newest.replace(touched).map(|before| (before.key(), before)));
+            }
         }
     }
 
@@ -278,7 +288,7 @@ impl Touched {
     }
 
     fn entry(self) -> TailEntry {
-        let id = self.hw.map(|hw| hw.record_id().to_string()).unwrap_or_default();
+        let id = self.id.map(|id| id.to_string()).unwrap_or_default();
         TailEntry {
             topic: self.topic.as_ref().to_owned(),
             partition: self.partition,

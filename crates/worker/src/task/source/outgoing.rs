@@ -1,8 +1,9 @@
 //! A source's record as it goes to the log, and why one may not.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use highwater_connector::text::row_data;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER,
@@ -14,6 +15,8 @@ use crate::config::keys;
 
 /// Bytes of a record beside its key, value and headers: lengths, deltas and the batch around it.
 const RECORD_OVERHEAD: usize = 128;
+
+const USUAL_HW_BYTES: usize = 256;
 
 /// The code of a record that a compacted topic rejects.
 pub(crate) const WITHOUT_KEY: &str = "RECORD_WITHOUT_KEY";
@@ -33,21 +36,43 @@ impl RecordLimit {
     }
 }
 
-/// The record as the log gets it, with what the offset tracker needs.
-pub(crate) fn outgoing(record: SourceRecord) -> (OutgoingRecord, Option<Hw>, Arc<dyn Position>) {
-    let SourceRecord { topic, partition, key, value, other_key, hw, states, position, .. } = record;
-    let further = record.headers;
-    let mut headers = Vec::with_capacity(2 + further.len());
-    if let Some(hw) = &hw {
-        headers.push((HW_HEADER.into(), Bytes::from(hw.encode())));
+/// A record as the log gets it, with what the offset tracker needs.
+pub(crate) type Prepared = (OutgoingRecord, Option<Hw>, Arc<dyn Position>);
+
+/// Memory for the headers of one record after another.
+#[derive(Default)]
+pub(crate) struct HeaderBuffers {
+    list: Vec<(Cow<'static, str>, Bytes)>,
+    hw: BytesMut,
+}
+
+impl HeaderBuffers {
+    /// Turns a source's record into the log's.
+    #[inline]
+    pub(crate) fn prepare(&mut self, record: SourceRecord) -> Prepared {
+        let SourceRecord { topic, partition, key, value, other_key, hw, states, position, .. } =
+            record;
+        let mut headers = std::mem::take(&mut self.list);
+        if let Some(hw) = &hw {
+            self.hw.reserve(USUAL_HW_BYTES);
+            hw.write(&mut self.hw);
+            headers.push((HW_HEADER.into(), self.hw.split().freeze()));
+        }
+        if !states.is_empty() {
+            headers.push((STATES_HEADER.into(), Bytes::from(states.encode())));
+        }
+        if let Some((name, key)) = other_key.as_ref().map(OtherKey::header) {
+            headers.push((name.into(), key));
+        }
+        headers.extend(record.headers.into_iter().map(|(name, value)| (name.into(), value)));
+        (OutgoingRecord { topic, partition, key, value, headers }, hw, position)
     }
-    if !states.is_empty() {
-        headers.push((STATES_HEADER.into(), Bytes::from(states.encode())));
+
+    /// Takes back the memory of a record that was sent.
+    pub(crate) fn recycle(&mut self, mut sent: OutgoingRecord) {
+        sent.headers.clear();
+        self.list = sent.headers;
     }
-    let other_key = other_key.as_ref().map(OtherKey::header);
-    headers.extend(other_key.map(|(name, key)| (name.into(), key)));
-    headers.extend(further.into_iter().map(|(name, value)| (name.into(), value)));
-    (OutgoingRecord { topic, partition, key, value, headers }, hw, position)
 }
 
 pub(crate) fn size_of(record: &OutgoingRecord) -> usize {

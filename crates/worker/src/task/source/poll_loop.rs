@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use highwater_connector::text::shell_word;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, HW_HEADER, Hw, Position, RecordValues, Retry,
-    SourceItem, SourceRecord, SourceTask, ValueRecord,
+    CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, HW_HEADER, Hw, Position, RecordKind,
+    RecordValues, Retry, SourceItem, SourceRecord, SourceTask, ValueRecord,
 };
 use highwater_kafka::OutgoingRecord;
 use highwater_transforms::Record;
@@ -16,7 +16,6 @@ use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
 use super::convert::{Attempts, Outcome, SourceConverter};
-use super::outgoing::outgoing;
 use super::record_writer::RecordWriter;
 use super::row_skipper::{SKIPPED_ROWS, unconverted, unconverted_gap};
 use crate::status::{Held, Status};
@@ -149,6 +148,13 @@ impl Running {
                         None => return Ok(()),
                     }
                 }
+                SourceItem::Record(record) if record.kind == RecordKind::Event => {
+                    self.in_transaction = !record.boundary;
+                    if let Some(unsent) = writer.try_send_row(record)? {
+                        let (outgoing, hw, position) = *unsent;
+                        writer.send_row(outgoing, hw, position).await?;
+                    }
+                }
                 SourceItem::Record(record) => {
                     self.in_transaction = !record.boundary;
                     writer.accept(record).await?;
@@ -196,11 +202,11 @@ impl Running {
     async fn send_change(
         &mut self,
         mut record: SourceRecord,
-        writer: LockedWriter,
+        mut writer: LockedWriter,
     ) -> Result<Option<LockedWriter>, ConnectorError> {
         let Some(values) = record.values.take() else { return Ok(Some(writer)) };
         let (RecordValues { key, value, headers }, boundary) = (*values, record.boundary);
-        let (own, hw, position) = outgoing(record);
+        let (own, hw, position) = writer.headers.prepare(record);
         let timestamp = hw.as_ref().and_then(|hw| hw.commit_time_us).map(|it| it.div_euclid(1_000));
         let (topic, partition) = (own.topic, own.partition);
         let record = Record { topic, partition, key, value, timestamp, headers, offset: None };

@@ -12,14 +12,14 @@ use highwater_kafka::{KafkaError, OutgoingRecord, Writer};
 use tokio::time::Instant;
 
 use super::offset_tracker::{Cover, OffsetTracker, Pending};
-use super::outgoing::{RecordLimit, outgoing, size_of, too_large, without_key};
+use super::outgoing::{HeaderBuffers, Prepared, RecordLimit, size_of, too_large, without_key};
 use super::row_skipper::RowSkipper;
 use super::transaction_boundary::Boundaries;
 use crate::config::Sending;
 use crate::config::size_limits::MAX_RECORD_BYTES;
 use crate::status::StallDetector;
 use crate::storage::{log_error, offset_store};
-use crate::task::topics::TaskTopics;
+use crate::task::topics::{TaskTopics, TopicFacts};
 use crate::telemetry::TaskMetrics;
 
 /// How much longer than the writer's own time-out the log may take to acknowledge what is in flight:
@@ -49,6 +49,7 @@ pub(crate) struct RecordWriter {
     slot: OffsetSlot,
     sending: Sending,
     topics: TaskTopics,
+    pub(super) headers: HeaderBuffers,
     /// Records acknowledged that nobody has asked for yet.
     acknowledged: u64,
     stored: Option<SourceOffset>,
@@ -80,6 +81,7 @@ impl RecordWriter {
             slot,
             sending,
             topics,
+            headers: HeaderBuffers::default(),
             acknowledged,
             stored,
             stall,
@@ -114,12 +116,54 @@ impl RecordWriter {
     /// used; what the log says when it fails.
     pub(crate) async fn accept(&mut self, record: SourceRecord) -> Result<(), ConnectorError> {
         let kind = record.kind;
-        let (outgoing, hw, position) = outgoing(record);
+        let (outgoing, hw, position) = self.headers.prepare(record);
         if kind == RecordKind::TableDescription {
             self.send(outgoing, hw, position).await?;
             return self.settle().await;
         }
         self.send_row(outgoing, hw, position).await
+    }
+
+    /// Sends an event if that needs no waiting and its topic accepts it. Otherwise returns it for
+    /// [`Self::send_row`]. Most records take this path, which avoids the cost of futures.
+    ///
+    /// # Errors
+    /// The log's error when it fails.
+    #[inline]
+    pub(crate) fn try_send_row(
+        &mut self,
+        record: SourceRecord,
+    ) -> Result<Option<Box<Prepared>>, ConnectorError> {
+        let (outgoing, hw, position) = self.headers.prepare(record);
+        let size = size_of(&outgoing);
+        let is_accepted = self.topics.prepared(&outgoing.topic).is_some_and(|facts| {
+            self.limit(facts).admits(size) && (outgoing.key.is_some() || !facts.compacted)
+        });
+        if is_accepted {
+            self.note_sending();
+            if let Some(sequence) =
+                self.writer.try_send(&outgoing).map_err(|error| self.fail(&error))?
+            {
+                self.meter.bytes.add(size);
+                self.tracker.sent(sequence, hw, position);
+                self.headers.recycle(outgoing);
+                return Ok(None);
+            }
+        }
+        Ok(Some(Box::new((outgoing, hw, position))))
+    }
+
+    const fn limit(&self, facts: TopicFacts) -> RecordLimit {
+        RecordLimit { connector: self.sending.max_record_bytes, topic: facts.max_message_bytes }
+    }
+
+    fn note_sending(&mut self) {
+        if self.tracker.in_flight() == 0 {
+            self.stall.sent();
+        }
+        if let Contract::ExactlyOnce(boundaries) = &mut self.contract {
+            boundaries.sends(Instant::now().into_std());
+        }
     }
 
     /// Sends a record that the skipper may pass over if its topic rejects it.
@@ -171,10 +215,7 @@ impl RecordWriter {
     ) -> Result<(RecordLimit, Option<ConnectorError>), ConnectorError> {
         let facts = self.topics.ready(&outgoing.topic).await?;
         let size = size_of(outgoing);
-        let limit = RecordLimit {
-            connector: self.sending.max_record_bytes,
-            topic: facts.max_message_bytes,
-        };
+        let limit = self.limit(facts);
         if facts.compacted && outgoing.key.is_none() {
             return Ok((limit, Some(without_key(outgoing, position))));
         }
@@ -196,12 +237,7 @@ impl RecordWriter {
         position: Arc<dyn Position>,
     ) -> Result<(), ConnectorError> {
         let size = size_of(&outgoing);
-        if self.tracker.in_flight() == 0 {
-            self.stall.sent();
-        }
-        if let Contract::ExactlyOnce(boundaries) = &mut self.contract {
-            boundaries.sends(Instant::now().into_std());
-        }
+        self.note_sending();
         let sent = match self.writer.try_send(&outgoing) {
             Ok(None) => self.writer.send(outgoing).await,
             Ok(Some(sequence)) => Ok(sequence),
