@@ -43,6 +43,8 @@ pub(crate) struct PostgresTask {
     stored: State,
     /// An error that follows the items of the last poll.
     failed: Option<ConnectorError>,
+    /// The number of items of the last poll, which is the estimate for the next.
+    last_poll_len: usize,
 }
 
 impl PostgresTask {
@@ -56,6 +58,7 @@ impl PostgresTask {
             initial,
             stored: State::Intent,
             failed,
+            last_poll_len: 0,
         }
     }
 
@@ -160,7 +163,9 @@ impl SourceTask for PostgresTask {
         }
         let mut items = std::mem::take(&mut self.initial);
         let Some(store) = self.store.clone().filter(|_| items.is_empty()) else { return Ok(items) };
+        items.reserve(self.last_poll_len);
         let read = self.read(&store, &mut items).await;
+        self.last_poll_len = items.len();
         for row in
             self.delivery().map(|it| std::mem::take(&mut it.output.skipped)).unwrap_or_default()
         {

@@ -34,6 +34,10 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Probes without an answer that break it.
 const KEEPALIVE_PROBES: u32 = 3;
 
+/// The receive buffer on loopback. Once it is full, the server's small writes are combined instead of being
+/// delivered one by one. Other connections keep the kernel's tuning, which a long round trip needs.
+const LOOPBACK_BUFFER_BYTES: usize = 128 * 1024;
+
 /// A byte stream to a server.
 trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
@@ -115,6 +119,9 @@ async fn tcp(login: &Login) -> io::Result<TcpStream> {
     let stream = TcpStream::connect((login.host.as_str(), login.port)).await?;
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
+    if stream.peer_addr()?.ip().is_loopback() {
+        socket.set_recv_buffer_size(LOOPBACK_BUFFER_BYTES)?;
+    }
     let keepalive = TcpKeepalive::new()
         .with_time(KEEPALIVE_IDLE)
         .with_interval(KEEPALIVE_INTERVAL)

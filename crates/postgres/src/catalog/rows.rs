@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use highwater_connector::{Column, ConnectorError, ErrorKind, Retry};
 use tokio::time::timeout;
 use tokio_postgres::{CopyOutStream, Row};
@@ -234,8 +234,13 @@ impl Catalog {
         rows: &mut CopyRows,
     ) -> Result<Option<Bytes>, ConnectorError> {
         let limit = self.login.answer_timeout;
-        let next =
-            timeout(limit, rows.stream.next()).await.map_err(|_| silent(&self.login, limit))?;
+        // Most rows have already arrived, and need no timer.
+        let next = match rows.stream.next().now_or_never() {
+            Some(next) => next,
+            None => {
+                timeout(limit, rows.stream.next()).await.map_err(|_| silent(&self.login, limit))?
+            }
+        };
         // The server sends exactly one row in each message (manual, "COPY Operations").
         let mut row = next.transpose().map_err(|error| from_query(&rows.doing, &error))?;
         row.iter_mut().for_each(|row| row.truncate(row.len().saturating_sub(1)));

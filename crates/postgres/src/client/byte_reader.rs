@@ -35,34 +35,42 @@ impl Cursor {
         Self { bytes }
     }
 
+    #[inline]
     pub(crate) fn left(&self) -> usize {
         self.bytes.len()
     }
 
+    #[inline]
     pub(crate) fn u8(&mut self, field: &'static str) -> Result<u8, DecodeError> {
         self.bytes.try_get_u8().map_err(|_| DecodeError::Short(field))
     }
 
+    #[inline]
     pub(crate) fn u16(&mut self, field: &'static str) -> Result<u16, DecodeError> {
         self.bytes.try_get_u16().map_err(|_| DecodeError::Short(field))
     }
 
+    #[inline]
     pub(crate) fn u32(&mut self, field: &'static str) -> Result<u32, DecodeError> {
         self.bytes.try_get_u32().map_err(|_| DecodeError::Short(field))
     }
 
+    #[inline]
     pub(crate) fn i32(&mut self, field: &'static str) -> Result<i32, DecodeError> {
         self.bytes.try_get_i32().map_err(|_| DecodeError::Short(field))
     }
 
+    #[inline]
     pub(crate) fn i64(&mut self, field: &'static str) -> Result<i64, DecodeError> {
         self.bytes.try_get_i64().map_err(|_| DecodeError::Short(field))
     }
 
+    #[inline]
     pub(crate) fn lsn(&mut self, field: &'static str) -> Result<Lsn, DecodeError> {
         self.bytes.try_get_u64().map(Lsn).map_err(|_| DecodeError::Short(field))
     }
 
+    #[inline]
     pub(crate) fn take(&mut self, len: usize, field: &'static str) -> Result<Bytes, DecodeError> {
         if len > self.bytes.len() {
             return Err(DecodeError::Short(field));
@@ -71,6 +79,7 @@ impl Cursor {
     }
 
     /// A text that ends with a zero byte.
+    #[inline]
     pub(crate) fn text(&mut self, field: &'static str) -> Result<String, DecodeError> {
         let end = self.bytes.iter().position(|byte| *byte == 0);
         let text = self.take(end.ok_or(DecodeError::Short(field))?, field)?;
@@ -79,11 +88,13 @@ impl Cursor {
     }
 
     /// What is left.
+    #[inline]
     pub(crate) fn rest(self) -> Bytes {
         self.bytes
     }
 
     /// Checks that nothing is left.
+    #[inline]
     pub(crate) fn end(&self) -> Result<(), DecodeError> {
         match self.left() {
             0 => Ok(()),

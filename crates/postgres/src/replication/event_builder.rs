@@ -632,7 +632,9 @@ impl EventBuilder {
         }
         for record in self.parts.drain(..) {
             if let Some(earlier) = self.pending.replace(record) {
-                out.extend(self.pending_begin.take().map(SourceItem::Record));
+                if let Some(begin) = self.pending_begin.take() {
+                    out.push(SourceItem::Record(begin));
+                }
                 out.push(SourceItem::Record(earlier));
             }
             self.yielded = Some((*floor, partial(open.commit_lsn, open.index)));

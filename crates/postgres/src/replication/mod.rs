@@ -7,6 +7,7 @@
 mod event_builder;
 mod heartbeat;
 mod input;
+mod read_pacer;
 mod relations;
 mod spool;
 pub(crate) mod stream;

@@ -41,8 +41,8 @@ const CATALOG_IDLE: Duration = Duration::from_secs(2);
 /// The pause of a poll while the stream waits for a stored offset or for a snapshot's reader.
 const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// The records after which a poll returns, although more of a spilled transaction are ready.
-const POLL_RECORDS: usize = 4_096;
+/// The records after which a poll returns. So few are still in the processor's cache when they are sent.
+const POLL_RECORDS: usize = 512;
 
 /// The recent table changes that the status shows.
 const NOTICES: usize = 10;

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 
+use super::read_pacer::ReadPacer;
 use crate::client::byte_reader::Cursor;
 use crate::client::frame::Frame;
 use crate::client::replication_connection::{
@@ -29,15 +30,8 @@ const WAITING: usize = 1;
 /// Bytes of messages in a batch from which on no more is read into it.
 const BATCH: usize = 512 * 1024;
 
-/// A stream that flows is read no more often than this. The server sends each message by itself,
-/// and to wake up for each costs both sides more than the message.
-const MIN_READ_INTERVAL: Duration = Duration::from_millis(1);
-
 /// The pause before an answer that the server asked for.
 const ANSWER_PAUSE: Duration = Duration::from_millis(5);
-
-/// After a read of this many bytes, more data is probably waiting.
-const FULL_READ_BYTES: usize = 64 * 1024;
 
 /// Silence beyond some status intervals and this means that the server is gone: it is asked for
 /// a sign of life with every status.
@@ -70,8 +64,16 @@ impl Reader {
         let (stored, receiver) = watch::channel(stored);
         let work = tokio::spawn(async move {
             let (heard, batch) = (Instant::now(), Batch::default());
-            let mut pump =
-                Pump { session, stored: receiver, settings, heard, batch, is_caught_up: false };
+            let pacer = ReadPacer::new(!settings.login.host.starts_with('/'));
+            let mut pump = Pump {
+                session,
+                pacer,
+                stored: receiver,
+                settings,
+                heard,
+                batch,
+                is_caught_up: false,
+            };
             if let Err(error) = pump.run(&sender).await {
                 // The connection closes at once, even if the task is not taking batches.
                 let Pump { mut batch, .. } = { pump };
@@ -121,6 +123,7 @@ impl Reader {
 
 struct Pump {
     session: Session,
+    pacer: ReadPacer,
     stored: watch::Receiver<Lsn>,
     settings: Arc<Settings>,
     heard: Instant,
@@ -157,7 +160,9 @@ impl Batch {
     }
 
     fn take(&mut self) -> Vec<Wal> {
-        std::mem::take(self).messages
+        self.bytes = 0;
+        let next = Vec::with_capacity(self.messages.len());
+        std::mem::replace(&mut self.messages, next)
     }
 }
 
@@ -168,17 +173,16 @@ impl Pump {
         // The answer that began the stream may have brought more with it.
         self.collect().await?;
         let mut tick = tokio::time::interval(self.settings.status_interval);
-        let mut breath = Instant::now();
-        let mut check = tokio::time::interval_at(breath + SHUTDOWN_CHECK, SHUTDOWN_CHECK);
+        let mut next_read = Instant::now();
+        let mut check = tokio::time::interval_at(next_read + SHUTDOWN_CHECK, SHUTDOWN_CHECK);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                read = read_after(&mut self.session, breath), if !self.batch.is_full() => {
+                read = read_after(&mut self.session, next_read), if !self.batch.is_full() => {
                     let (read, now) = (read?, Instant::now());
-                    let flows = now < self.heard + 2 * MIN_READ_INTERVAL && read < FULL_READ_BYTES;
-                    breath = if flows { now + MIN_READ_INTERVAL } else { now };
                     self.heard = now;
                     self.collect().await?;
+                    next_read = now + self.pacer.pause(read, now);
                 }
                 permit = batches.reserve(), if !self.batch.is_empty() => match permit {
                     Ok(permit) => permit.send(Ok(self.batch.take())),
@@ -232,6 +236,7 @@ impl Pump {
         while let Some(frame) = self.session.arrived()? {
             match frame {
                 Frame::Whole { tag: b'd', body } => {
+                    self.pacer.observe(&body);
                     let (wal, asked) = copy_data(body)?;
                     self.is_caught_up = matches!(wal, Wal::Reached(_)) && !asked;
                     self.batch.push(wal);
@@ -315,9 +320,9 @@ impl Pump {
 }
 
 /// Reads once it is time; may be dropped without losing a byte.
-async fn read_after(session: &mut Session, breath: Instant) -> Result<usize, ConnectorError> {
-    if Instant::now() < breath {
-        tokio::time::sleep_until(breath).await;
+async fn read_after(session: &mut Session, next_read: Instant) -> Result<usize, ConnectorError> {
+    if Instant::now() < next_read {
+        tokio::time::sleep_until(next_read).await;
     }
     session.read().await
 }

@@ -3,6 +3,7 @@
 //! Escapes: PostgreSQL manual, COPY, "Text Format".
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use memchr::{memchr, memchr_iter};
 
 use crate::output::row::RowError;
 use crate::pgoutput::{Cell, Tuple};
@@ -18,24 +19,20 @@ pub(crate) fn row(line: &Bytes, columns: usize) -> Result<Tuple, RowError> {
     }
     let mut cells = Vec::with_capacity(columns);
     let mut start = 0;
-    for end in line.iter().enumerate().filter(|(_, byte)| **byte == b'\t').map(|(at, _)| at) {
-        cells.push(cell(&line.slice(start..end)));
+    for end in memchr_iter(b'\t', line).chain([line.len()]) {
+        let field = line.slice(start..end);
+        cells.push(match memchr(b'\\', &field) {
+            None => Cell::Text(field),
+            Some(_) if field == "\\N" => Cell::Null,
+            Some(_) => Cell::Text(unescaped(&field)),
+        });
         start = end + 1;
     }
-    cells.push(cell(&line.slice(start..)));
     if cells.len() == columns {
         Ok(Tuple(cells))
     } else {
         Err(RowError::Count { expected: columns, found: cells.len() })
     }
-}
-
-fn cell(field: &Bytes) -> Cell {
-    if field.as_ref() == b"\\N" {
-        return Cell::Null;
-    }
-    let escaped = field.contains(&b'\\');
-    Cell::Text(if escaped { unescaped(field) } else { field.clone() })
 }
 
 fn unescaped(field: &[u8]) -> Bytes {

@@ -1,0 +1,126 @@
+//! Decides when the replication connection is read next.
+//!
+//! The server sends each message by itself. A reader that takes each one at once doubles the server's work,
+//! because the kernel then cannot combine messages. So a backlog is read in large pieces, and a stream that
+//! has caught up is read at once.
+
+use std::time::Duration;
+
+use highwater_net::Throttle;
+use tokio::time::Instant;
+
+use crate::pgoutput::PgTime;
+
+/// A transaction that is sent this long after its commit is part of a backlog, in microseconds.
+const BACKLOG_LAG_US: i64 = 200_000;
+
+/// The pause in which a backlog collects in the sockets.
+const BACKLOG_PAUSE: Duration = Duration::from_millis(8);
+
+/// The sockets count as empty after an interval with fewer than [`FULL_INTERVAL_BYTES`].
+const INTERVAL: Duration = Duration::from_micros(300);
+const FULL_INTERVAL_BYTES: usize = 24 * 1024;
+
+/// Without a backlog, this many small reads are allowed in a millisecond.
+const BURST: u32 = 8;
+
+/// After a read of this many bytes, more data is probably waiting. A TLS record is as large.
+const LARGE_READ_BYTES: usize = 16 * 1024;
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct ReadPacer {
+    /// False for a Unix socket, which holds too few messages for a long pause.
+    is_tcp: bool,
+    has_backlog: bool,
+    /// The start of the current interval, and the bytes read in it.
+    interval: Option<(Instant, usize)>,
+    small_reads: Throttle,
+}
+
+impl ReadPacer {
+    pub(super) const fn new(is_tcp: bool) -> Self {
+        let small_reads = Throttle::new(BURST, Duration::from_millis(1));
+        Self { is_tcp, has_backlog: false, interval: None, small_reads }
+    }
+
+    /// Takes note of the body of a CopyData message. Both times in it are from the server's clock.
+    #[inline]
+    pub(super) fn observe(&mut self, body: &[u8]) {
+        let time =
+            |at: usize| body.get(at..)?.first_chunk().map(|it| PgTime(i64::from_be_bytes(*it)));
+        match (body.first(), body.get(25)) {
+            (Some(b'w'), Some(b'B')) => {
+                let lag =
+                    time(17).zip(time(34)).map(|(sent, commit)| sent.0.saturating_sub(commit.0));
+                self.has_backlog = lag > Some(BACKLOG_LAG_US);
+            }
+            // Only a large transaction is sent before its commit.
+            (Some(b'w'), Some(b'S')) => self.has_backlog = true,
+            _ => {}
+        }
+    }
+
+    /// Returns the pause after a read of so many bytes.
+    pub(super) fn pause(&mut self, read: usize, now: Instant) -> Duration {
+        let (start, before) = self.interval.take().unwrap_or((now, 0));
+        if !(self.has_backlog && self.is_tcp) {
+            return if read < LARGE_READ_BYTES {
+                self.small_reads.pause(now)
+            } else {
+                Duration::ZERO
+            };
+        }
+        if read < LARGE_READ_BYTES && now < start + INTERVAL {
+            self.interval = Some((start, before + read));
+        } else if read < LARGE_READ_BYTES && before + read < FULL_INTERVAL_BYTES {
+            return BACKLOG_PAUSE;
+        }
+        Duration::ZERO
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn begin(lag_us: i64) -> Vec<u8> {
+        let (sent, commit) = ((1_000_000 + lag_us).to_be_bytes(), 1_000_000_i64.to_be_bytes());
+        [&b"w"[..], &[0; 16], &sent, b"B", &[0; 8], &commit, &[0; 4]].concat()
+    }
+
+    /// Returns the longest pause among ten reads of this size, 100 µs apart.
+    fn longest_pause(pacer: &mut ReadPacer, size: usize) -> Duration {
+        let start = Instant::now();
+        (0..10)
+            .map(|nth| pacer.pause(size, start + Duration::from_micros(100 * nth)))
+            .max()
+            .unwrap()
+    }
+
+    fn pacer(is_tcp: bool, lags_us: &[i64]) -> ReadPacer {
+        let mut pacer = ReadPacer::new(is_tcp);
+        lags_us.iter().for_each(|lag| pacer.observe(&begin(*lag)));
+        pacer
+    }
+
+    #[test]
+    fn a_backlog_collects_only_while_little_is_waiting() {
+        assert_eq!(longest_pause(&mut pacer(true, &[900_000]), 300), BACKLOG_PAUSE);
+        assert_eq!(longest_pause(&mut pacer(true, &[900_000]), 10_000), Duration::ZERO);
+        assert_eq!(longest_pause(&mut pacer(true, &[900_000]), 100_000), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_current_stream_or_a_unix_socket_never_gets_the_long_pause() {
+        for mut pacer in [pacer(true, &[900_000, 500]), pacer(false, &[900_000])] {
+            assert_eq!(longest_pause(&mut pacer, 300), Duration::from_millis(1));
+        }
+    }
+
+    #[test]
+    fn a_single_transaction_is_read_without_a_pause() {
+        let (mut pacer, now) = (pacer(true, &[500]), Instant::now());
+        assert!((0..3).all(|_| pacer.pause(100, now).is_zero()));
+    }
+}
