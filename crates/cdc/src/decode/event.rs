@@ -10,6 +10,9 @@ use highwater_connector::{
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::compact;
+use super::image::Name;
+
 /// The header that names the table of a tombstone which follows no delete. Its value is the
 /// qualified table name.
 pub const TABLE_HEADER: &str = "hw.table";
@@ -91,21 +94,21 @@ pub struct Envelope<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-struct Source<'a> {
-    #[serde(borrow, default)]
-    name: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    db: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    schema: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    table: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    pdb: Option<Cow<'a, str>>,
+pub(super) struct Source<'a> {
+    #[serde(borrow, default, deserialize_with = "borrowed")]
+    pub(super) name: Option<Cow<'a, str>>,
+    #[serde(borrow, default, deserialize_with = "borrowed")]
+    pub(super) db: Option<Cow<'a, str>>,
+    #[serde(borrow, default, deserialize_with = "borrowed")]
+    pub(super) schema: Option<Cow<'a, str>>,
+    #[serde(borrow, default, deserialize_with = "borrowed")]
+    pub(super) table: Option<Cow<'a, str>>,
+    #[serde(borrow, default, deserialize_with = "borrowed")]
+    pub(super) pdb: Option<Cow<'a, str>>,
     #[serde(default)]
-    ts_us: Option<i64>,
+    pub(super) ts_us: Option<i64>,
     #[serde(default)]
-    ts_ms: Option<i64>,
+    pub(super) ts_ms: Option<i64>,
 }
 
 impl Source<'_> {
@@ -255,12 +258,16 @@ fn content<'a>(
         let key = key.filter(|_| hw.part > 0).ok_or("the record has no value")?;
         let key =
             key_columns(key).ok_or("the record has no value, and its key is not a JSON object")?;
-        return Ok((Operation::Tombstone, Envelope::of_tombstone(key)));
+        return Ok((
+            Operation::Tombstone,
+            Envelope::of_row("d", Source::default(), Some(key), None),
+        ));
     };
     // Validating UTF-8 once is cheaper than validating each string.
     let value = str::from_utf8(value).map_err(|error| format!("value: {error}"))?;
     // The parser's message would quote the value, which the client may not be allowed to see.
-    let envelope: Envelope<'_> = serde_json::from_str(value)
+    let envelope = compact::envelope(value)
+        .map_or_else(|| serde_json::from_str(value), Ok)
         .map_err(|error| format!("value: invalid envelope at byte {}", error.column()))?;
     let operation =
         operation(&envelope.op).ok_or_else(|| format!("unknown op {:?}", envelope.op))?;
@@ -268,12 +275,18 @@ fn content<'a>(
 }
 
 impl<'a> Envelope<'a> {
-    fn of_tombstone(key: &'a RawValue) -> Self {
+    /// Returns an envelope without the members of marks, DDL and gaps.
+    pub(super) const fn of_row(
+        op: &'a str,
+        source: Source<'a>,
+        before: Option<&'a RawValue>,
+        after: Option<&'a RawValue>,
+    ) -> Self {
         Self {
-            op: Cow::Borrowed("d"),
-            before: Some(key),
-            after: None,
-            source: Source::default(),
+            op: Cow::Borrowed(op),
+            before,
+            after,
+            source,
             ddl: None,
             ddl_inferred: false,
             point: None,
@@ -319,4 +332,11 @@ fn operation(op: &str) -> Option<Operation> {
 /// A converter writes every field of the envelope, with null for those that a row does not have.
 fn false_if_null<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or(false))
+}
+
+/// Serde borrows a `Cow` only if it is the field's whole type.
+fn borrowed<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Cow<'de, str>>, D::Error> {
+    Ok(Option::<Name<'de>>::deserialize(deserializer)?.map(|name| name.0))
 }

@@ -47,6 +47,6 @@ impl<'de> Visitor<'de> for Columns {
     }
 }
 
-/// A member name, borrowed unless it contains an escape.
+/// A name, borrowed unless it contains an escape.
 #[derive(Deserialize)]
-struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+pub(super) struct Name<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);

@@ -7,6 +7,7 @@
 //!
 //! Nothing here does I/O. Callers pass the bytes and header pairs of records that they fetched.
 
+mod compact;
 mod dedup;
 mod event;
 mod image;

@@ -89,13 +89,13 @@ impl DataRecord<'_> {
         };
         record.text(op_type, Some(label(encoding, change.operation)));
         record.text(self.name(Meta::QualifiedTable), change.qualified_table());
-        record.text(self.name(Meta::OpTs), time.as_deref());
-        record.text(self.name(Meta::Pos), Some(pos));
+        record.plain_text(self.name(Meta::OpTs), time.as_deref());
+        record.plain_text(self.name(Meta::Pos), Some(pos));
         record.text(self.name(Meta::Xid), hw.xid.as_deref());
         record.text(self.name(Meta::Csn), Some(hw.position.as_str()));
         record.optional(self.name(Meta::OpSeqno), Some(&hw.index));
         record.optional(Some("opOrdinal"), info.ordinal.as_ref());
-        record.text(self.name(Meta::TransInd), info.indicator);
+        record.plain_text(self.name(Meta::TransInd), info.indicator);
         record.optional(Some("headless"), info.is_headless.then_some(&true));
         record.optional(Some("unfinished"), info.is_unfinished.then_some(&true));
         record.text(self.name(Meta::RecordId), Some(&change.id));

@@ -1,6 +1,7 @@
 //! Writing a JSON object member by member, so that a value read from the log goes out as the text
 //! it was and no number passes through a float.
 
+use highwater_connector::Json;
 use serde::Serialize;
 
 /// An object under construction at the end of a buffer.
@@ -27,6 +28,7 @@ impl<'a> ObjectWriter<'a> {
     }
 
     /// A member that is left out without a value.
+    #[inline]
     pub(super) fn optional(
         &mut self,
         name: Option<&str>,
@@ -38,13 +40,23 @@ impl<'a> ObjectWriter<'a> {
     }
 
     /// As [`Self::optional`], of a text.
+    #[inline]
     pub(crate) fn text(&mut self, name: Option<&str>, text: Option<&str>) {
         if let (Some(name), Some(text)) = (name, text) {
             write_text(self.name(name), text);
         }
     }
 
+    /// As [`Self::text`], of a text that is known to need no escapes.
+    #[inline]
+    pub(super) fn plain_text(&mut self, name: Option<&str>, text: Option<&str>) {
+        if let (Some(name), Some(text)) = (name, text) {
+            write_quoted(self.name(name), text);
+        }
+    }
+
     /// Writes a name; the value is to follow.
+    #[inline]
     pub(crate) fn name(&mut self, name: &str) -> &mut Vec<u8> {
         if !std::mem::take(&mut self.empty) {
             self.out.push(b',');
@@ -59,12 +71,12 @@ impl<'a> ObjectWriter<'a> {
     }
 }
 
-/// Hardly a text needs an escape, and a look at all its bytes without a branch is many times faster than escaping.
 fn write_text(out: &mut Vec<u8>, text: &str) {
-    if text.bytes().fold(false, |any, byte| any | (byte < b' ') | (byte == b'"') | (byte == b'\\'))
-    {
-        return write_json(out, text);
-    }
+    if Json::is_plain(text) { write_quoted(out, text) } else { write_json(out, text) }
+}
+
+#[inline]
+fn write_quoted(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     out.extend_from_slice(text.as_bytes());
     out.push(b'"');
