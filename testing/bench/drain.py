@@ -6,6 +6,7 @@ before, so that all read the same WAL. They take turns, in an order that changes
 last line holds the medians, the targets and whether they are met:
 `{"bench":"postgres","figures":{...},"targets":{...},"met":true}`.
 Debezium and Highwater also drain the rows with ExtractNewRecordState and Avro; those figures start with `avro_`.
+The other parts are in first_snapshot.py and latency.py.
 
 Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no figures because
 something failed or two contenders delivered different rows.
@@ -13,6 +14,8 @@ something failed or two contenders delivered different rows.
 Environment:
   HW_RUNS=n          runs of each contender (default 3)
   HW_TRANSACTIONS=n  transactions of 1,000 rows (default 1000)
+  HW_PARTS=names     some of "backlog avro snapshot latency"; avro needs backlog
+  HW_BASELINE=path   a release build of 46d8793, which is otherwise built once
 """
 
 import json
@@ -23,6 +26,8 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "demo"))
 
+import first_snapshot  # noqa: E402
+import latency  # noqa: E402
 import processes  # noqa: E402
 from avro_contenders import avro_contenders  # noqa: E402
 from contenders import Debezium, Highwater, RecvLogical  # noqa: E402
@@ -32,13 +37,17 @@ from server import build  # noqa: E402
 from verdict import main, report, say  # noqa: E402
 
 TARGETS = {
-    "rate_of_pg_recvlogical": ("at least", 0.9),
-    "cpu_of_pg_recvlogical": ("at most", 2.2),
+    "rate_of_pg_recvlogical": ("at least", 1.3),
+    "cpu_of_pg_recvlogical": ("at most", 1.0),
     "rate_of_debezium": ("at least", 4.0),
     "peak_mb": ("below", 100.0),
     "avro_cpu_of_debezium": ("at most", 0.25),
     "avro_peak_mb": ("below", 150.0),
+    "snapshot_rate_of_psql": ("at least", 0.8),
+    "median_latency_of_baseline": ("at most", 0.5),
+    "p99_latency_of_debezium": ("below", 1.0),
 }
+PARTS = os.environ.get("HW_PARTS", "backlog avro snapshot latency").split()
 
 
 class Bench:
@@ -49,7 +58,7 @@ class Bench:
         self.transactions = int(os.environ.get("HW_TRANSACTIONS", "1000"))
         self.rows = self.transactions * PER_TRANSACTION
         self.folder = folder
-        settings = {"max_replication_slots": 5 * (self.runs + 1), "max_wal_size": "16GB"}
+        settings = {"max_replication_slots": 6 * (self.runs + 1), "max_wal_size": "16GB"}
         self.postgres = Postgres(folder, *processes.free_ports(1), synchronous_commit="off", **settings)
         self.contenders = []
         self.end = None
@@ -58,11 +67,20 @@ class Bench:
         """Everything; returns the exit code."""
         say("Building the binary")
         binary = build()
-        self.prepare(binary)
-        drains = self.drain()
-        self.compare()
-        judged, middle = figures(drains)
-        return report("postgres", judged | {"rows": self.rows, "runs": self.runs} | middle, TARGETS)
+        found = {"rows": self.rows, "runs": self.runs}
+        if PARTS != ["latency"]:
+            self.prepare(binary)
+            truth = self.truth()
+        if "backlog" in PARTS:
+            found |= figures(self.drain())
+            self.compare(truth)
+        if "snapshot" in PARTS:
+            snapshot = first_snapshot.Snapshot(self.postgres, self.folder, binary)
+            found |= first_snapshot.measure(snapshot, self.rows, self.runs, truth)
+        if "latency" in PARTS:
+            self.stop()
+            found |= latency.measure(self.folder, binary, self.runs)
+        return report("postgres", found, {name: target for name, target in TARGETS.items() if name in found})
 
     def prepare(self, binary):
         """The server, the slots, the rows."""
@@ -72,7 +90,7 @@ class Bench:
             RecvLogical(self.postgres, self.folder),
             Debezium(self.postgres, self.folder),
             Highwater(self.postgres, self.folder, binary),
-            *avro_contenders(self.postgres, self.folder, binary),
+            *(avro_contenders(self.postgres, self.folder, binary) if "avro" in PARTS else ()),
         ]
         slots = [slot(each, run) for each in self.contenders for run in range(self.runs + 1)]
         self.postgres.run(CREATE)
@@ -93,11 +111,15 @@ class Bench:
                 drains[each.name].append(drained)
         return drains
 
-    def compare(self):
-        """Drains once more, untimed, and compares what each contender delivers with the table."""
+    def truth(self):
+        """The digest of the table."""
         truth = Digest()
         for line in self.postgres.run(SOURCE).splitlines():
             truth.add(json.loads(line.replace("\\\\", "\\")))
+        return truth
+
+    def compare(self, truth):
+        """Drains once more, untimed, and compares what each contender delivers with the table."""
         for each in self.contenders:
             digest = each.digest(slot(each, self.runs), self.rows, self.end)
             say(f"{each.name:15} delivers {digest}")
@@ -131,10 +153,11 @@ def figures(drains):
         "cpu_of_pg_recvlogical": round(ours["cpu_us"] / plain["cpu_us"], 3),
         "rate_of_debezium": round(ours["rows_per_s"] / debezium["rows_per_s"], 2),
         "peak_mb": ours["peak_mb"],
-        "avro_cpu_of_debezium": round(middle["highwater_avro"]["cpu_us"] / middle["debezium_avro"]["cpu_us"], 3),
-        "avro_peak_mb": middle["highwater_avro"]["peak_mb"],
     }
-    return judged, middle
+    if avro := middle.get("highwater_avro"):
+        judged["avro_cpu_of_debezium"] = round(avro["cpu_us"] / middle["debezium_avro"]["cpu_us"], 3)
+        judged["avro_peak_mb"] = avro["peak_mb"]
+    return judged | middle
 
 
 def median(drains, field):

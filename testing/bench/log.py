@@ -5,7 +5,7 @@ Records of 100 B and 1 KB are written and read over 1 and 64 partitions with ack
 (crates/broker/examples/load.rs) and by Kafka's own load tools, to three places in turn: Highwater with
 `highwater.flush=os` (Kafka's own policy), Highwater with `highwater.flush=durable` (the default), and
 Apache Kafka. Then latency, the greatest timestamp of a short and a long partition, memory, the time of a
-clean start and of a recovery. The server is the binary of the tests' profile, with assertions.
+clean start and of a recovery.
 
 The last line: {"bench":"log","figures":{...},"targets":{...},"met":true}. Exit code: 0 when all targets are
 met, 1 when one is missed, 2 when there are no figures.
@@ -46,12 +46,13 @@ PARTS = ("throughput", "latency", "under_load", "greatest_timestamp", "starts", 
 CHOSEN = os.environ.get("HW_PARTS", "").split() or PARTS
 
 TARGETS = {
-    "throughput_per_cpu_s_of_kafka": ("at least", 1.5),
+    "throughput_per_cpu_s_of_kafka": ("at least", 2.0),
+    "rate_of_kafka": ("at least", 1.0),
     "durable_of_os_1_partition": ("at least", 0.7),
     "durable_of_os_64_partitions": ("at least", 0.4),
     "memory_of_kafka": ("at most", 0.1),
-    "start_ms_1_gb": ("at most", 200),
-    "start_ms_50_gb_sparse": ("at most", 200),
+    "start_1_gb_of_empty_kafka": ("at most", 0.05),
+    "start_50_gb_sparse_of_empty_kafka": ("at most", 0.05),
     "max_timestamp_long_of_short": ("at most", 1.25),
     "max_timestamp_of_kafka": ("at most", 1.0),
 }
@@ -99,6 +100,8 @@ class Bench:
         """Everything; returns the exit code."""
         self.ours.start()
         self.kafka.start()
+        self.kafka.stop()
+        self.figures["kafka_start_ms"] = self.kafka.start() * 1000
         self.at_rest()
         for part in CHOSEN:
             getattr(self, part)()
@@ -252,6 +255,8 @@ class Bench:
                 self.fill(broker, "filled", size)
                 broker.stop()
                 self.figures[f"start_ms_{name}"] = statistics.median(self.restarts(broker)) * 1000
+                ratio = self.figures[f"start_ms_{name}"] / self.figures["kafka_start_ms"]
+                self.figures[f"start_{name}_of_empty_kafka"] = ratio
             finally:
                 broker.kill()
             shutil.rmtree(os.path.join(self.folder, name))

@@ -33,7 +33,7 @@ from verdict import main, report, say  # noqa: E402
 
 TARGETS = {
     "decoding_of_debezium": ("at least", 5.0),
-    "change_cpu_us": ("at most", 3.3),
+    "change_cpu_of_debezium_decoding": ("at most", 0.66),
     "large_transaction_peak_mb": ("at most", 100.0),
     "restart_s": ("below", 1.0),
 }
@@ -53,10 +53,10 @@ def build():
     """Highwater with a connector that reads redo out of a file."""
     built = os.environ.get("HIGHWATER_BUILT")
     if not built:
-        command = ["cargo", "build", "--locked", "-p", "highwater", "--example", "bench_oracle"]
+        command = ["cargo", "build", "--locked", "--workspace", "--bins"]
         subprocess.run(command, cwd=REPOSITORY, check=True)
         built = os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
-    return os.path.join(built, "examples", "bench_oracle")
+    return os.path.join(built, "bench_oracle")
 
 
 class Bench:
@@ -76,6 +76,8 @@ class Bench:
         say("Building the binary")
         self.binary = build()
         figures = self.decoding() | self.ordinary() | self.one_large() | self.restarts()
+        debezium_us = figures["decoding_ns"]["debezium"] / 1000
+        figures["change_cpu_of_debezium_decoding"] = round(figures["change_cpu_us"] / debezium_us, 3)
         return report("oracle", figures | {"runs": self.runs}, TARGETS)
 
     def decoding(self):

@@ -9,6 +9,8 @@ Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no
 
 Environment:
   HW_RUNS=n     runs of the cases that have a target, of which the median counts (default 3)
+  HW_CASES=targets  only the cases that have a target
+  HW_BASELINE=path  a release build of 46d8793, which is otherwise built once
 """
 
 import contextlib
@@ -26,6 +28,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "demo"))
 
+import baseline  # noqa: E402
 import kafka  # noqa: E402
 import measure  # noqa: E402
 import processes  # noqa: E402
@@ -36,21 +39,21 @@ RATE, SECONDS = 1000, 5
 STREAM = "/services/v2/stream/bench"
 # Figure: mode, clients, bytes, what of it, target.
 TARGETS = {
-    "one_reader_records_per_s": ("catching up", 1, 256, "records/s", ("at least", 400_000)),
-    "catching_up_us_per_record": ("catching up", 1, 256, "us/record", ("at most", 2.5)),
+    "catching_up_of_baseline": ("catching up", 1, 256, "of baseline", ("at least", 2.5)),
     "tail_100_of_bare": ("full rate", 100, 256, "of bare", ("at least", 0.6)),
     "kb_per_client_at_rest": ("1k/s", 1000, 256, "KB/client", ("at most", 64)),
-    "p99_ms_100": ("1k/s", 100, 256, "p99 ms", ("below", 20)),
-    "p99_ms_100_one_asleep": ("one asleep", 100, 4096, "p99 ms", ("below", 20)),
+    "p99_100_of_baseline": ("1k/s", 100, 256, "of baseline", ("at most", 1.0)),
+    "p99_100_one_asleep_of_baseline": ("one asleep", 100, 4096, "of baseline", ("at most", 1.0)),
 }
 COLUMNS = ["records/s", "messages/s", "us/record", "us/message", "bare us/msg", "of bare", "p50 ms", "p99 ms", "KB/client"]
+COLUMNS += ["of baseline"]
 
 
 def build():
     """The folder of the server and of the bench's own program."""
     if built := os.environ.get("HIGHWATER_BUILT"):
         return built
-    command = ["cargo", "build", "--locked", "-p", "highwater", "--bins", "--example", "bench_streams"]
+    command = ["cargo", "build", "--locked", "--workspace", "--bins"]
     subprocess.run(command, cwd=REPOSITORY, check=True)
     return os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
 
@@ -67,11 +70,12 @@ class Bench:
 
     def __init__(self, folder):
         self.folder, self.built = folder, build()
+        self.binary, self.baseline = os.path.join(self.built, "highwater"), baseline.build()
         resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
 
     def command(self, *arguments):
         """Of the bench's own program."""
-        return [os.path.join(self.built, "examples", "bench_streams"), *map(str, arguments)]
+        return [os.path.join(self.built, "bench_streams"), *map(str, arguments)]
 
     @contextlib.contextmanager
     def running(self, *arguments):
@@ -86,11 +90,11 @@ class Bench:
                 child.kill()
 
     @contextlib.contextmanager
-    def server(self):
+    def server(self, binary):
         """A new server with the defaults, and a stream over an empty trail."""
         with tempfile.TemporaryDirectory(dir=self.folder) as folder:
             ports = processes.free_ports(2)
-            server = Server(os.path.join(self.built, "highwater"), folder, kafka.Embedded(folder, ports[0]), ports[1])
+            server = Server(binary, folder, kafka.Embedded(folder, ports[0]), ports[1])
             try:
                 server.start()
                 for topic in ("bench", "bench.schema"):
@@ -100,9 +104,9 @@ class Bench:
             finally:
                 server.kill()
 
-    def ours(self, mode, clients, size, rows, rate):
+    def ours(self, binary, mode, clients, size, rows, rate):
         """What the clients saw, with seconds, the server's CPU, and what its memory has grown by when all is sent."""
-        with self.server() as server:
+        with self.server(binary) as server:
             pid, writer = server.child.pid, self.command("write", server.kafka, rows, size, rate)
             if mode == "catching up":
                 subprocess.run(writer, check=True)
@@ -129,11 +133,14 @@ class Bench:
         """One run of one case: its columns. None moves more than some gigabytes."""
         rate = 0 if mode in ("catching up", "full rate") else RATE
         rows = min(RATE * SECONDS, int(2e10 / clients / size)) if rate else int(min(2.56e8, 2e9 / clients) / size)
-        seen = self.ours(mode, clients, size, rows, rate)
+        seen = self.ours(self.binary, mode, clients, size, rows, rate)
         bare_pace, bare_cpu = self.bare(clients, seen, rows / rate if rate else 0)
         counts = (rows * clients, seen["messages"])
         figures = [count / seen["seconds"] for count in counts] + [seen["cpu"] / count for count in counts]
         found = dict(zip(COLUMNS, [*figures, bare_cpu])) | {"KB/client": seen["mb"] * 1000 / clients}
+        if any(target[:4] == (mode, clients, size, "of baseline") for target in TARGETS.values()):
+            old = self.ours(self.baseline, mode, clients, size, rows, rate)
+            found["of baseline"] = seen["p99_us"] / old["p99_us"] if rate else old["cpu"] / seen["cpu"]
         if rate:
             return found | {"p50 ms": seen["p50_us"] / 1000, "p99 ms": seen["p99_us"] / 1000}
         return found | {"of bare": bare_pace * seen["bytes"] / seen["seconds"]}
@@ -151,7 +158,10 @@ class Bench:
         """All cases; the exit code."""
         verdict.say("".join(f"{name:>12}" for name in ["", "clients", "bytes", *COLUMNS]))
         cases = itertools.product(("catching up", "full rate", "1k/s"), (1, 100, 1000, 5000), (256, 4096))
-        found = {case: self.line(case) for case in [*cases, ("one asleep", 100, 4096)]}
+        cases = [*cases, ("one asleep", 100, 4096)]
+        if os.environ.get("HW_CASES") == "targets":
+            cases = [target[:3] for target in TARGETS.values()]
+        found = {case: self.line(case) for case in cases}
         figures = {name: found[target[:3]][target[3]] for name, target in TARGETS.items()}
         return verdict.report("streams", figures, {name: target[4] for name, target in TARGETS.items()})
 

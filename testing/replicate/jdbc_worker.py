@@ -17,17 +17,20 @@ from server import RestError, Server  # noqa: E402
 JDBC_SINK = "io.debezium.connector.jdbc.JdbcSinkConnector"
 
 
-def classpath() -> str:
-    """Resolves the sink, Kafka Connect and Apicurio's converter with Maven, and returns their class path."""
+def classpath(plugins: Sequence[str] = ("jdbc", "avro")) -> str:
+    """Resolves Kafka Connect and plugins, named as for fetch.sh, with Maven. Returns their class path."""
     fetch = TESTING / "debezium" / "fetch.sh"
-    files = [subprocess.check_output([fetch, part], text=True).strip() for part in ("jdbc", "avro")]
+    files = [subprocess.check_output([fetch, part], text=True).strip() for part in plugins]
     return ":".join(Path(file).read_text() for file in files)
 
 
 class JdbcWorker(Server):
     """A standalone worker. It has the same REST interface as a Highwater server."""
 
-    def __init__(self, folder: Path, broker: str, java_options: Sequence[str]) -> None:
+    def __init__(
+        self, folder: Path, broker: str, java_options: Sequence[str], plugins: Sequence[str] = ("jdbc", "avro")
+    ) -> None:
+        self.plugins = plugins
         self.folder = folder / "connect"
         self.folder.mkdir()
         super().__init__("java", str(self.folder), None, *processes.free_ports(1))
@@ -48,7 +51,7 @@ class JdbcWorker(Server):
         path = self.folder / "worker.properties"
         path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
         options = ["-Duser.timezone=UTC", "-Dfile.encoding=UTF-8", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
-        main = ["-cp", classpath(), "org.apache.kafka.connect.cli.ConnectStandalone", str(path)]
+        main = ["-cp", classpath(self.plugins), "org.apache.kafka.connect.cli.ConnectStandalone", str(path)]
         self.child = processes.start(["java", *self.java_options, *options, *main], self.log)
         processes.wait_until("Kafka Connect's worker answers", 300, self.is_ready, every=0.2)
 
