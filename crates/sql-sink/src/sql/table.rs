@@ -10,7 +10,7 @@ use crate::error::{Result, bad_record, code, patch, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Settings};
 use crate::types::{
-    ColumnType, Engine, Origin, SqlType, Unfit, declare, fit, fit_items, is_number,
+    ColumnType, Engine, Limit, Origin, SqlType, Unfit, declare, fit, fit_items, is_number,
 };
 
 const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs a text column";
@@ -70,13 +70,15 @@ pub(crate) struct Binding {
     pub(crate) rows: String,
     /// The target of each of the shape's columns, with a quoted name. `None` if it is not written.
     columns: Vec<Option<(String, Column)>>,
+    /// The limit of each column that a value of the source's type can exceed.
+    limits: Vec<Option<Limit>>,
     /// Whether a unique index covers exactly the key.
     pub(crate) has_unique_key: bool,
 }
 
 impl Binding {
     pub(crate) fn new(engine: Engine, shape: &Arc<Shape>, table: &Arc<Table>) -> Result<Self> {
-        let mut columns = Vec::new();
+        let (mut columns, mut limits) = (Vec::new(), Vec::new());
         for (at, wanted) in shape.columns.iter().enumerate() {
             let (found, is_key) = (table.column(engine, &wanted.name), shape.key.contains(&at));
             if found.is_none() && (is_key || wanted.column_type.kind != SqlType::Unknown) {
@@ -85,6 +87,10 @@ impl Binding {
                 return Err(stop(code::TABLE, what, remedy));
             }
             let written = found.filter(|column| is_key || !column.is_generated);
+            let native = wanted.column_type.native.as_ref();
+            let other = written
+                .filter(|it| native.is_none_or(|own| own.0 != engine || own.1 != it.declared));
+            limits.push(other.and_then(|column| Limit::of(engine, &column.declared)));
             columns.push(written.map(|column| (engine.quote(&column.name), column.clone())));
         }
         let is_key = |name: &String| {
@@ -95,7 +101,7 @@ impl Binding {
         let (shape, table) = (Arc::clone(shape), Arc::clone(table));
         let name = engine.qualified(&table.name);
         let rows = if table.is_inherited { format!("ONLY {name}") } else { name.clone() };
-        Ok(Self { name, rows, shape, table, columns, has_unique_key })
+        Ok(Self { name, rows, shape, table, columns, limits, has_unique_key })
     }
 
     /// Rejects a table that would refuse or misplace the updates of these records.
@@ -184,7 +190,7 @@ impl Binding {
                         .native
                         .as_ref()
                         .is_some_and(|it| it.1 == target.declared);
-                    if is_same { None } else { fit_items(text, item.kind).err() }
+                    if is_same { None } else { fit_items(text, item.kind, self.limits[at]).err() }
                 }
                 // MySQL reads a number as the position of a label.
                 Cell::Text(text) if lacks_label(target, text) && is_number(text) => {
@@ -192,7 +198,9 @@ impl Binding {
                 }
                 Cell::Text(text) => {
                     let kinds = (columns[at].column_type.kind, target.kind);
-                    match fit(text, kinds, settings.engine(), settings.truncates_times && !is_key) {
+                    let truncates = settings.truncates_times && !is_key;
+                    let checked = self.limits[at].map_or(Ok(()), |it| it.check(text, truncates));
+                    match checked.and_then(|()| fit(text, kinds, settings.engine(), truncates)) {
                         Err(Unfit::FractionalSeconds) if is_key => Some(Unfit::Other(KEY_DIGITS)),
                         fitted => fitted.err(),
                     }

@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use serde_json::Value;
 
-use super::{Engine, SqlType as T};
+use super::{Engine, Limit, SqlType as T};
 
 /// The reason that a value does not fit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,7 +15,7 @@ pub(crate) enum Unfit {
     Other(&'static str),
 }
 
-const ROUNDED: Unfit = Unfit::Other("it would be rounded");
+pub(super) const ROUNDED: Unfit = Unfit::Other("it would be rounded");
 const INVALID: Unfit = Unfit::Other("it is not a value of that type");
 
 /// Converts a value of type `source` to the text that a column of type `target` takes.
@@ -75,10 +75,16 @@ pub(crate) fn fit(
 }
 
 /// Checks the numbers and times in a PostgreSQL array against the type of its items.
-pub(crate) fn fit_items(array: &str, item: T) -> Result<(), Unfit> {
+pub(crate) fn fit_items(array: &str, item: T, limit: Option<Limit>) -> Result<(), Unfit> {
     let may_round = !matches!(item, T::Text(_) | T::Binary(_) | T::Date);
-    let mut items = array.split(['{', '}', ',', '"']).filter(|it| may_round && !it.is_empty());
-    let fits = |text: &str| fit(&mut text.to_owned(), (T::Unknown, item), Engine::Postgres, false);
+    // The bounds of an array precede its first brace.
+    let items = array.split_once('{').map_or(array, |(_, items)| items).split(['{', '}', ',', '"']);
+    let mut items = items.filter(|it| may_round && !matches!(*it, "" | "NULL"));
+    let fits = |text: &str| {
+        let mut text = text.to_owned();
+        limit.map_or(Ok(()), |limit| limit.check(&mut text, false))?;
+        fit(&mut text, (T::Unknown, item), Engine::Postgres, false)
+    };
     items.try_for_each(fits).map_err(|_| Unfit::Other("an item would be rounded"))
 }
 
@@ -110,7 +116,7 @@ fn fit_time(text: &mut String, target: T, is_mysql: bool, truncates: bool) -> Re
     }
 }
 
-fn fit_fraction(text: &mut String, most: usize, truncates: bool) -> Result<(), Unfit> {
+pub(super) fn fit_fraction(text: &mut String, most: usize, truncates: bool) -> Result<(), Unfit> {
     let Some(point) = text.find('.') else { return Ok(()) };
     let digits = text[point + 1..].bytes().take_while(u8::is_ascii_digit).count();
     if digits > most {
@@ -146,7 +152,7 @@ pub(crate) fn is_number(text: &str) -> bool {
 
 /// Returns the digits before and after the point without outer zeros, and the power of ten of the
 /// last of those digits.
-fn significant(text: &str) -> Option<([&str; 2], i64)> {
+pub(super) fn significant(text: &str) -> Option<([&str; 2], i64)> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (digits, exponent) = match unsigned.split_once(['e', 'E']) {
         Some((digits, exponent)) => (digits, i64::from(exponent.parse::<i32>().ok()?)),
@@ -165,7 +171,7 @@ fn significant(text: &str) -> Option<([&str; 2], i64)> {
 }
 
 /// Returns the fractional digits that a number needs. The target judges text that is no number.
-fn scale(text: &str) -> i64 {
+pub(super) fn scale(text: &str) -> i64 {
     significant(text).map_or(0, |(_, power)| (-power).max(0))
 }
 

@@ -3,12 +3,14 @@
 
 mod declare;
 mod fit;
+mod limit;
 mod parse;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use declare::declare;
 pub(crate) use fit::{Unfit, fit, fit_items, is_number};
+pub(crate) use limit::Limit;
 pub(crate) use parse::{ColumnType, Origin};
 
 /// The kind of target. MariaDB counts as MySQL.

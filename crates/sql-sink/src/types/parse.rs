@@ -127,7 +127,7 @@ impl ColumnType {
 }
 
 /// Returns the words, the numbers in parentheses, and whether the parentheses hold nothing else.
-fn split(declared: &str) -> (String, Vec<i64>, bool) {
+pub(super) fn split(declared: &str) -> (String, Vec<i64>, bool) {
     let (mut words, mut sizes, mut is_plain) = (String::new(), Vec::new(), true);
     let mut rest = declared;
     while let Some((head, tail)) = rest.split_once('(') {

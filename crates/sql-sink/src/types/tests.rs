@@ -98,6 +98,38 @@ fn a_value_is_never_rounded_or_cut() {
 }
 
 #[test]
+fn a_declared_limit_rejects_only_the_values_that_would_change() {
+    use Engine::{MySql, Postgres};
+    let [name, long_name] = [63, 64].map(|length| "n".repeat(length));
+    for (engine, declared, exact, changed) in [
+        (Postgres, "name", &*name, &*long_name),
+        (Postgres, r#""char""#, "a", "é"),
+        (Postgres, "money", "-$1,000.500", "$1,000.005"),
+        (Postgres, "numeric(3,-2)", "12300.0", "12340"),
+        (Postgres, "numeric(3,-2)", "0", "1"),
+        (Postgres, "time(1) with time zone", "01:00:00.50+03", "01:00:00.55+03"),
+        (Postgres, "interval year", "2 years", "2 years 1 mon"),
+        (Postgres, "interval year to month", "P1Y2M0DT0H0M0S", "P1Y0M0DT0H2M0S"),
+        (Postgres, "interval day", "1 mon -3 days 00:00:00", "1 day 02:00:00"),
+        (Postgres, "interval day", "2 days", "1.5 days"),
+        (Postgres, "interval day to hour", "-25:00:00", "25:01:00"),
+        (Postgres, "interval minute", "00:01:00.000", "00:01:00.001"),
+        (MySql, "float(7,2) unsigned", "1.23", "1.2345"),
+        (MySql, "double(7,0)", "1e3", "15e-1"),
+        (MySql, "year(4)", "2024", "24"),
+    ] {
+        let limit = Limit::of(engine, declared).unwrap();
+        let fits = [exact, changed].map(|text| limit.check(&mut text.to_owned(), false).is_ok());
+        assert_eq!(fits, [true, false], "{declared}");
+    }
+    let items = |array| fit_items(array, T::Interval(6), Limit::of(Postgres, "interval day[]"));
+    assert_eq!(
+        [r#"[0:1]={"1 day",NULL}"#, "{00:00:01}"].map(|it| items(it).is_ok()),
+        [true, false]
+    );
+}
+
+#[test]
 fn mysql_rejects_what_it_would_misread() {
     for (text, kind) in [
         ("NaN", T::Float64),
@@ -128,6 +160,9 @@ proptest! {
 
     #[test]
     fn no_value_panics(text in r"([0-9]{1,4}|[-+:.eTZ é]| BC|\\x){0,12}") {
+        for limit in [Limit::Scale(-2), Limit::Money, Limit::FractionalSeconds(1), Limit::LastField(2)] {
+            let _ = limit.check(&mut text.clone(), true);
+        }
         for target in [T::Integer(8), T::Float32, T::Date, T::Time(0), T::Timestamp(2), T::Binary(None)] {
             if let Some(number) = fitted(&text, T::Unknown, target, Engine::MySql).filter(|_| target.is_numeric()) {
                 prop_assert!(number.parse::<f64>().is_ok());

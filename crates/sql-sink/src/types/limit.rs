@@ -1,0 +1,93 @@
+//! Checks the limits that a target's declaration has, and its [`SqlType`](super::SqlType) does not express.
+
+use super::fit::{ROUNDED, fit_fraction, scale, significant};
+use super::parse::split;
+use super::{Engine, Unfit};
+
+/// The fields of an interval, from the largest.
+const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
+
+/// A limit to which the target would round or shorten a value without an error.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Limit {
+    Bytes(usize),
+    /// The most digits after the point. A negative number requires zeros before it.
+    Scale(i64),
+    Money,
+    FractionalSeconds(usize),
+    /// The smallest field of an interval, as an index into [`FIELDS`].
+    LastField(usize),
+    /// MySQL adds a century to the years 1 to 99.
+    Year,
+}
+
+impl Limit {
+    /// Returns the limit of a column, or of the items of an array.
+    pub(crate) fn of(engine: Engine, declared: &str) -> Option<Self> {
+        let (name, sizes, _) = split(declared.trim_end_matches("[]"));
+        let (first, last) = (name.split(' ').next()?, name.rsplit(' ').next()?);
+        Some(match (engine, first, &sizes[..]) {
+            (Engine::Postgres, "name", []) => Self::Bytes(63),
+            (Engine::Postgres, "\"char\"", []) => Self::Bytes(1),
+            (Engine::Postgres, "money", []) => Self::Money,
+            (Engine::Postgres, "numeric", [_, scale @ ..0])
+            | (Engine::MySql, "float" | "double", [_, scale]) => Self::Scale(*scale),
+            (Engine::Postgres, "time", [digits]) if name == "time with time zone" => {
+                Self::FractionalSeconds(usize::try_from(*digits).ok()?)
+            }
+            (Engine::Postgres, "interval", _) if last != "second" => {
+                Self::LastField(FIELDS.iter().position(|field| *field == last)?)
+            }
+            (Engine::MySql, "year", _) => Self::Year,
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn check(self, text: &mut String, truncates_times: bool) -> Result<(), Unfit> {
+        let (holds, unfit) = match self {
+            Self::Bytes(most) => (text.len() <= most, Unfit::Other("it is too long")),
+            Self::Scale(most) => {
+                let is_exact = |(digits, power)| digits == ["", ""] || power >= -most;
+                (significant(text).is_none_or(is_exact), ROUNDED)
+            }
+            Self::Money => (scale(&text.replace(['$', ',', '(', ')', ' '], "")) <= 2, ROUNDED),
+            Self::FractionalSeconds(most) => return fit_fraction(text, most, truncates_times),
+            Self::LastField(last) => (smallest_field(text) <= last, ROUNDED),
+            Self::Year => {
+                let is_short = text.parse().is_ok_and(|year: f64| year > 0.0 && year < 100.0);
+                (!is_short, Unfit::Other("a century would be added"))
+            }
+        };
+        if holds { Ok(()) } else { Err(unfit) }
+    }
+}
+
+/// Returns the smallest field that is not zero in `1 day 02:00:00` or `P1DT2H`. A fraction or an
+/// unknown unit counts as seconds.
+fn smallest_field(interval: &str) -> usize {
+    let interval = interval.to_ascii_lowercase();
+    let is_number = |letter: char| letter.is_ascii_digit() || matches!(letter, '.' | ':');
+    let (mut smallest, mut rest, time_start) = (0, interval.as_str(), interval.find('t'));
+    while let Some(start) = rest.find(is_number) {
+        let is_time = time_start.is_some_and(|at| at < interval.len() - rest.len() + start);
+        let (number, tail) = rest[start..]
+            .split_at(rest[start..].find(|it| !is_number(it)).unwrap_or(rest.len() - start));
+        let unit = match tail.trim_start().as_bytes() {
+            _ if number.contains(':') => 3,
+            [b'y', ..] => 0,
+            [b'm', b'o', ..] => 1,
+            [b'm', b'i', b'n', ..] => 4,
+            [b'm', ..] if interval.starts_with('p') => 1 + 3 * usize::from(is_time),
+            [b'd' | b'w', ..] => 2,
+            [b'h', ..] => 3,
+            _ => 5,
+        };
+        for (field, part) in (unit..).zip(number.split(':')) {
+            if part.contains(|digit| ('1'..='9').contains(&digit)) {
+                smallest = smallest.max(if scale(part) > 0 { 5 } else { field });
+            }
+        }
+        rest = tail;
+    }
+    smallest
+}
