@@ -96,9 +96,19 @@ impl Postgres {
 
     pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
         let mut counts = Vec::with_capacity(statements.len());
-        for statements in statements.chunks(PIPELINE) {
+        for mut statements in statements.chunks(PIPELINE) {
             if self.prepared.len() > MAX_PREPARED || self.prepared_since.elapsed() > PREPARED_AGE {
                 (self.prepared, self.prepared_since) = (HashMap::new(), Instant::now());
+            }
+            // A failure to prepare aborts the transaction, so a leading SAVEPOINT must exist by then.
+            let is_new =
+                |it: &Statement<'_>| !it.arrays.is_empty() && !self.prepared.contains_key(&it.sql);
+            if let [first, rest @ ..] = statements
+                && first.arrays.is_empty()
+                && rest.iter().any(is_new)
+            {
+                counts.push(self.execute(first).await.map_err(|error| classified(&error))?);
+                statements = rest;
             }
             for Statement { sql, .. } in statements.iter().filter(|it| !it.arrays.is_empty()) {
                 if !self.prepared.contains_key(sql) {
