@@ -116,6 +116,8 @@ fn own() -> Vec<ConfigKey> {
         /// false: the target does not check foreign keys for the sink's writes. In PostgreSQL this also
         /// disables triggers, and requires the right to set session_replication_role.
         "foreign.key.checks": Boolean, Some("true"), Low;
+        /// true: the task stops before it writes a table that appears to be the source table of its records.
+        "source.check.enabled": Boolean, Some("true"), Low;
         /// true: fractional seconds that a column cannot hold are cut off, except in a key. false: such a value does not fit.
         "time.truncate.enabled": Boolean, Some("false"), Low;
         /// The text that the source writes in place of an unchanged or unavailable value.

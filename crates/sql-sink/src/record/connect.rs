@@ -9,7 +9,7 @@ use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Value};
 use super::connect_value::{column_type, is_placeholder, text};
 use super::naming::SourceNames;
 use super::shape::{COORDINATES, Fields};
-use super::{Cell, Event, Row, Shape};
+use super::{Cell, Event, Provenance, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, SqlType};
@@ -131,8 +131,7 @@ impl ConnectReader {
         let is_appended =
             operation == Operation::Delete && settings.write_mode == WriteMode::History;
         let is_complete = after.is_some() || is_appended;
-        let shape =
-            self.shape(settings, &record.topic, source, &columns, key.len(), is_complete)?;
+        let shape = self.shape(settings, record, source, &columns, key.len(), is_complete)?;
         let placeholder = (!has_states).then_some(&*settings.placeholder);
         // The record's key is the new row's key, unless the record is a delete.
         let old_key = if after.is_some() { &[][..] } else { &key };
@@ -167,12 +166,13 @@ impl ConnectReader {
     fn shape(
         &mut self,
         settings: &Settings,
-        topic: &Arc<str>,
+        record: &SinkRecord,
         source: SourceNames,
         columns: &[Member<'_>],
         key_length: usize,
         is_complete: bool,
     ) -> Result<Arc<Shape>> {
+        let topic = &record.topic;
         let known = self.shapes.entry(Arc::clone(topic)).or_default();
         let is_same = |(old, new): (&(String, Option<Schema>, SqlType), &Member<'_>)| {
             (&*old.0, old.1.as_ref()) == (new.0, new.1)
@@ -194,7 +194,12 @@ impl ConnectReader {
             .zip(columns)
             .map(|(it, member)| (it.0.clone(), member.1.cloned(), it.1.kind));
         let facts = facts.collect();
-        let fields = Fields { source: source.clone(), columns: typed, key, is_complete };
+        let provenance = Provenance::read(|name| {
+            let value = member(member(&record.value.value, "source")?, name)?;
+            text(None, Some(value).filter(|it| !it.is_null())?)
+        });
+        let fields =
+            Fields { source: source.clone(), provenance, columns: typed, key, is_complete };
         let shape = Shape::new(settings, topic, fields)?;
         if known.len() >= MAX_SHAPES {
             known.clear();

@@ -8,13 +8,17 @@ mod connect;
 mod connect_value;
 mod decoder;
 mod naming;
+mod provenance;
 mod shape;
+#[cfg(test)]
+mod tests;
 mod trail;
 
 use std::sync::Arc;
 
 pub(crate) use decoder::{Decoded, Decoder, key_change};
 pub(crate) use naming::{NameFormat, TableName};
+pub(crate) use provenance::Provenance;
 pub(crate) use shape::{DELETED, Shape};
 
 /// One value of a row.

@@ -10,7 +10,7 @@ const PLACEHOLDERS: [&str; 5] =
     ["topic", "source.db", "source.schema", "source.table", "source.name"];
 
 /// A table in the target. Without a schema it is in the connection's default one.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct TableName {
     pub(crate) schema: Option<String>,
     pub(crate) table: String,

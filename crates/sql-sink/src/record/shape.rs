@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::naming::SourceNames;
-use super::{Cell, Row, TableName};
+use super::{Cell, Provenance, Row, TableName};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, SqlType};
@@ -45,6 +45,8 @@ pub(crate) struct Shape {
     pub(crate) table: TableName,
     /// The source and its table, if records name them.
     pub(crate) source: Option<(String, String)>,
+    /// The origin of the first record that had this shape.
+    pub(crate) provenance: Option<Provenance>,
     /// The record's columns, and then those that the write mode adds.
     pub(crate) columns: Vec<ShapeColumn>,
     /// The indexes of the target's key columns.
@@ -63,6 +65,7 @@ pub(crate) struct Shape {
 /// The fields of a kind of record.
 pub(super) struct Fields {
     pub(super) source: SourceNames,
+    pub(super) provenance: Option<Provenance>,
     pub(super) columns: Vec<(String, ColumnType)>,
     /// The fields of the origin that `primary.key.mode` selects.
     pub(super) key: Vec<String>,
@@ -72,7 +75,7 @@ pub(super) struct Fields {
 impl Shape {
     pub(super) fn new(settings: &Settings, topic: &str, fields: Fields) -> Result<Arc<Self>> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let Fields { source, mut columns, key, is_complete } = fields;
+        let Fields { source, provenance, mut columns, key, is_complete } = fields;
         let key = match settings.key_mode {
             KeyMode::None => Vec::new(),
             KeyMode::Kafka => {
@@ -105,6 +108,7 @@ impl Shape {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             table: table_name(settings, topic, &source)?,
             source: source.identity(),
+            provenance,
             columns: columns.into_iter().map(column).collect(),
             key: if settings.write_mode == WriteMode::History {
                 Vec::new()
@@ -164,6 +168,7 @@ impl Shape {
         let columns = ["id", "n"].map(|name| (name.to_owned(), SqlType::Integer(32).into())).into();
         let fields = Fields {
             source: SourceNames::default(),
+            provenance: None,
             columns,
             key: vec!["id".to_owned()],
             is_complete: true,

@@ -9,12 +9,13 @@ use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
 use highwater_connector::{SinkContext, TableDescription, TableKey, schema_topic};
 use memchr::memmem;
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::action::remove_placeholders;
 use super::naming::SourceNames;
 use super::shape::Fields;
-use super::{Cell, Event, Row, Shape};
+use super::{Cell, Event, Provenance, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings};
 use crate::types::{ColumnType, Origin, SqlType};
@@ -109,12 +110,17 @@ impl TrailReader {
     ) -> Result<Fields> {
         #[derive(Deserialize)]
         struct Envelope {
-            source: SourceNames,
+            source: Value,
         }
-        let Envelope { source } = serde_json::from_slice(value)
-            .map_err(|_| unreadable("the envelope's source is not readable"))?;
+        let invalid = |_| unreadable("the envelope's source is not readable");
+        let Envelope { source } = serde_json::from_slice(value).map_err(invalid)?;
+        let provenance = Provenance::read(|name| match source.get(name)? {
+            Value::Number(number) => Some(number.to_string()),
+            other => other.as_str().map(str::to_owned),
+        });
+        let source = SourceNames::deserialize(source).map_err(invalid)?;
         let mut fields =
-            Fields { source, columns: Vec::new(), key: Vec::new(), is_complete: false };
+            Fields { source, provenance, columns: Vec::new(), key: Vec::new(), is_complete: false };
         let topic = schema_topic(fields.source.name.as_deref().unwrap_or_default());
         let key = TableKey { table: table.clone(), version: version.unwrap_or_default() };
         let known = self.descriptions.entry(topic.clone()).or_default();

@@ -234,8 +234,9 @@ impl Target {
     pub(crate) async fn reserve(
         &mut self,
         table: &TableName,
-        (server, source): &(String, String),
+        origin: &(String, String),
     ) -> Result<bool> {
+        let (server, source) = origin;
         let name = literal(&table.to_string());
         let sql = format!(
             "SELECT connector, source_name, source_table FROM {TABLES} WHERE target_table = {name}"
@@ -260,10 +261,28 @@ impl Target {
             return Err(stop(code::TABLE, what, remedy));
         }
         if !is_known {
-            let values = format!("{name}, {}, {}", literal(server), literal(source));
-            self.insert_once(TABLES, "target_table, source_name, source_table", &values).await?;
+            self.remember(table, origin).await?;
         }
         Ok(is_known)
+    }
+
+    /// Stores that this connector writes a table.
+    pub(crate) async fn remember(
+        &mut self,
+        table: &TableName,
+        (server, source): &(String, String),
+    ) -> Result<()> {
+        let values = [&table.to_string(), server, source].map(|it| literal(it)).join(", ");
+        self.insert_once(TABLES, "target_table, source_name, source_table", &values).await.map(drop)
+    }
+
+    /// Returns true if this connector has stored that it writes a table.
+    pub(crate) async fn remembers(&mut self, table: &TableName) -> Result<bool> {
+        let [name, connector] = [&table.to_string(), &self.connector].map(|it| literal(it));
+        let sql = format!(
+            "SELECT 1 FROM {TABLES} WHERE target_table = {name} AND connector = {connector}"
+        );
+        Ok(!self.query(&sql).await?.is_empty())
     }
 }
 

@@ -3,6 +3,7 @@
 mod checkpoint;
 mod mysql;
 mod postgres;
+mod source_check;
 
 use highwater_connector::{ConnectorError, Generation, Retry};
 use highwater_database::Address;
@@ -10,6 +11,7 @@ use highwater_database::Address;
 pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, is_own_table};
 use self::mysql::MySql;
 use self::postgres::Postgres;
+pub(crate) use self::source_check::{Likeness, writes_to_source};
 use crate::error::{Result, code, patch, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;

@@ -12,7 +12,7 @@ use super::progress::Counts;
 use super::tables::Tables;
 use crate::error::{Result, code, unreadable};
 use crate::record::{Action, Cell, Change};
-use crate::settings::{Evolution, Settings, WriteMode};
+use crate::settings::{Settings, WriteMode};
 use crate::sql::{Binding, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, steps};
 use crate::target::{Checkpoint, Target, is_own_table};
 use crate::types::Engine;
@@ -66,26 +66,14 @@ impl Applier {
         join_key_changes(batch);
         let mut last: Option<Arc<Binding>> = None;
         for entry in batch {
-            let Some(Change { shape, action, .. }) = &mut entry.change else { continue };
+            let Some(change) = &mut entry.change else { continue };
             // A source that captures a target also captures the tables of that target's sink.
-            if is_own_table(&shape.table.table) {
+            if is_own_table(&change.shape.table.table) {
                 continue;
             }
-            if last.as_ref().is_none_or(|binding| binding.shape.id != shape.id) {
-                // An empty table is created when its snapshot ends.
-                let creates = match action {
-                    Action::SnapshotEnd => self.settings.evolution > Evolution::None,
-                    Action::Delete(_) | Action::Truncate | Action::SnapshotBegin | Action::Gap => {
-                        false
-                    }
-                    _ => true,
-                };
+            if last.as_ref().is_none_or(|binding| binding.shape.id != change.shape.id) {
                 let session = (&*self.settings, &mut self.target);
-                last = match self
-                    .tables
-                    .bind(session, shape, creates && shape.is_complete, is_open)
-                    .await
-                {
+                last = match self.tables.bind(session, change, is_open).await {
                     Err(error) if error.retry == Retry::Never && !is_open => {
                         // It is never tolerated, so the remaining entries are not applied.
                         entry.problem = Some(Box::new(untolerated(error)));
@@ -94,8 +82,11 @@ impl Applier {
                     bound => bound?,
                 };
             }
-            entry.problem =
-                last.as_ref().and_then(|it| fit(&self.settings, it, action).err().map(Box::new));
+            self.tables.note(change);
+            if let Some(binding) = last.as_ref().filter(|_| entry.problem.is_none()) {
+                entry.problem =
+                    fit(&self.settings, binding, &mut change.action).err().map(Box::new);
+            }
             entry.binding.clone_from(&last);
         }
         Ok(())

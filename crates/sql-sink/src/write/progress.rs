@@ -1,5 +1,7 @@
 //! The state that the writer reports to its task.
 
+use std::collections::BTreeSet;
+
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 
 use crate::record::TableName;
@@ -36,7 +38,7 @@ pub(super) struct Progress {
     /// Whether the writer has part of a source transaction, and waits for the rest.
     pub(super) is_waiting: bool,
     /// See `Tables::recreated`.
-    pub(super) recreated: Option<TableName>,
+    pub(super) recreated: BTreeSet<TableName>,
     pub(super) failure: Option<ConnectorError>,
 }
 
@@ -55,7 +57,7 @@ impl Progress {
             ("gaps", gaps),
         ];
         let all = usual.into_iter().chain(rare.into_iter().filter(|(_, count)| *count > 0));
-        let warning = match (&self.recreated, incomplete + not_found + gaps) {
+        let warning = match (self.recreated.first(), incomplete + not_found + gaps) {
             (Some(table), _) => Some(format!(
                 "table {table} was dropped in the target, and has only the later changes"
             )),
@@ -64,6 +66,8 @@ impl Progress {
         };
         let repair = "check the copy with highwater verify, and repair it with highwater snapshot";
         let warning = warning.map(|warning| ("warnings", format!("{warning}; {repair}")));
-        all.map(|(name, count)| (name, count.to_string())).chain(warning).collect()
+        let names: Vec<_> = self.recreated.iter().map(ToString::to_string).collect();
+        let recreated = (!names.is_empty()).then(|| ("tables_recreated", names.join(", ")));
+        all.map(|(name, count)| (name, count.to_string())).chain(recreated).chain(warning).collect()
     }
 }

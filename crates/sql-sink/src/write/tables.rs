@@ -1,13 +1,13 @@
 //! Finds the table of each shape, and creates or alters it where the settings allow that.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::error::{Result, code, patch, retry, stop};
-use crate::record::{Shape, TableName};
+use crate::record::{Action, Change, Shape, TableName};
 use crate::settings::{Evolution, InsertMode, Settings, WriteMode};
 use crate::sql::{Binding, Table, alterations, creation};
-use crate::target::Target;
+use crate::target::{Likeness, Target, writes_to_source};
 use crate::types::Engine;
 
 /// The most bindings that are kept. Records without a schema can have any number of shapes.
@@ -20,17 +20,29 @@ pub(super) struct Tables {
     bindings: HashMap<u64, Arc<Binding>>,
     /// Whether a transaction has committed since a table was described.
     pub(super) may_be_outdated: bool,
-    /// The last table that was dropped in the target and created again.
-    pub(super) recreated: Option<TableName>,
+    /// The tables that were dropped in the target and created again, until a snapshot refills them.
+    pub(super) recreated: BTreeSet<TableName>,
+    /// The tables whose snapshot has begun in this run, and not ended.
+    refilling: HashSet<TableName>,
 }
 
 impl Tables {
-    /// Returns `None` if the table does not exist and `creates` is false.
+    /// Follows the snapshot marks, after their change was bound.
+    pub(super) fn note(&mut self, Change { shape, action, .. }: &Change) {
+        match action {
+            Action::SnapshotBegin => drop(self.refilling.insert(shape.table.clone())),
+            Action::SnapshotEnd if self.refilling.remove(&shape.table) => {
+                self.recreated.remove(&shape.table);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns `None` if the change has no effect, because its table is missing or empty.
     pub(super) async fn bind(
         &mut self,
         (settings, target): (&Settings, &mut Target),
-        shape: &Arc<Shape>,
-        creates: bool,
+        Change { shape, action, .. }: &Change,
         is_open: bool,
     ) -> Result<Option<Arc<Binding>>> {
         if let Some(binding) = self.bindings.get(&shape.id) {
@@ -42,9 +54,21 @@ impl Tables {
             Some(table) => Some(Arc::clone(table)),
             None => target.describe(name).await?.map(Arc::new),
         };
+        let mut is_namesake = false;
+        if let Some(source) = shape.provenance.as_ref().filter(|_| settings.checks_source) {
+            is_namesake = target.is_namesake(name, source).await?;
+            if is_namesake && table.is_some() && !target.remembers(name).await? {
+                match target.likeness(source).await? {
+                    Likeness::Source => return Err(writes_to_source(name)),
+                    // Only a row can show that the source's table is not empty as well.
+                    Likeness::Empty if action.row().is_none() => return Ok(None),
+                    Likeness::Empty | Likeness::OtherServer => {}
+                }
+            }
+        }
         let ddl = match &table {
             Some(table) => alterations(settings, target.collation(), shape, table),
-            None if !creates => return Ok(None),
+            None if !shape.is_complete || !creates_table(settings, action) => return Ok(None),
             None => Some(creation(engine, target.collation(), shape)),
         };
         if let (None, Evolution::None, Some(ddl)) = (&table, settings.evolution, &ddl) {
@@ -82,11 +106,14 @@ impl Tables {
         self.described.insert(name.clone(), Arc::clone(&table));
         let is_history = settings.write_mode == WriteMode::History;
         let deletes_rows = settings.sweeps || settings.truncates && !is_history;
-        if let Some(source) = shape.source.as_ref().filter(|_| deletes_rows)
-            && target.reserve(name, source).await?
-            && is_new
-        {
-            self.recreated = Some(name.clone());
+        match &shape.source {
+            Some(source) if deletes_rows => {
+                let was_dropped = target.reserve(name, source).await? && is_new;
+                self.recreated.extend(was_dropped.then(|| name.clone()));
+            }
+            // The table will not be empty at the next start.
+            Some(source) if is_namesake => target.remember(name, source).await?,
+            _ => {}
         }
         let binding = Arc::new(Binding::new(engine, shape, &table)?);
         if shape.is_complete && settings.insert_mode != InsertMode::Insert && !is_history {
@@ -97,6 +124,15 @@ impl Tables {
         }
         self.bindings.insert(shape.id, Arc::clone(&binding));
         Ok(Some(binding))
+    }
+}
+
+fn creates_table(settings: &Settings, action: &Action) -> bool {
+    match action {
+        // An empty table is created when its snapshot ends.
+        Action::SnapshotEnd => settings.evolution > Evolution::None,
+        Action::Delete(_) | Action::Truncate | Action::SnapshotBegin | Action::Gap => false,
+        _ => true,
     }
 }
 

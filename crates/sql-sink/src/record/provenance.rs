@@ -1,0 +1,40 @@
+//! The table and the log position from which a record came, as far as they can identify a server.
+
+use super::TableName;
+use crate::types::{Engine, Origin};
+
+/// The facts of an envelope's `source`, for a source whose engine can also be a target.
+#[derive(Clone, Debug)]
+pub(crate) struct Provenance {
+    pub(crate) engine: Engine,
+    pub(crate) database: String,
+    /// In MySQL, the schema is the database.
+    pub(crate) table: TableName,
+    /// PostgreSQL's LSN, or the position in MySQL's `file`.
+    pub(crate) position: u64,
+    pub(crate) file: String,
+    /// MySQL's snapshot rows have 0.
+    pub(crate) server_id: u64,
+    pub(crate) gtid: String,
+}
+
+impl Provenance {
+    /// Reads the members that `field` returns as text.
+    pub(super) fn read(field: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        let (engine, schema, position) = match Origin::of_connector(&field("connector")?)? {
+            Origin::Postgres => (Engine::Postgres, "schema", "lsn"),
+            Origin::MySql => (Engine::MySql, "db", "pos"),
+            Origin::Oracle | Origin::SqlServer => return None,
+        };
+        let number = |name| field(name).and_then(|it| it.parse().ok()).unwrap_or(0);
+        Some(Self {
+            engine,
+            database: field("db")?,
+            table: TableName { schema: Some(field(schema)?), table: field("table")? },
+            position: number(position),
+            file: field("file").unwrap_or_default(),
+            server_id: number("server_id"),
+            gtid: field("gtid").unwrap_or_default(),
+        })
+    }
+}

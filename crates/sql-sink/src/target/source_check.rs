@@ -1,0 +1,192 @@
+//! Recognises a target table that is the source table of its records.
+//!
+//! Records carry no server identity, and a copy on another server often has the source's names. So
+//! equal names count only together with signs that the target's own log produced the record.
+
+use highwater_connector::{ConnectorError, Retry};
+
+use super::{Rows, Target};
+use crate::error::{Result, code, patch, stop};
+use crate::record::{Provenance, TableName};
+use crate::sql::literal;
+use crate::types::Engine;
+
+/// The outcome for a table that has the source's names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Likeness {
+    OtherServer,
+    /// The server looks like the source, but the table is empty. The source of a row would not be.
+    Empty,
+    Source,
+}
+
+impl Target {
+    /// Returns true if the table has the engine, the database, the schema and the name of the source's.
+    pub(crate) async fn is_namesake(
+        &mut self,
+        table: &TableName,
+        source: &Provenance,
+    ) -> Result<bool> {
+        let engine = self.engine();
+        if source.engine != engine
+            || table.table.to_lowercase() != source.table.table.to_lowercase()
+        {
+            return Ok(false);
+        }
+        let sql = match engine {
+            Engine::Postgres => format!(
+                "SELECT current_database(), coalesce((SELECT nspname FROM pg_catalog.pg_class c JOIN \
+                 pg_catalog.pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass({})), current_schema())",
+                literal(&engine.qualified(table))
+            ),
+            Engine::MySql => "SELECT @@lower_case_table_names, DATABASE()".to_owned(),
+        };
+        let row = self.query(&sql).await?.concat();
+        let [first, schema] = &row[..] else { return Ok(false) };
+        let own =
+            TableName { schema: table.schema.clone().or(Some(schema.clone())), ..table.clone() };
+        Ok(match engine {
+            Engine::Postgres => *first == source.database && own == source.table,
+            Engine::MySql if first == "0" => own == source.table,
+            Engine::MySql => {
+                own.to_string().to_lowercase() == source.table.to_string().to_lowercase()
+            }
+        })
+    }
+
+    /// Judges an existing table for which [`Self::is_namesake`] holds.
+    pub(crate) async fn likeness(&mut self, source: &Provenance) -> Result<Likeness> {
+        let name = self.engine().qualified(&source.table);
+        let mut is_used = format!("SELECT 1 WHERE EXISTS (SELECT 1 FROM {name})");
+        let is_same_server = match self.engine() {
+            Engine::Postgres => {
+                let oid = format!("to_regclass({})", literal(&name));
+                is_used = format!("{is_used} OR pg_stat_get_tuples_inserted({oid}) > 0");
+                !self.query(&SLOTS.replace("$1", &source.position.to_string())).await?.is_empty()
+            }
+            Engine::MySql => self.binary_log().await?.has_written(source),
+        };
+        Ok(match is_same_server {
+            false => Likeness::OtherServer,
+            true if self.query(&is_used).await?.is_empty() => Likeness::Empty,
+            true => Likeness::Source,
+        })
+    }
+
+    async fn binary_log(&mut self) -> Result<BinaryLog> {
+        let variables = self.query(VARIABLES).await?;
+        let variable = |name: &str| {
+            let row = variables.iter().find(|row| row.first().is_some_and(|it| it == name));
+            row.and_then(|row| row.last().cloned()).unwrap_or_default()
+        };
+        // Both statements need privileges that the sink's user may lack.
+        let optional = |rows: Result<Rows>| match rows {
+            Err(error) if error.retry == Retry::Never => Ok(Vec::new()),
+            rows => rows,
+        };
+        let has_local_reader = !optional(self.query(LOCAL_READERS).await)?.is_empty();
+        let last = optional(self.query("SHOW BINARY LOGS").await)?.pop().unwrap_or_default();
+        let size = last.get(1).and_then(|size| size.parse().ok());
+        Ok(BinaryLog {
+            server_id: variable("server_id").parse().unwrap_or(0),
+            uuid: variable("server_uuid"),
+            path: variable("log_bin_basename"),
+            end: last.first().and_then(|file| file_number(file)).zip(size),
+            has_local_reader,
+        })
+    }
+}
+
+/// Lists the slots from which a connector can have read position `$1`. A slot that another program
+/// is reading, such as a subscriber, does not count.
+const SLOTS: &str = "SELECT 1 FROM pg_catalog.pg_replication_slots LEFT JOIN pg_catalog.pg_stat_activity ON pid = active_pid
+    WHERE database = current_database() AND pg_current_wal_insert_lsn() - '0/0' >= $1
+    AND coalesce(application_name ~* '^(highwater|debezium)', true)";
+
+const VARIABLES: &str =
+    "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_id', 'server_uuid', 'log_bin_basename')";
+
+/// Lists the readers of the binary log on the sink's own host. Replicas are on other hosts.
+const LOCAL_READERS: &str =
+    "SELECT 1 FROM information_schema.processlist r, information_schema.processlist own
+    WHERE r.command LIKE 'Binlog Dump%' AND own.id = CONNECTION_ID()
+    AND REGEXP_REPLACE(r.host, ':[0-9]+$', '') = REGEXP_REPLACE(own.host, ':[0-9]+$', '')";
+
+/// The facts that a MySQL target reveals about its binary log.
+struct BinaryLog {
+    server_id: u64,
+    /// Empty in MariaDB.
+    uuid: String,
+    /// The path of the files, without their number.
+    path: String,
+    /// The number and the size of the last file, if the user may see them.
+    end: Option<(u64, u64)>,
+    has_local_reader: bool,
+}
+
+fn file_number(file: &str) -> Option<u64> {
+    file.rsplit_once('.')?.1.parse().ok()
+}
+
+impl BinaryLog {
+    fn has_written(&self, source: &Provenance) -> bool {
+        if source.gtid.split_once(':').is_some_and(|(uuid, _)| uuid == self.uuid) {
+            return true;
+        }
+        let base = source.file.rsplit_once('.').map(|(base, _)| base);
+        let position = file_number(&source.file).map(|number| (number, source.position));
+        let has_position = base == self.path.rsplit(['/', '\\']).next()
+            && self.end.is_none_or(|end| position <= Some(end));
+        // Unrelated servers share the default ID, 1. A replica's log has the IDs of its primary.
+        let has_own_id = source.server_id > 1 && source.server_id == self.server_id;
+        has_position && (has_own_id || self.has_local_reader)
+    }
+}
+
+/// Returns the error for a table that [`Target::likeness`] takes for the source.
+pub(crate) fn writes_to_source(table: &TableName) -> ConnectorError {
+    let what = format!(
+        "table {table} appears to be the source of these records: it has the source's database and name, and \
+         the target's own log is being captured; the sink would overwrite it with old values"
+    );
+    let remedy = format!(
+        "point connection.url at the copy: {}; or choose other tables with collection.name.format; or, only if \
+         the target is another server: {}",
+        patch("connection.url=URL"),
+        patch("source.check.enabled=false")
+    );
+    stop(code::TABLE, what, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_settings_alone_do_not_identify_a_mysql_server() {
+        for (server_id, gtid, file, has_local_reader, expected) in [
+            (1, "", "binlog.000002", false, false),
+            (0, "", "binlog.000002", false, false),
+            (1, "other:5", "binlog.000002", false, false),
+            (1, "own:5", "binlog.000002", false, true),
+            (7, "", "binlog.000002", false, true),
+            (0, "", "binlog.000002", true, true),
+            (0, "", "binlog.000003", true, false),
+            (0, "", "mysql-bin.000002", true, false),
+        ] {
+            let (uuid, path) = ("own".to_owned(), "/data/binlog".to_owned());
+            let end = Some((2, 900));
+            let log = BinaryLog { server_id: server_id.max(1), uuid, path, end, has_local_reader };
+            let source = Provenance {
+                engine: Engine::MySql,
+                database: String::new(),
+                table: TableName { schema: None, table: String::new() },
+                position: 900,
+                file: file.to_owned(),
+                server_id,
+                gtid: gtid.to_owned(),
+            };
+            assert_eq!(log.has_written(&source), expected, "{server_id} {gtid} {file}");
+        }
+    }
+}
