@@ -197,6 +197,9 @@ class Verify(unittest.TestCase):
             self.assertEqual((tables["narrow"]["missing_columns"], tables["absent"]["missing_table"]), (["v"], True))
             self.assertEqual(keys(tables["twice"]) + keys(tables["nulls"]), [("extra", "1"), ("extra", None, "1")])
             self.verify(source, target, "--tables", "soft,narrow", "--ignore-columns", "narrow.v", exit_code=0)
+            for columns, exit_code in ((f"{source.table('narrow')}.v", 0), ("v,typo", 6), ("typo.v", 6)):
+                done = run(verify_command(source.url(), target.url(), "--tables", "soft", "--ignore-columns", columns))
+                self.assertEqual((done.returncode, "typo" in done.stderr), (exit_code, exit_code == 6), done.stderr)
             target.run("UPDATE soft SET __deleted = true")
             self.assertEqual(
                 keys(self.verify(source, target, "--tables", "soft", exit_code=1)["soft"]), [("missing", "1")]

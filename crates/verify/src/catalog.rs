@@ -17,6 +17,17 @@ const MYSQL_TABLES: &str = "\
     AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
     ORDER BY 1, 2";
 
+const POSTGRES_COLUMNS: &str = "\
+    SELECT nspname, relname, attname
+    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind IN ('r', 'p') AND nspname !~ '^pg_' AND nspname <> 'information_schema'
+    AND attnum > 0 AND attname";
+
+const MYSQL_COLUMNS: &str = "\
+    SELECT table_schema, table_name, column_name FROM information_schema.columns
+    WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
+    AND column_name";
+
 /// A table of the source.
 #[derive(Clone, Debug)]
 pub struct Listed {
@@ -68,6 +79,22 @@ impl Database {
             Listed { name: name(&rows[0], 0), is_partitioned, ancestors: ancestors.collect() }
         });
         Ok(tables.collect())
+    }
+
+    /// Returns true if a table has the column `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
+    ///
+    /// # Errors
+    /// If the query fails.
+    pub async fn has_column(&mut self, name: &str) -> Result<bool, Error> {
+        // A dot may also be part of the column's name.
+        let endings = name.match_indices('.').map(|(at, _)| &name[at + 1..]).chain([name]);
+        let endings = endings.map(|it| self.engine.literal(it)).collect::<Vec<_>>().join(", ");
+        let sql = if self.engine == Engine::Postgres { POSTGRES_COLUMNS } else { MYSQL_COLUMNS };
+        let rows = self.rows(&format!("{sql} IN ({endings})")).await?;
+        Ok(rows.iter().any(|row| {
+            let (schema, table) = (text(row, 0).to_owned(), text(row, 1).to_owned());
+            TableName { schema, table }.is_column(text(row, 2), name)
+        }))
     }
 
     /// Returns the rule that names the copies of a source's tables in this database.

@@ -12,6 +12,11 @@ pub struct TableName {
 }
 
 impl TableName {
+    /// Returns true if `name` is this table's column as `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
+    pub(crate) fn is_column(&self, column: &str, name: &str) -> bool {
+        [column, &format!("{}.{column}", self.table), &format!("{self}.{column}")].contains(&name)
+    }
+
     /// Returns the name for a statement.
     pub fn quoted(&self, engine: Engine) -> String {
         format!("{}.{}", engine.quoted(&self.schema), engine.quoted(&self.table))

@@ -41,6 +41,14 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     let mut source = source.connect(options.statement_timeout).await?;
     let mut target = target.connect(options.statement_timeout).await?;
     let tables = tables(&mut source, &arguments.tables).await?;
+    for column in arguments.ignore_columns.iter().filter(|it| !it.is_empty()) {
+        if !source.has_column(column).await? {
+            let what =
+                format!("the source has no column {}, or the user cannot see it", safe(column));
+            return Err(CliError::unchanged(Exit::NotFound, INCOMPLETE, what)
+                .remedy("correct --ignore-columns"));
+        }
+    }
     let names = target.target_names(&source, options.table_format.as_deref()).await?;
     let is_shared = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);

@@ -137,10 +137,8 @@ impl Comparison<'_> {
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
         let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);
         let name = &report.source;
-        let is_ignored = |column: &str| {
-            let names = [column, &format!("{}.{column}", name.table), &format!("{name}.{column}")];
-            self.options.ignored_columns.iter().any(|it| names.contains(&it.as_str()))
-        };
+        let is_ignored =
+            |column: &str| self.options.ignored_columns.iter().any(|it| name.is_column(column, it));
         loop {
             let own = source.describe(name).await?;
             let own = own.ok_or_else(|| source.unusable("the table no longer exists"))?;
