@@ -140,6 +140,32 @@ class Replicate(unittest.TestCase):
         self.assertIn("not copied", printed)
         self.paste("Verify", printed, "--recheck 0s --tables orders,other")
 
+    def test_a_dropped_copy_is_refilled(self):
+        for engines in (("postgres", "mysql"), ("mysql", "postgres")):
+            source, target = self.pair(*engines)
+            schema = f"{source.name}." if target.engine == "postgres" else ""
+            printed = self.replicate(source, target)
+            self.assertNotIn("again", printed + self.replicate(source, target))
+            for dropped, change, cause in (
+                (f"{schema}orders", "", "orders was dropped in the target; reading 1 of"),
+                (f"{schema}orders", "INSERT INTO orders (id) VALUES (3)", "orders was dropped"),
+                (f"{schema}orders, {schema}other, highwater_offsets, highwater_tables", "", ""),
+            ):
+                target.run(f"DROP TABLE {dropped}")
+                source.run(change)
+                self.assertIn(cause, self.replicate(source, target))
+                self.paste("Verify", printed, "--recheck 0s")
+            self.paste("Remove", printed)
+
+    def test_a_dropped_copy_is_an_error_without_snapshots(self):
+        source, target = self.pair("postgres", "postgres")
+        self.replicate(source, target, "--until-caught-up --set snapshot.mode=no_data")
+        source.run("INSERT INTO orders (id) VALUES (3)")
+        self.replicate(source, target)
+        target.run("DROP TABLE orders")
+        self.shell(re.search("highwater snapshot .*", self.replicate(source, target, exit_code=1))[0])
+        self.paste("Verify", self.replicate(source, target), "--recheck 0s --tables orders")
+
     def test_the_source_is_never_its_own_target(self):
         for engine in ("postgres", "mysql"):
             source, target = self.pair(engine, engine)
@@ -148,6 +174,7 @@ class Replicate(unittest.TestCase):
         for flags in (
             f"--tables 'orders,{target.name}.*'",
             f"--sink-set 'table.name.format={source.name}.x_${{source.table}}'",
+            f"--sink-set 'collection.name.format={source.name}.${{source.table}}'",
         ):
             self.assertIn("captures", self.replicate(source, target, flags, 3))
         twin = Schema.create("mysql")

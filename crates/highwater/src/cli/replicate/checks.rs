@@ -15,7 +15,7 @@ use crate::record_text::printable;
 const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
 
 /// The table in which the sink stores its position.
-const OFFSETS: &str = "highwater_offsets";
+pub(super) const OFFSETS: &str = "highwater_offsets";
 
 /// The planned pipeline.
 pub(super) struct Setup<'a> {

@@ -1,8 +1,10 @@
 //! `highwater replicate`: a source connector, and a SQL sink on its trail. Uses `capture` and `endpoint`.
 //!
 //! `checks` rejects an unsafe or unusable target, and `progress` follows the running pipeline.
+//! `copies` checks that a target which has caught up still has its tables.
 
 mod checks;
+mod copies;
 mod progress;
 
 use std::cell::Cell;
@@ -13,6 +15,8 @@ use highwater_connector::qualified_name;
 use highwater_verify::{Database, Listed, TableName};
 use serde_json::{Map, Value, json};
 
+use self::copies::Copies;
+use self::progress::Goal;
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::replicate::ReplicateArguments;
@@ -28,7 +32,8 @@ use crate::server::Plugins;
 
 const SINK_URL: &str = "connection.url";
 const SINK_PASSWORD: &str = "connection.password";
-const TABLE_FORMAT: &str = "table.name.format";
+/// The sink's keys for the names of its tables, in their order of precedence.
+const TABLE_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -87,7 +92,9 @@ async fn has_offset(api: &Api, name: &str) -> Result<bool, CliError> {
 
 /// Returns a sink's `table.name.format`, with the trail's name in place of its placeholders.
 fn table_format(sink: &Value) -> Option<String> {
-    let (format, trail) = (sink[TABLE_FORMAT].as_str()?, sink["topics"].as_str()?);
+    let format =
+        TABLE_FORMATS.iter().find_map(|key| sink[key].as_str().filter(|it| !it.is_empty()))?;
+    let trail = sink["topics"].as_str()?;
     Some(format.replace("${topic}", &trail.replace('.', "_")).replace("${source.name}", trail))
 }
 
@@ -102,6 +109,32 @@ async fn has_records(api: &Api, sink: &str) -> Result<bool, CliError> {
 async fn create_stopped(api: &Api, name: &str, config: &Value) -> Result<(), CliError> {
     let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
     api.call(Method::POST, "/connectors", Some(&request)).await.map(drop)
+}
+
+/// Returns true if a source connector copies the rows that exist at its first start.
+fn has_snapshot_rows(source: &Value) -> bool {
+    !matches!(source["snapshot.mode"].as_str(), Some("no_data" | "never" | "schema_only"))
+}
+
+/// Requests snapshots of those tables that the connector captures. It is an error if there is none.
+async fn request_snapshots(api: &Api, name: &str, tables: &[String]) -> Result<(), CliError> {
+    let path = progress::snapshots_path(name);
+    let request = async |tables: &[String]| {
+        api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await.map(drop)
+    };
+    let mut result = request(tables).await;
+    // One table that the connector does not capture, such as an unpublished one, fails the whole request.
+    if result.as_ref().is_err_and(|error| matches!(error.exit, Exit::Refused | Exit::NotFound)) {
+        for table in tables.chunks(1) {
+            match request(table).await {
+                Err(error) if matches!(error.exit, Exit::Refused | Exit::NotFound) => {
+                    output::note(&format!("warning  a table is not copied: {}", error.what))
+                }
+                requested => result = Ok(requested?),
+            }
+        }
+    }
+    result
 }
 
 impl Pipeline<'_> {
@@ -138,7 +171,9 @@ impl Pipeline<'_> {
             Output::Json => output::note(&text),
         }
         let database = database.filter(|_| self.arguments.until_caught_up);
-        progress::show(api, format, [&self.plan.name, &self.sink], self.arguments.detach, database)
+        let goal =
+            database.map(|it| Goal::new(it, Copies::new(&mut self.target, [&source, &sink])));
+        progress::show(api, format, [&self.plan.name, &self.sink], self.arguments.detach, goal)
             .await
     }
 
@@ -269,9 +304,7 @@ impl Pipeline<'_> {
         let [old_source, old_sink] =
             [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
         capture::start(api, name, (source, PASSWORD), old_source).await.map_err(kept)?;
-        let has_rows =
-            !matches!(source["snapshot.mode"].as_str(), Some("no_data" | "never" | "schema_only"));
-        if has_history && is_sink_new && has_rows && !self.tables.is_empty() {
+        if has_history && is_sink_new && has_snapshot_rows(source) && !self.tables.is_empty() {
             self.snapshot_again(api).await.map_err(kept)?;
         }
         capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
@@ -279,7 +312,7 @@ impl Pipeline<'_> {
 
     /// Requests a snapshot for a new sink, because retention may have deleted the first one.
     async fn snapshot_again(&self, api: &Api) -> Result<(), CliError> {
-        let (name, path) = (&self.plan.name, progress::snapshots_path(&self.plan.name));
+        let name = &self.plan.name;
         output::note(&format!(
             "connector {name} has run before; reading its tables again for the new target"
         ));
@@ -288,23 +321,7 @@ impl Pipeline<'_> {
         let roots = self.tables.iter().filter(|it| !it.ancestors.iter().any(is_listed));
         let tables: Vec<_> =
             roots.map(|it| qualified_name(&it.name.schema, &it.name.table)).collect();
-        let request = async |tables: &[String]| {
-            api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await.map(drop)
-        };
-        let mut result = request(&tables).await;
-        // One table that the connector does not capture, such as an unpublished one, fails the whole request.
-        if result.as_ref().is_err_and(|error| matches!(error.exit, Exit::Refused | Exit::NotFound))
-        {
-            for table in tables.chunks(1) {
-                match request(table).await {
-                    Err(error) if matches!(error.exit, Exit::Refused | Exit::NotFound) => {
-                        output::note(&format!("warning  a table is not copied: {}", error.what))
-                    }
-                    requested => result = Ok(requested?),
-                }
-            }
-        }
-        result
+        request_snapshots(api, name, &tables).await
     }
 
     fn removal(&self, api: &Api, sink: &Value) -> String {

@@ -7,6 +7,7 @@ use axum::http::Method;
 use highwater_verify::{Database, Engine};
 use serde_json::{Value, json};
 
+use super::copies::{Copies, Verdict};
 use super::path;
 use crate::cli::api::{Api, segment};
 use crate::cli::capture::follow::supervise;
@@ -41,14 +42,14 @@ fn number(value: &Value) -> Option<u64> {
     plain(value).parse().ok()
 }
 
-/// Prints the progress: once if `is_once`, until the target has caught up with `source` if that is
-/// given, and otherwise until a connector fails.
+/// Prints the progress: once if `is_once`, until `goal` is reached if that is given,
+/// and otherwise until a connector fails.
 pub(super) async fn show(
     api: &Api,
     format: Output,
     names: [&str; 2],
     is_once: bool,
-    source: Option<Database>,
+    goal: Option<Goal<'_>>,
 ) -> Result<(), CliError> {
     if is_once {
         let state = state(api, names).await?;
@@ -58,7 +59,7 @@ pub(super) async fn show(
         return Ok(());
     }
     tokio::select! {
-        done = follow(api, format, names, source.map(Goal::new)) => done,
+        done = follow(api, format, names, goal) => done,
         error = supervise(api, names[0]) => Err(error),
         error = supervise(api, names[1]) => Err(error),
     }
@@ -68,7 +69,7 @@ async fn follow(
     api: &Api,
     format: Output,
     names: [&str; 2],
-    mut goal: Option<Goal>,
+    mut goal: Option<Goal<'_>>,
 ) -> Result<(), CliError> {
     let is_live = format == Output::Text
         && std::io::stdout().is_terminal()
@@ -154,32 +155,46 @@ fn sentence(state: &Value) -> String {
 
 /// The two positions that `--until-caught-up` waits for. Fixed positions are reached even if the
 /// source never stops changing.
-struct Goal {
+pub(super) struct Goal<'a> {
     source: Database,
+    copies: Copies<'a>,
     /// The end of the source's log after the snapshots.
     log_end: Option<(u64, u64)>,
     /// The end of the trail after the connector had stored that position.
     trail_end: Option<u64>,
 }
 
-impl Goal {
-    const fn new(source: Database) -> Self {
-        Self { source, log_end: None, trail_end: None }
+impl<'a> Goal<'a> {
+    pub(super) const fn new(source: Database, copies: Copies<'a>) -> Self {
+        Self { source, copies, log_end: None, trail_end: None }
     }
 
     async fn is_reached(
         &mut self,
         api: &Api,
+        names: [&str; 2],
+        state: &Value,
+    ) -> Result<bool, CliError> {
+        if !self.is_committed(api, names, state).await? {
+            return Ok(false);
+        }
+        let offset = number(&offset(api, names[1]).await?["kafka_offset"]);
+        let verdict = self.copies.check(api, names, &mut self.source, offset).await?;
+        if verdict == Verdict::Refilling {
+            (self.log_end, self.trail_end) = (None, None);
+        }
+        Ok(verdict == Verdict::Complete)
+    }
+
+    /// Returns true once the offsets of both connectors have passed their positions.
+    async fn is_committed(
+        &mut self,
+        api: &Api,
         [source, sink]: [&str; 2],
         state: &Value,
     ) -> Result<bool, CliError> {
-        let offset = async |name| {
-            Ok::<_, CliError>(
-                api.get(&path(name, "/offsets")).await?["offsets"][0]["offset"].clone(),
-            )
-        };
         if self.log_end.is_none() {
-            let has_begun = stored_position(&offset(source).await?).is_some();
+            let has_begun = stored_position(&offset(api, source).await?).is_some();
             if has_begun
                 && state["snapshot_table"].is_null()
                 && has_no_snapshot(api, source).await?
@@ -188,7 +203,7 @@ impl Goal {
             }
             return Ok(false);
         }
-        if self.trail_end.is_none() && stored_position(&offset(source).await?) < self.log_end {
+        if self.trail_end.is_none() && stored_position(&offset(api, source).await?) < self.log_end {
             return Ok(false);
         }
         // The trail may end with a transaction marker, which the sink's offset does not pass.
@@ -199,8 +214,12 @@ impl Goal {
                 return Ok(true);
             }
         }
-        Ok(number(&offset(sink).await?["kafka_offset"]) >= self.trail_end)
+        Ok(number(&offset(api, sink).await?["kafka_offset"]) >= self.trail_end)
     }
+}
+
+async fn offset(api: &Api, connector: &str) -> Result<Value, CliError> {
+    Ok(api.get(&path(connector, "/offsets")).await?["offsets"][0]["offset"].clone())
 }
 
 /// Returns true if no snapshot is running or waiting.

@@ -1,0 +1,207 @@
+//! Checks the target once the sink's offset says that it has caught up, and refills what was dropped.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use highwater_connector::{name_part, qualified_name};
+use highwater_verify::{Cause, Database, Engine, TableName};
+use serde_json::Value;
+
+use super::checks::OFFSETS;
+use super::{STATEMENT_TIMEOUT, has_snapshot_rows, path, request_snapshots, table_format};
+use crate::cli::api::{Api, segment};
+use crate::cli::endpoint::{Endpoint, selected};
+use crate::error::{CliError, Exit};
+use crate::output::{self, items, plain, shell_word};
+use crate::record_text::printable;
+
+/// The table in which the sink lists the tables that it has written.
+const TABLES: &str = "highwater_tables";
+
+/// The time that a running sink gets to notice that its checkpoint is gone.
+const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The state of the target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    Complete,
+    /// The target was restored, and the sink has yet to apply records again.
+    Behind,
+    /// A snapshot was requested.
+    Refilling,
+}
+
+/// A source table that the target should have.
+struct Expected {
+    table: String,
+    is_missing: bool,
+    /// The name of its copy, if the sink has listed it as written.
+    written: Option<String>,
+}
+
+/// The target of a pipeline.
+pub(super) struct Copies<'a> {
+    target: &'a mut Endpoint,
+    /// The configurations of the source connector and the sink.
+    configs: [&'a Value; 2],
+    has_refilled: bool,
+    lost_since: Option<Instant>,
+}
+
+impl<'a> Copies<'a> {
+    pub(super) const fn new(target: &'a mut Endpoint, configs: [&'a Value; 2]) -> Self {
+        Self { target, configs, has_refilled: false, lost_since: None }
+    }
+
+    /// Compares the target with the sink's `offset`. It requests at most one snapshot.
+    pub(super) async fn check(
+        &mut self,
+        api: &Api,
+        [connector, sink]: [&str; 2],
+        source: &mut Database,
+        offset: Option<u64>,
+    ) -> Result<Verdict, CliError> {
+        let mut target = match self.target.connect(STATEMENT_TIMEOUT).await {
+            // An existing pipeline has its own password.
+            Err(error) if error.exit == Exit::Denied => {
+                output::note(&format!(
+                    "warning  the target's tables were not checked: {}",
+                    error.what
+                ));
+                return Ok(Verdict::Complete);
+            }
+            connected => connected?,
+        };
+        let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
+        stored.retain(|row| row.first().is_some_and(|topic| self.configs[1]["topics"] == *topic));
+        let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
+        let may_refill = has_snapshot_rows(self.configs[0]) && !self.has_refilled;
+        let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
+        if checkpoint < offset.filter(|it| *it > 0) && !(is_lost && may_refill) {
+            let since = *self.lost_since.get_or_insert_with(Instant::now);
+            if stored.is_empty() && since.elapsed() > CLAIM_TIMEOUT {
+                let what = format!("the target has no checkpoint of connector {sink} in {OFFSETS}");
+                return Err(incomplete(
+                    &what,
+                    format!("check the target with highwater connector show {sink}"),
+                ));
+            }
+            return Ok(Verdict::Behind);
+        }
+        let status = api.get(&path(sink, "/status")).await?;
+        let recreated = &status["tasks"][0]["highwater"]["facts"]["tables_recreated"];
+        let recreated = format!(
+            ", {}, ",
+            recreated.as_str().filter(|_| !self.has_refilled).unwrap_or_default()
+        );
+        let mut tables = self.expected(api, [connector, sink], source, &mut target).await?;
+        tables.retain(|it| match &it.written {
+            _ if is_lost => true,
+            Some(copy) => it.is_missing || recreated.contains(&format!(", {copy}, ")),
+            None => it.is_missing && may_refill,
+        });
+        let tables: Vec<_> = tables.into_iter().map(|it| it.table).collect();
+        let Some(first) = tables.first() else {
+            return Ok(if is_lost { self.refilled() } else { Verdict::Complete });
+        };
+        let what = match is_lost {
+            true => "the target has lost the sink's checkpoint".to_owned(),
+            false => format!("the copy of {first} was dropped in the target"),
+        };
+        if !may_refill {
+            return Err(incomplete(
+                &what,
+                format!("run highwater snapshot {connector} {}", shell_word(first)),
+            ));
+        }
+        output::note(&format!(
+            "{}; reading {} of the source's tables again",
+            printable(what.as_bytes()),
+            tables.len()
+        ));
+        match request_snapshots(api, connector, &tables).await {
+            // The next check reports the tables that the sink had written.
+            Err(error) if !matches!(error.exit, Exit::Refused | Exit::NotFound) => Err(error),
+            _ => Ok(self.refilled()),
+        }
+    }
+
+    const fn refilled(&mut self) -> Verdict {
+        self.has_refilled = true;
+        Verdict::Refilling
+    }
+
+    /// Lists the tables that the connector has described and still selects.
+    async fn expected(
+        &self,
+        api: &Api,
+        [connector, sink]: [&str; 2],
+        source: &mut Database,
+        target: &mut Database,
+    ) -> Result<Vec<Expected>, CliError> {
+        let [config, settings] = self.configs;
+        let described =
+            api.get(&format!("/highwater/v1/connectors/{}/tables", segment(connector))).await?;
+        let described: BTreeSet<_> =
+            items(&described["tables"]).iter().map(|it| plain(&it["table"])).collect();
+        let names = target.target_names(source, table_format(settings).as_deref()).await?;
+        let written = own_rows(target, sink, [TABLES, "source_table, target_table"]).await?;
+        let ignores_case =
+            target.engine == Engine::MySql || settings["quote.identifiers"] == "false";
+        let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
+        let qualified = |name: &TableName| qualified_name(&name.schema, &name.table);
+        let mut existing = BTreeSet::new();
+        for name in target.tables().await?.into_iter().map(|it| it.name) {
+            existing.insert(folded(&qualified(&name)));
+            existing.extend(
+                (name == names.unqualified(&name.table)).then(|| folded(&name_part(&name.table))),
+            );
+        }
+        // These settings can rename a table, or leave it out.
+        let is_predictable =
+            settings["transforms"].is_null() && settings["schema.evolution"] != "none";
+        let database = match source.engine {
+            Engine::Postgres => format!("{}.", name_part(&source.name)),
+            Engine::MySql => String::new(),
+        };
+        let expected = |name: &TableName| {
+            let table = Some(qualified(name)).filter(|it| described.contains(it))?;
+            let full = format!("{database}{table}");
+            let row = written.iter().find(|row| row.first() == Some(&full));
+            let written = row.and_then(|row| row.last()).cloned();
+            let is_created = is_predictable && !name.table.starts_with("highwater_");
+            let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
+            let is_missing = copy.is_some_and(|copy| !existing.contains(&folded(&copy)));
+            Some(Expected { table, is_missing, written })
+        };
+        Ok(selected(config, &source.tables().await?)?
+            .iter()
+            .filter_map(|it| expected(&it.name))
+            .collect())
+    }
+}
+
+/// Returns columns of a sink's rows in one of its own tables. A dropped table has no rows.
+async fn own_rows(
+    target: &mut Database,
+    sink: &str,
+    [table, columns]: [&str; 2],
+) -> Result<Vec<Vec<String>>, CliError> {
+    let engine = target.engine;
+    if engine == Engine::Postgres
+        && target.value(&format!("SELECT to_regclass('{table}')")).await?.is_empty()
+    {
+        return Ok(Vec::new());
+    }
+    let sql = format!("SELECT {columns} FROM {table} WHERE connector = {}", engine.literal(sink));
+    match target.rows(&sql).await {
+        Err(error) if error.cause == Cause::NotFound => Ok(Vec::new()),
+        rows => Ok(rows?),
+    }
+}
+
+fn incomplete(what: &str, remedy: String) -> CliError {
+    CliError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
+        .kept("both connectors, which continue to run")
+        .remedy(remedy)
+}
