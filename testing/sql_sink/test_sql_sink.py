@@ -2,10 +2,14 @@
 
 import json
 import signal
+from pathlib import Path
 
 from sink_test import SinkTest
 
 # isort: split
+from database import Database
+from pipeline_test import PipelineTest
+from postgres_source import Cluster
 from registry import Registry
 
 BIG = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 500) i)"
@@ -273,6 +277,32 @@ class Behaviour:
         self.target("DROP TABLE t")
         self.settle()
         self.wait("the status warns", lambda: "was dropped in the target" in (self.fact("warnings") or ""))
+        self.highwater("snapshot", f"{self.name}-source", "public.t")
+        self.shows("SELECT count(*) FROM t", "3")
+        self.wait("the warning ends", lambda: self.fact("rows_written") and not self.fact("warnings"))
+
+    def test_resumes_from_released_tables(self):
+        self.capture()
+        self.source("INSERT INTO t VALUES (2, 'applied'); INSERT INTO t VALUES (3, 'new')")
+        self.wait("the changes are in the log", lambda: '"note":"new"' in self.highwater("topic", "read", self.name))
+        trail = self.shell(f"kcat -C -b {self.server.kafka} -t {self.name} -eJ").splitlines()
+        begin, *_, applied, _ = map(json.loads, trail)
+        mark = json.loads(applied["headers"][1])
+        fixture = Path(__file__).parent / "fixtures" / f"e3ca52d6-{'mysql' if self.is_mysql else 'postgres'}.sql"
+        self.target(
+            fixture.read_text().format(
+                topic_id=json.loads(self.highwater("topic", "show", self.name, "--output", "json"))["id"],
+                timestamp=begin["ts"],
+                generation=mark["g"],
+                position=mark["pos"],
+                collation="utf8mb4_nopad_bin" if self.is_mysql and self.mysql.is_mariadb else "utf8mb4_0900_bin",
+            )
+        )
+        self.target("CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (90, 'stale'), (91, 'kept')")
+        self.create()
+        # The offset skips the snapshot's beginning, its stored key deletes row 90, and the lane mark covers row 2.
+        self.shows("SELECT * FROM t", "1|first", "3|new", "91|kept")
+        self.shows("SELECT epoch, (SELECT count(*) FROM highwater_tables) FROM highwater_offsets", "4|1")
 
 
 class Postgres(Behaviour, SinkTest):
@@ -286,6 +316,50 @@ class Postgres(Behaviour, SinkTest):
         self.source("DELETE FROM ONLY par WHERE id = 1; TRUNCATE ONLY par")
         self.settle()
         self.shows("SELECT * FROM par", "1", "3")
+
+    def test_the_source_is_not_overwritten(self):
+        self.source("""CREATE TABLE bag (v int); ALTER TABLE bag REPLICA IDENTITY FULL; INSERT INTO bag VALUES (1);
+            CREATE TABLE a_empty (id int PRIMARY KEY)""")
+        self.capture({"schema.include.list": "public"})
+        self.source("UPDATE t SET note = 'newer'")
+        versions = "SELECT xmin, t::text FROM t UNION ALL SELECT xmin, bag::text FROM bag"
+        before = self.source(versions)
+        own = {"connection.url": f"postgres://localhost:{self.cluster.port}/{self.name}", "connection.username": "open"}
+        self.create(own | {"write.mode": "soft_delete"})
+        self.assertIn("source.check.enabled", self.fails("SQL_SINK_TABLE"))
+        self.assertEqual(self.source(versions), before)
+        self.assertEqual(self.source("SELECT attrelid FROM pg_attribute WHERE attname = '__deleted'"), "")
+        self.source("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+        self.rest("PATCH", "/config", {"collection.name.format": "copy.${source.table}"})
+        self.wait("another schema is accepted", lambda: "newer" in self.source("SELECT * FROM copy.t"))
+
+    def test_another_server_may_have_the_same_names(self):
+        other = Cluster()
+        self.addCleanup(other.stop)
+        other.run(f"CREATE DATABASE {self.name}")
+        other.run("CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'seeded')", self.name)
+        url = f"postgres://127.0.0.1:{other.port}/{self.name}"
+        merging = {"truncate.enabled": "false", "snapshot.delete.enabled": "false"}
+        self.replicate({"connection.url": url, "connection.username": "open"} | merging)
+        self.wait("the seeded row is replaced", lambda: other.run("SELECT note FROM t", self.name) == "first")
+        # The copy becomes a source too, and its log passes that of its own source.
+        self.stop()
+        self.source("CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (7); UPDATE t SET note = 'chained'")
+        other.run("SELECT pg_create_logical_replication_slot('next', 'pgoutput')", self.name)
+        other.run("CREATE TABLE u (id int PRIMARY KEY)", self.name)
+        while other.run(f"SELECT pg_switch_wal() < '{self.source('SELECT pg_current_wal_lsn()')}'") == "t":
+            other.run("SELECT pg_logical_emit_message(false, '', '')")
+        self.resume()
+        self.wait("both tables are written", lambda: other.run("SELECT note, u.id FROM t, u", self.name) == "chained|7")
+
+    def test_own_types_do_not_round(self):
+        kinds = {"money": "1.005", "numeric(3,-2)": "12345", "interval day": "1 day 02:00", '"char"[]': "{ab}"}
+        self.source("CREATE TABLE v (id int PRIMARY KEY, c0 text, c1 text, c2 text, c3 text)")
+        self.target(f"CREATE TABLE v (id int PRIMARY KEY, {', '.join(f'c{at} {it}' for at, it in enumerate(kinds))})")
+        self.source("".join(f"INSERT INTO v (id, c{at}) VALUES ({at}, '{it}');" for at, it in enumerate(kinds.values())))
+        self.source("INSERT INTO v VALUES (9, '1.01', '12300', '1 day', '{a}')")
+        self.replicate({"errors.tolerance": "all"})
+        self.shows("SELECT id, c0::numeric, c1, c2, c3 FROM v", "9|1.01|12300|1 day|{a}")
 
     def test_arrays_and_intervals_widen(self):
         self.source("CREATE TABLE w (id int PRIMARY KEY, a numeric(5,1)[], i interval(0))")
@@ -339,6 +413,35 @@ class MySql(Behaviour, SinkTest):
         self.target("CREATE TABLE t (id int PRIMARY KEY, note enum('a', 'b'))")
         self.replicate()
         self.fails("SQL_SINK_RECORD")
+
+    def test_own_types_do_not_round(self):
+        self.source("""CREATE TABLE v (id int PRIMARY KEY, f numeric, y int);
+            INSERT INTO v VALUES (1, 1.2345, 2024), (2, 1.23, 24), (3, 1.23, 2024)""")
+        self.target("CREATE TABLE v (id int PRIMARY KEY, f float(7,2), y year)")
+        self.replicate({"errors.tolerance": "all", "schema.evolution": "basic"})
+        self.shows("SELECT * FROM v", "3|1.23|2024")
+
+    def test_the_source_is_not_overwritten(self):
+        table = f"CREATE DATABASE {self.name}; USE {self.name}; CREATE TABLE m (id int PRIMARY KEY, note text);"
+        self.mysql.run(f"{table} INSERT INTO m VALUES (1, 'source')")
+        login = self.mysql.login()
+        grant = f"GRANT ALL ON {self.name}.* TO {login['database.user']}"
+        self.mysql.run(grant)
+        config = {"connector.class": "mysql", "topic.prefix": self.name, "database.include.list": self.name}
+        self.server.rest("PUT", f"/connectors/{self.name}-source/config", config | login)
+        self.addCleanup(self.highwater, "connector", "delete", f"{self.name}-source")
+        self.wait("the snapshot is in the log", lambda: "snapshot_end" in PipelineTest.delivered(self))
+        self.mysql.run("SET sql_log_bin = 0; UPDATE m SET note = 'newer'", self.name)
+        user = {"connection.username": login["database.user"], "connection.password": login["database.password"]}
+        self.create(user | {"connection.url": f"mysql://127.0.0.1:{self.mysql.port}/{self.name}"})
+        self.assertIn("source.check.enabled", self.fails("SQL_SINK_TABLE"))
+        self.assertEqual(self.mysql.run("SELECT note FROM m", self.name), "newer")
+        other = Database()
+        self.addCleanup(other.stop)
+        other.start()
+        other.run(f"{table} INSERT INTO m VALUES (1, 'seeded'); {grant}")
+        self.rest("PATCH", "/config", {"connection.url": f"mysql://127.0.0.1:{other.port}/{self.name}"})
+        self.wait("another server is accepted", lambda: other.run("SELECT note FROM m", self.name) == "source")
 
     def test_wide_table(self):
         columns = ", ".join(f"c{at} varchar({255 if at % 2 else 60})" for at in range(120))
