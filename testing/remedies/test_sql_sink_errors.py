@@ -65,6 +65,22 @@ class Postgres(SinkTest):
         self.highwater("snapshot", f"{self.name}-source", "public.t")
         self.shows("SELECT id, left(note, 1) FROM t", *(f"1{n}|{n}" for n in range(1, 10)))
 
+    def test_a_full_queue_does_not_split_a_key_change(self) -> None:
+        table = "CREATE TABLE k (id int PRIMARY KEY, body text, pad text)"
+        self.source(f"{table}; ALTER TABLE k ALTER body SET STORAGE EXTERNAL")
+        self.source("INSERT INTO k VALUES (0, repeat('x', 16000))")
+        self.capture({"topic.routing": "table"})
+        self.source("UPDATE k SET id = id + 1, pad = repeat('x', 200000);" * 50)
+        count = f"kcat -C -b {self.server.kafka} -t {self.name}.public.k -e -f x"
+        self.wait("the changes are in the log", lambda: len(self.shell(count)) == 151)
+        self.target(f"""{table}; CREATE SEQUENCE calls;
+            CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                IF nextval('calls') = 1 THEN PERFORM pg_sleep(7); END IF; RETURN NULL; END $$;
+            CREATE TRIGGER stall BEFORE INSERT ON k EXECUTE FUNCTION stall()""")
+        # Each poll ends after a delete.
+        self.create({"topics": f"{self.name}.public.k", "consumer.override.max.poll.records": "3"})
+        self.shows("SELECT id, length(body) FROM k", "50|16000")
+
     def test_value_does_not_fit(self) -> None:
         self.target("CREATE TABLE t (id int PRIMARY KEY, note varchar(2))")
         self.replicate({"schema.evolution": "basic"})

@@ -352,6 +352,20 @@ class Postgres(Behaviour, SinkTest):
         self.resume()
         self.wait("both tables are written", lambda: other.run("SELECT note, u.id FROM t, u", self.name) == "chained|7")
 
+    def test_a_key_is_never_cut(self):
+        self.source("CREATE TABLE k (at timestamp PRIMARY KEY); INSERT INTO k VALUES ('2024-01-01 00:00:00.1')")
+        self.target("CREATE TABLE k (at timestamp(0) PRIMARY KEY)")
+        self.replicate({"schema.evolution": "basic", "time.truncate.enabled": "true"})
+        self.fails("SQL_SINK_RECORD")
+
+    def test_a_first_tombstone_is_not_lost(self):
+        self.highwater("topic", "create", self.name)
+        headers = """-H 'hw={"v":1,"g":"0000000000000001","pos":"1","i":0}' -H hw.table=public.t"""
+        self.shell(f"kcat -P -b {self.server.kafka} -t {self.name} -Z -K '|' {headers}", text='{"id":1}|\n')
+        self.create()
+        self.fails("SQL_SINK_RECORD")
+        self.assertRegex(self.seen[0]["what"], "id=1.* public.t")
+
     def test_own_types_do_not_round(self):
         kinds = {"money": "1.005", "numeric(3,-2)": "12345", "interval day": "1 day 02:00", '"char"[]': "{ab}"}
         self.source("CREATE TABLE v (id int PRIMARY KEY, c0 text, c1 text, c2 text, c3 text)")

@@ -3,14 +3,17 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, Retry, SinkContext, SinkRecord, TopicPartition};
+use highwater_connector::{
+    ConnectorError, LogRecord, Retry, SinkContext, SinkRecord, TopicPartition,
+};
 
 use super::Entry;
 use super::key_change::join_key_changes;
 use super::progress::Counts;
 use super::tables::Tables;
-use crate::error::{Result, code, unreadable};
+use crate::error::{Result, bad_record, code, patch, unreadable};
 use crate::record::{Action, Cell, Change};
 use crate::settings::{Settings, WriteMode};
 use crate::sql::{Binding, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, steps};
@@ -86,6 +89,9 @@ impl Applier {
             if let Some(binding) = last.as_ref().filter(|_| entry.problem.is_none()) {
                 entry.problem =
                     fit(&self.settings, binding, &mut change.action).err().map(Box::new);
+            }
+            if last.is_none() && change.shape.source.is_none() {
+                entry.problem = entry.problem.take().or_else(|| unplaced_tombstone(&entry.record));
             }
             entry.binding.clone_from(&last);
         }
@@ -321,6 +327,19 @@ impl Applier {
             None => self.void_snapshots(None).await,
         }
     }
+}
+
+/// A tombstone takes its table from the record before it. If that is gone, the delete must not be lost.
+fn unplaced_tombstone(record: &LogRecord) -> Option<Box<ConnectorError>> {
+    let (_, table) = record.headers.iter().find(|(name, _)| name == TABLE_HEADER)?;
+    let table = String::from_utf8_lossy(table);
+    let what =
+        format!("it deletes a row of {table}, but no earlier record shows which table is its copy");
+    let remedy = format!(
+        "delete the row in the target yourself, and skip the record: {}",
+        patch("errors.tolerance=all")
+    );
+    Some(Box::new(ConnectorError { remedy, ..bad_record(what) }))
 }
 
 /// Changes the code of an error that concerns no single record, so that it cannot be skipped.

@@ -18,7 +18,8 @@ pub(super) fn join_key_changes(batch: &mut [Entry]) {
         let is_delete = |it: &&mut Entry| it.change.is_some() && it.key_change.as_ref() == Some(id);
         let is_same =
             |old: &mut Change| old.shape.table == shape.table && old.shape.key == shape.key;
-        let delete = earlier.iter_mut().rev().take(2).find(is_delete);
+        // A tombstone and a boundary can lie in between.
+        let delete = earlier.iter_mut().rev().take(3).find(is_delete);
         let Some(old) = delete.and_then(|delete| delete.change.take_if(is_same)) else {
             create.problem = inserts.then(|| Box::new(value_lost()));
             continue;

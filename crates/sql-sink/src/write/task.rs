@@ -43,6 +43,8 @@ struct Run {
     /// The partition whose last record is the delete of a key change, and whether a flush has seen it.
     /// The delete waits for the create, which may be in another partition.
     held: Option<(TopicPartition, bool)>,
+    /// Whether the worker has records that found no room. The create may be among them.
+    has_backlog: bool,
 }
 
 impl Drop for Run {
@@ -220,8 +222,16 @@ impl SinkTask for SqlSinkTask {
         );
         let (writer, room) =
             (tokio::spawn(writer.run(parcels)), Arc::new(Semaphore::new(BATCH_BYTES)));
-        self.run =
-            Some(Run { queue, room, queued: 0, writer, partitions: states, open: 0, held: None });
+        self.run = Some(Run {
+            queue,
+            room,
+            queued: 0,
+            writer,
+            partitions: states,
+            open: 0,
+            held: None,
+            has_backlog: false,
+        });
         Ok(())
     }
 
@@ -246,7 +256,10 @@ impl SinkTask for SqlSinkTask {
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<usize> {
-        let (Some(run), Some(context)) = (&self.run, self.context.clone()) else { return Ok(0) };
+        let (Some(run), Some(context)) = (&mut self.run, self.context.clone()) else {
+            return Ok(0);
+        };
+        run.has_backlog = true;
         let size = |it: &SinkRecord| {
             it.original.value.as_ref().map_or(0, |it| it.len()).max(MIN_RECORD_BYTES)
         };
@@ -264,6 +277,7 @@ impl SinkTask for SqlSinkTask {
             }
         }
         if let Some(run) = &mut self.run {
+            run.has_backlog = accepted.as_ref().is_ok_and(|count| *count < records.len());
             run.send(Parcel { entries, _room: Some(room) });
         }
         accepted
@@ -273,8 +287,9 @@ impl SinkTask for SqlSinkTask {
         let Some(run) = &mut self.run else { return Ok(SinkOffsets::new()) };
         // The checkpoint passes markers too, or their deletion by retention would look like a loss.
         let mut entries = Vec::new();
-        if let Some((partition, _)) =
-            run.held.take_if(|(_, is_seen)| std::mem::replace(is_seen, true))
+        if !run.has_backlog
+            && let Some((partition, _)) =
+                run.held.take_if(|(_, is_seen)| std::mem::replace(is_seen, true))
         {
             let next = run.partitions.get(&partition).and_then(|state| state.next_offset);
             entries.extend(
