@@ -370,7 +370,8 @@ class Postgres(Behaviour, SinkTest):
         kinds = {"money": "1.005", "numeric(3,-2)": "12345", "interval day": "1 day 02:00", '"char"[]': "{ab}"}
         self.source("CREATE TABLE v (id int PRIMARY KEY, c0 text, c1 text, c2 text, c3 text)")
         self.target(f"CREATE TABLE v (id int PRIMARY KEY, {', '.join(f'c{at} {it}' for at, it in enumerate(kinds))})")
-        self.source("".join(f"INSERT INTO v (id, c{at}) VALUES ({at}, '{it}');" for at, it in enumerate(kinds.values())))
+        for at, value in enumerate(kinds.values()):
+            self.source(f"INSERT INTO v (id, c{at}) VALUES ({at}, '{value}')")
         self.source("INSERT INTO v VALUES (9, '1.01', '12300', '1 day', '{a}')")
         self.replicate({"errors.tolerance": "all"})
         self.shows("SELECT id, c0::numeric, c1, c2, c3 FROM v", "9|1.01|12300|1 day|{a}")
