@@ -140,6 +140,10 @@ class Replicate(unittest.TestCase):
         self.assertIn("not copied", printed)
         self.paste("Verify", printed, "--recheck 0s --tables orders,other")
 
+    def wait_for_recreation(self, source):
+        status = f"/connectors/{source.name}-sink/status"
+        processes.wait_until("the sink warns", TIMEOUT, lambda: "recreated" in str(self.server.rest("GET", status)))
+
     def test_a_dropped_copy_is_refilled(self):
         for engines in (("postgres", "mysql"), ("mysql", "postgres")):
             source, target = self.pair(*engines)
@@ -153,6 +157,8 @@ class Replicate(unittest.TestCase):
             ):
                 target.run(f"DROP TABLE {dropped}")
                 source.run(change)
+                if change:
+                    self.wait_for_recreation(source)
                 self.assertIn(cause, self.replicate(source, target))
                 self.paste("Verify", printed, "--recheck 0s")
             self.paste("Remove", printed)
