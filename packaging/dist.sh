@@ -6,8 +6,7 @@
 # by default into FOLDER/dist. The tests check the packaging this way, without touching a release in target/dist.
 #
 # The binary is linked with everything but glibc and the compiler's own libgcc_s, which every
-# distribution with glibc has. A static glibc could not resolve names by the system's rules, and musl's
-# allocator makes many threads wait for each other.
+# distribution with glibc has. A static glibc could not resolve names by the system's rules.
 set -euo pipefail
 built=${HIGHWATER_BUILT:+$(realpath "$HIGHWATER_BUILT")}
 output=${1:+$(realpath -m "$1")}

@@ -23,6 +23,5 @@ def build() -> str:
             archive = subprocess.check_output(["git", "archive", COMMIT], cwd=REPOSITORY)
             subprocess.run(["tar", "-x"], cwd=folder, input=archive, check=True)
             command = ["cargo", "build", "--release", "--locked", "-p", "highwater", "--target-dir", str(target)]
-            # The current release profile has no link-time optimisation, and both builds must be alike.
-            subprocess.run(command, cwd=folder, env=os.environ | {"CARGO_PROFILE_RELEASE_LTO": "false"}, check=True)
+            subprocess.run(command, cwd=folder, check=True)
     return str(built)

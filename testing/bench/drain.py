@@ -47,7 +47,8 @@ TARGETS = {
     "median_latency_of_baseline": ("at most", 0.5),
     "p99_latency_of_debezium": ("below", 1.0),
 }
-PARTS = os.environ.get("HW_PARTS", "backlog avro snapshot latency").split()
+ALL_PARTS = ["backlog", "avro", "snapshot", "latency"]
+PARTS = os.environ.get("HW_PARTS", "").split() or ALL_PARTS
 
 
 class Bench:
@@ -65,6 +66,8 @@ class Bench:
 
     def run(self):
         """Everything; returns the exit code."""
+        if set(PARTS) - set(ALL_PARTS) or "avro" in PARTS and "backlog" not in PARTS:
+            raise RuntimeError(f"HW_PARTS takes some of {ALL_PARTS}, and avro only with backlog")
         say("Building the binary")
         binary = build()
         found = {"rows": self.rows, "runs": self.runs}
@@ -80,7 +83,8 @@ class Bench:
         if "latency" in PARTS:
             self.stop()
             found |= latency.measure(self.folder, binary, self.runs)
-        return report("postgres", found, {name: target for name, target in TARGETS.items() if name in found})
+        targets = {name: target for name, target in TARGETS.items() if PARTS is ALL_PARTS or name in found}
+        return report("postgres", found, targets)
 
     def prepare(self, binary):
         """The server, the slots, the rows."""

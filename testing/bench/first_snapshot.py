@@ -3,7 +3,6 @@
 import json
 import statistics
 import subprocess
-import time
 
 from contenders import Highwater
 from postgres import Postgres
@@ -45,9 +44,9 @@ def read_trail(broker: str, topic: str, rows: int) -> Digest:
 
 def copy_rate(postgres: Postgres, rows: int) -> float:
     """Returns the rows per second at which psql copies the table."""
-    began = time.monotonic()
-    postgres.run(f"COPY {TABLE} TO STDOUT", out=subprocess.DEVNULL)
-    rate = rows / (time.monotonic() - began)
+    # As for Highwater, starting and connecting are not counted.
+    timing = postgres.run(f"\\o /dev/null\n\\timing on\nCOPY {TABLE} TO STDOUT;")
+    rate = rows / (float(timing.split()[1]) / 1000)
     say(f"{'psql':22} {rate / 1000:6.1f} k rows/s")
     return rate
 

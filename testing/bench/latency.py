@@ -82,7 +82,7 @@ def highwater(postgres: Postgres, folder: Path, binary: str) -> Iterator[Iterato
 
 
 @contextmanager
-def debezium(postgres: Postgres, folder: Path) -> Iterator[Iterator[str]]:
+def debezium(postgres: Postgres, folder: Path, runs: int) -> Iterator[Iterator[str]]:
     """Runs Debezium on Kafka Connect and Apache Kafka, and yields the values that kcat consumes."""
     broker, topic = ApacheKafka(str(folder)), f"{folder.name}.public.ticks"
     worker = JdbcWorker(folder, broker.broker, JAVA, plugins=[""])
@@ -103,7 +103,7 @@ def debezium(postgres: Postgres, folder: Path) -> Iterator[Iterator[str]]:
         worker.start()
         worker.rest("POST", "/connectors", {"name": folder.name, "config": config})
         await_streaming(postgres)
-        command = ["timeout", str(TIMEOUT), "kcat", "-C", "-u", "-q", "-b", broker.broker, "-t", topic]
+        command = ["timeout", str(TIMEOUT * runs), "kcat", "-C", "-u", "-q", "-b", broker.broker, "-t", topic]
         kcat = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
         stack.callback(kcat.terminate)
         yield iter(kcat.stdout or ())
@@ -144,12 +144,13 @@ def measure(folder: str, binary: str, runs: int) -> dict[str, float]:
     try:
         postgres.start()
         postgres.run(f"CREATE DATABASE {DATABASE};", database="postgres")
-        postgres.run("CREATE TABLE ticks (id serial PRIMARY KEY, sent_us bigint); CREATE PUBLICATION ticks FOR ALL TABLES;")
+        postgres.run("CREATE TABLE ticks (id serial PRIMARY KEY, sent_us bigint);")
+        postgres.run("CREATE PUBLICATION ticks FOR ALL TABLES;")
         for run in range(runs):
             for name in sorted(binaries, reverse=run % 2 == 1):
                 with highwater(postgres, place(f"{name}_{run}"), binaries[name]) as messages:
                     note(name, messages, WARM_UP[name])
-        with debezium(postgres, place("debezium")) as messages:
+        with debezium(postgres, place("debezium"), runs) as messages:
             for run in range(runs):
                 note("debezium", messages, 0 if run else WARM_UP["debezium"])
     finally:

@@ -17,6 +17,8 @@ const SHORTEST: usize = 8;
 const FIRST: usize = 512;
 /// What a buffer may grow by at once, whatever little it holds; else by as much as it holds.
 const CHUNK: usize = 16 << 10;
+/// The most that a buffer grows by at once because of the previous frame.
+const MOST_PROVEN: usize = 1 << 20;
 
 /// A request as it came, with its part of the memory that all connections share.
 #[derive(Debug)]
@@ -55,7 +57,7 @@ pub(crate) struct FramePolicy {
     pub(crate) rate: MinRate,
 }
 
-/// Reads frames. Its buffer grows with the bytes that came, not with the length that was promised.
+/// Reads frames. Its buffer grows with the bytes of this frame or the previous one, not with the declared length.
 pub(crate) struct FrameReader<R> {
     source: R,
     buffer: BytesMut,
@@ -82,7 +84,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         check_length(length, &self.buffer, policy)?;
         rate.allow(length);
         self.fill(LENGTH + length, &mut share, rate).await?;
-        self.proven = length;
+        self.proven = length.min(MOST_PROVEN);
         Ok(Some(self.take(length, share)))
     }
 

@@ -169,7 +169,7 @@ type Values = BTreeMap<String, String>;
 const DATA_DIR: &str = "Data folder of the log. Created if missing. Only one server can use it at a time. Flag --data-dir.";
 const KAFKA_CONNECTIONS: &str = "Maximum number of Kafka connections, capped at half of the open file limit. At the limit, a new connection replaces the oldest one that has not yet sent a request.";
 const AUTO_CREATE: &str = "Whether a missing topic is created, with kafka.default_partitions partitions and default settings, when a Kafka client requests that and has permission to create it. Kafka's auto.create.topics.enable, whose default is true.";
-const DEFAULT_PARTITIONS: &str = "Number of partitions of a topic that a Kafka client creates automatically or without a partition count. Connectors' topics do not use it. Kafka's num.partitions.";
+const DEFAULT_PARTITIONS: &str = "Number of partitions of a topic that a Kafka client creates automatically or without a partition count. Connectors use it only where topic.creation sets partitions to -1. Kafka's num.partitions.";
 const HTTP_CONNECTIONS: &str = "Maximum number of HTTP connections, excluding WebSockets, capped at a tenth of the open file limit. At the limit, a new connection replaces the oldest one that has not yet sent a request.";
 const STREAM_CONNECTIONS: &str =
     "Maximum number of data stream connections, capped at a quarter of the open file limit.";

@@ -35,6 +35,9 @@ const SKIPPED_LINGER: Duration = Duration::from_millis(5);
 /// After a batch of this size the flow is heavy, and lingering saves enough to be worth its delay.
 const HEAVY_BYTES: usize = 32 << 10;
 
+/// The size of an older batch says nothing about the next one.
+const RECENT: Duration = Duration::from_millis(100);
+
 /// Who the broker takes us for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producer {
@@ -146,7 +149,10 @@ impl BatchQueue {
         if !fits {
             let mut filling = Filling::new(now);
             // A batch is likely to be as large as the previous one, and growing would copy it.
-            let previous = self.filling.back().map_or(self.last_size, |full| full.builder.size());
+            let is_recent =
+                self.stored_at.is_some_and(|at| now.saturating_duration_since(at) < RECENT);
+            let sent = if is_recent { self.last_size } else { 0 };
+            let previous = self.filling.back().map_or(sent, |full| full.builder.size());
             filling.builder.reserve((2 * previous).min(self.limit + FRAMING));
             self.filling.push_back(filling);
         }

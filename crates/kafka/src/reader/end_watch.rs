@@ -32,6 +32,9 @@ const HOLD: Duration = Duration::from_millis(500);
 const GATHER: Duration = Duration::from_millis(1);
 const BURST: u32 = 3;
 
+/// An answer of this size also causes that pause, because its batch is fetched only to be dropped.
+const LARGE_ANSWER_BYTES: usize = 16 << 10;
+
 type Partition = (String, i32);
 
 /// The partitions that are watched.
@@ -211,11 +214,13 @@ impl Poll {
                 return Duration::ZERO;
             }
         };
+        let is_large =
+            answer.as_ref().is_ok_and(|answer| size_of_records(answer) >= LARGE_ANSWER_BYTES);
         match answer {
             Ok(answer) => match self.take(partitions, answer).await {
                 News::Some => {
                     self.backoff.reset();
-                    self.answers.pause(Instant::now())
+                    if is_large { GATHER } else { self.answers.pause(Instant::now()) }
                 }
                 News::None if began.elapsed() >= HOLD / 2 => {
                     self.backoff.reset();
@@ -287,6 +292,14 @@ impl Poll {
             }
         }
     }
+}
+
+fn size_of_records(answer: &FetchResponse) -> usize {
+    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions
+        .filter_map(|data| data.records.clone())
+        .map(|records| records.into_bytes().len())
+        .sum()
 }
 
 /// What a poll brought.

@@ -69,7 +69,10 @@ impl EngineThread {
             let Some(items) = self.items.recv().await else { return Vec::new() };
             self.received = items.into();
         }
-        let mut next = Vec::new();
+        if self.items.is_empty() && self.received.len() <= most {
+            return std::mem::take(&mut self.received).into();
+        }
+        let mut next = Vec::with_capacity(most.min(self.received.len() + self.items.len() * BATCH));
         // No more than the queue holds, however fast it is filled again.
         for _ in 0..self.items.max_capacity() {
             let room = most - next.len();

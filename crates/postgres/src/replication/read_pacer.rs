@@ -44,7 +44,7 @@ impl ReadPacer {
         Self { is_tcp, has_backlog: false, interval: None, small_reads }
     }
 
-    /// Takes note of the body of a CopyData message. Both times in it are from the server's clock.
+    /// Takes note of the body of a CopyData message. On a standby, replay lag and clock skew count as a backlog.
     #[inline]
     pub(super) fn observe(&mut self, body: &[u8]) {
         let time =

@@ -124,16 +124,17 @@ impl UsedTopics {
         self.resets != self.all.resets.load(Ordering::Relaxed)
     }
 
-    /// The task uses a topic. Cheap when that is known.
-    pub(crate) async fn note(&mut self, topic: &Arc<str>) {
+    /// The task uses a topic. Cheap when that is known. Returns true if the topics were reset since the last call.
+    pub(crate) async fn note(&mut self, topic: &Arc<str>) -> bool {
         let resets = self.all.resets.load(Ordering::Relaxed);
-        if self.resets != resets {
-            self.resets = resets;
+        let is_reset = std::mem::replace(&mut self.resets, resets) != resets;
+        if is_reset {
             self.told.clear();
         }
         if self.told.insert(Arc::clone(topic)) {
             self.all.note(&self.connector, self.task, topic).await;
         }
+        is_reset
     }
 }
 

@@ -76,11 +76,10 @@ impl TaskTopics {
         if let Some(facts) = self.prepared(topic) {
             return Ok(facts);
         }
-        if let Some(used) = &mut self.used {
-            if used.is_reset() {
-                (self.prepared, self.last) = Default::default();
-            }
-            used.note(topic).await;
+        if let Some(used) = &mut self.used
+            && used.note(topic).await
+        {
+            (self.prepared, self.last) = Default::default();
         }
         let facts = self.ensure(topic).await?;
         self.prepared.insert(Arc::clone(topic), facts);

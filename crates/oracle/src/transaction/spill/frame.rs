@@ -191,7 +191,7 @@ pub(crate) fn split_frame<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], FrameErr
 
 /// Compares a payload with its checksum. None is empty: bytes of zeros are no frames.
 pub(crate) fn check_payload(payload: &[u8], checksum: u32) -> Result<(), FrameError> {
-    let is_sound = !payload.is_empty() && crc32c::crc32c(payload) == checksum;
+    let is_sound = !payload.is_empty() && crc_fast::crc32_iscsi(payload) == checksum;
     if is_sound { Ok(()) } else { Err(FrameError::Checksum) }
 }
 
@@ -207,7 +207,7 @@ fn put_frame(out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     payload(out);
     let (header, payload) = out[start..].split_at_mut(HEADER);
     header[..8].copy_from_slice(&(payload.len() as u64).to_le_bytes());
-    header[8..].copy_from_slice(&crc32c::crc32c(payload).to_le_bytes());
+    header[8..].copy_from_slice(&crc_fast::crc32_iscsi(payload).to_le_bytes());
 }
 
 /// What names the change in a frame: read without the rest when undos are resolved.
