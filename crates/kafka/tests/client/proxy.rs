@@ -108,6 +108,8 @@ async fn join(client: TcpStream, shared: Arc<watch::Sender<State>>) {
     let (from_broker, to_broker) = broker.into_split();
     let answers = state.clone();
     tokio::select! {
+        // Bytes that are sent after a cut must not pass.
+        biased;
         _ = state.wait_for(|state| state.cuts != cuts) => {}
         () = pass(from_client, to_broker, None, &shared) => {}
         () = pass(from_broker, to_client, Some(answers), &shared) => {}

@@ -153,7 +153,7 @@ fn a_varint_ends() {
 #[test]
 fn unknown_versions_and_keys_are_errors() {
     let api = ApiKey::Produce;
-    for version in [-1, 0, 2, 12] {
+    for version in [-1, 0, 2, 13] {
         let error = DecodeError::UnsupportedVersion { api, version };
         assert_eq!(ProduceRequest::decode_body(Bytes::new(), version), Err(error));
     }

@@ -162,6 +162,8 @@ impl Pair {
                     && side.client.call(5, &of_groups).error_code.is_ok()
                     && side.client.call(1, &finding).error_code.is_ok()
                     && side.client.call(1, &request).error_code.is_ok()
+                    // A known transactional id needs no new producer id, of which Kafka may have none yet.
+                    && side.client.call(1, &InitProducerIdRequest::default()).error_code.is_ok()
             });
         }
     }
