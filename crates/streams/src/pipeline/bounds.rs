@@ -86,7 +86,7 @@ pub(crate) async fn scan(
     let from = edges.log_start.max(edges.last_stable.saturating_sub(reach));
     let (mut dedup, mut transactions, mut last) =
         (DedupState::default(), Transactions::default(), None);
-    let mut scan = Scan::new(log, &context.source, from..edges.last_stable);
+    let mut scan = Scan::retained(log, &context.source, from..edges.last_stable);
     while let Some(record) = scan.next().await? {
         // What cannot be decoded stops a session that comes to it; a look back passes it.
         if let Ok(change) = decode(&record) {

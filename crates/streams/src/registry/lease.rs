@@ -73,7 +73,7 @@ impl Leases {
             return Ok(());
         };
         let start = log.start_offset(topic).await?;
-        let mut claims = Scan::new(log, topic, book.followed.max(start)..i64::MAX);
+        let mut claims = Scan::retained(log, topic, book.followed.max(start)..i64::MAX);
         while let Some(claim) = claims.next().await? {
             book.take(&claim);
         }

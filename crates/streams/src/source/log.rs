@@ -108,13 +108,13 @@ pub(crate) fn decode(record: &ReadRecord) -> Result<ChangeEvent<'_>, DecodeError
     ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers)
 }
 
-/// The record at an offset, or the next behind markers and what was aborted.
+/// Returns the first committed record at or after an offset that retention has not deleted.
 pub(crate) async fn first_record(
     log: &dyn Log,
     source: &TopicPartition,
     offset: i64,
 ) -> Result<Option<ReadRecord>, KafkaError> {
-    Scan { at_once: 1, ..Scan::new(log, source, offset..i64::MAX) }.next().await
+    Scan { at_once: 1, ..Scan::retained(log, source, offset..i64::MAX) }.next().await
 }
 
 /// The records of a range of offsets, one after the other. It holds one fetch.
@@ -123,13 +123,25 @@ pub(crate) struct Scan<'a> {
     source: &'a TopicPartition,
     /// Bytes of a fetch.
     at_once: u32,
+    skips_deleted: bool,
     unread: Range<i64>,
     read: std::vec::IntoIter<ReadRecord>,
 }
 
 impl<'a> Scan<'a> {
+    /// Scans every record of the range, and fails if retention deletes one first.
     pub(crate) fn new(log: &'a dyn Log, source: &'a TopicPartition, offsets: Range<i64>) -> Self {
-        Self { log, source, at_once: 1 << 20, unread: offsets, read: Vec::new().into_iter() }
+        let read = Vec::new().into_iter();
+        Self { log, source, at_once: 1 << 20, skips_deleted: false, unread: offsets, read }
+    }
+
+    /// Scans the records of the range that remain, although retention may run at the same time.
+    pub(crate) fn retained(
+        log: &'a dyn Log,
+        source: &'a TopicPartition,
+        offsets: Range<i64>,
+    ) -> Self {
+        Self { skips_deleted: true, ..Self::new(log, source, offsets) }
     }
 
     /// Up to where it has fetched: short of its end where the log gave nothing more.
@@ -139,7 +151,17 @@ impl<'a> Scan<'a> {
 
     pub(crate) async fn next(&mut self) -> Result<Option<ReadRecord>, KafkaError> {
         while self.read.len() == 0 && !self.unread.is_empty() {
-            let fetched = self.log.fetch(self.source, self.unread.start, self.at_once).await?;
+            let fetched = match self.log.fetch(self.source, self.unread.start, self.at_once).await {
+                Err(error) if self.skips_deleted && error.code() == Some(OFFSET_OUT_OF_RANGE) => {
+                    let start = self.log.start_offset(self.source).await?;
+                    if start <= self.unread.start {
+                        return Err(error);
+                    }
+                    self.unread.start = start;
+                    continue;
+                }
+                fetched => fetched?,
+            };
             if fetched.next_offset <= self.unread.start {
                 break;
             }

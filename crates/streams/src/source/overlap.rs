@@ -26,7 +26,7 @@ pub(crate) async fn read_back(
     while end > start {
         let stride = start.max(end - STRIDE)..end;
         end = stride.start;
-        let (mut scan, mut headers) = (Scan::new(log, source, stride), Vec::new());
+        let (mut scan, mut headers) = (Scan::retained(log, source, stride), Vec::new());
         while let Some(record) = scan.next().await? {
             headers.extend(hw_header(&record.headers));
         }

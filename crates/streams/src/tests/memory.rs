@@ -30,6 +30,8 @@ pub(crate) struct MemoryLog {
     pub(crate) settings: Mutex<BTreeMap<String, String>>,
     pub(crate) fetches: AtomicUsize,
     pub(crate) largest_fetch: AtomicUsize,
+    /// Retention deletes the trail's first record just before each of this many fetches.
+    pub(crate) racing_purges: AtomicUsize,
 }
 
 struct Topic {
@@ -207,6 +209,10 @@ impl Log for MemoryLog {
         let time = *self.fetch_time.lock();
         if !time.is_zero() {
             tokio::time::sleep(time).await;
+        }
+        let take_one = |left: usize| left.checked_sub(1).filter(|_| at.topic == TRAIL);
+        if self.racing_purges.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one).is_ok() {
+            self.purge(TRAIL, self.start_offset(at).await? + 1);
         }
         self.with(&at.to_string(), |topic| {
             if !(topic.log_start..=topic.end).contains(&offset) {

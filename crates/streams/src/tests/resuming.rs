@@ -1,5 +1,6 @@
 //! Coming back: what is refused, what is passed over, and what ends an open connection.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -55,6 +56,24 @@ fn gaps(records: &[Value]) -> Vec<(&str, &str)> {
     let gaps = records.iter().filter(|record| record["op_type"] == "GAP");
     gaps.map(|gap| (gap["after_offset"].as_str().unwrap(), gap["until_offset"].as_str().unwrap()))
         .collect()
+}
+
+#[tokio::test]
+async fn retention_that_runs_during_the_handshake_does_not_hide_the_bounds() {
+    let log = rows(12);
+    let server = Server::with_stream(&log, json!({})).await;
+    let first = server.connect("orders").await.data().await;
+    log.purge(TRAIL, 2);
+    log.racing_purges.store(3, Ordering::SeqCst);
+    let (status, answer) = server.refused(&format!("orders?begin={}", pos(&first))).await;
+    assert_eq!(status, 410);
+    assert_eq!(answer["positions"]["oldest"]["offset"], "5");
+    assert_eq!(answer["positions"]["newest"]["offset"], "11");
+
+    log.racing_purges.store(2, Ordering::SeqCst);
+    let mut client = server.connect("orders?begin=now").await;
+    log.append(TRAIL, row(13));
+    assert_eq!(client.ids(1).await, [13]);
 }
 
 #[tokio::test]
