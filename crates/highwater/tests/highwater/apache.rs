@@ -53,7 +53,7 @@ fn it_runs_over_tls_as_a_user_once_that_user_may() {
     node.tool(&[&user[..], &group].concat());
 
     let server = Server::start(serve(node.address, Some(&config)));
-    let described = format!("Kafka at {}, over TLS, as user app by SCRAM-SHA-512", node.address);
+    let described = format!("Kafka at {}, over TLS, as user app with SCRAM-SHA-512", node.address);
     assert!(server.said.contains(&described), "{}", server.said);
     assert!(!server.said.contains("data folder"), "{}", server.said);
     let list = highwater(&["connector", "list", "--url", &server.url]).output().unwrap();
