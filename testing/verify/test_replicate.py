@@ -119,6 +119,7 @@ class Replicate(unittest.TestCase):
         self.replicate(source, target, f"--tables 'ord*' {flags} --detach")
         printed = self.replicate(source.url("postgres"), target.url("postgres:wrong"), "--detach")
         self.assertNotIn("replacing", printed)
+        self.assertIn("LOGIN_REFUSED", self.replicate(source, target.url("postgres:wrong"), exit_code=4))
         source.run("DELETE FROM orders WHERE id = 2")
         lines = self.replicate(source, target, "--until-caught-up --output json 2>/dev/null").splitlines()
         self.assertTrue(json.loads(lines[-1])["caught_up"])

@@ -61,17 +61,7 @@ impl<'a> Copies<'a> {
         source: &mut Database,
         offset: Option<u64>,
     ) -> Result<Verdict, CliError> {
-        let mut target = match self.target.connect(STATEMENT_TIMEOUT).await {
-            // An existing pipeline has its own password.
-            Err(error) if error.exit == Exit::Denied => {
-                output::note(&format!(
-                    "warning  the target's tables were not checked: {}",
-                    error.what
-                ));
-                return Ok(Verdict::Complete);
-            }
-            connected => connected?,
-        };
+        let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
         stored.retain(|row| row.first().is_some_and(|topic| self.configs[1]["topics"] == *topic));
         let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
