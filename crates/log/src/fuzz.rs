@@ -56,7 +56,7 @@ fn epochs(input: &[u8]) {
 fn producers(input: &[u8]) {
     let mut mended = input.to_vec();
     if let Some((head, body)) = mended.split_at_mut_checked(6) {
-        head[2..].copy_from_slice(&crc32c::crc32c(body).to_be_bytes());
+        head[2..].copy_from_slice(&crc_fast::crc32_iscsi(body).to_be_bytes());
     }
     for bytes in [input, &mended] {
         let Some(producers) = snapshot::decode(bytes) else { continue };

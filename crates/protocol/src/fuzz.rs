@@ -99,7 +99,7 @@ fn mended(mut bytes: Vec<u8>) -> Vec<u8> {
         let size = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0) + 12;
         let Some(batch) = bytes.get_mut(at..at.saturating_add(size)) else { break };
         let Some(covered) = batch.get(CRC.end..) else { break };
-        let crc = crc32c::crc32c(covered).to_be_bytes();
+        let crc = crc_fast::crc32_iscsi(covered).to_be_bytes();
         batch[CRC].copy_from_slice(&crc);
         at += size;
     }

@@ -30,7 +30,7 @@ pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
     }
     let mut out = Vec::with_capacity(HEADER + body.len());
     out.put_i16(VERSION);
-    out.put_u32(crc32c::crc32c(&body));
+    out.put_u32(crc_fast::crc32_iscsi(&body));
     out.extend_from_slice(&body);
     out
 }
@@ -40,7 +40,7 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Option<ProducerStateManager> {
     if bytes.len() < HEADER + 4 || bytes.get_i16() != VERSION {
         return None;
     }
-    if bytes.get_u32() != crc32c::crc32c(bytes) {
+    if bytes.get_u32() != crc_fast::crc32_iscsi(bytes) {
         return None;
     }
     let count = usize::try_from(bytes.get_u32()).ok()?;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crc_fast::{CrcAlgorithm, Digest};
 use highwater_protocol::records::{BatchHeader, HEADER_SIZE};
 
 use crate::LogError;
@@ -105,13 +106,13 @@ impl<'a> Scan<'a> {
     }
 
     fn checksum(&mut self, from: u64, to: u64) -> Result<u32, LogError> {
-        let (mut sum, mut position) = (0, from);
+        let (mut sum, mut position) = (Digest::new(CrcAlgorithm::Crc32Iscsi), from);
         while position < to {
             let piece = self.bytes(position, (to - position).min(WINDOW))?;
-            sum = crc32c::crc32c_append(sum, piece);
+            sum.update(piece);
             position += piece.len() as u64;
         }
-        Ok(sum)
+        Ok(sum.finalize() as u32)
     }
 
     /// `len` bytes at `position`; at most [`WINDOW`], and within the file.

@@ -96,7 +96,13 @@ impl Extract {
         text[..8].copy_from_slice(&parts.concat());
         text[8..].copy_from_slice(&bytes.to_be_bytes());
         let (segment, next_offset) = (Arc::clone(segment), last.next_offset());
-        Ok(Some(Self { segment, bytes, next_offset, mark: crc32c::crc32c(&text), is_closed }))
+        Ok(Some(Self {
+            segment,
+            bytes,
+            next_offset,
+            mark: crc_fast::crc32_iscsi(&text),
+            is_closed,
+        }))
     }
 
     pub(crate) fn base_offset(&self) -> i64 {

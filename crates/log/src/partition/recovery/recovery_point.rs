@@ -29,7 +29,7 @@ pub(crate) struct Written {
 /// The content of the file; of one length, so that it is written over in one piece.
 pub(crate) fn to_text(offset: i64) -> String {
     let digits = format!("{offset:0DIGITS$}");
-    let sum = crc32c::crc32c(digits.as_bytes());
+    let sum = crc_fast::crc32_iscsi(digits.as_bytes());
     format!("{digits} {sum:08x}\n")
 }
 

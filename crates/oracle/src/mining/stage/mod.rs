@@ -125,7 +125,10 @@ impl Overflow {
 
 /// Of the length, too: a damaged one must not be believed.
 fn checksum(length: u32, frame: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&length.to_le_bytes()), frame)
+    let mut sum = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
+    sum.update(&length.to_le_bytes());
+    sum.update(frame);
+    sum.finalize() as u32
 }
 
 /// The rows of a step in the order in which they were staged. They are read once.
