@@ -7,7 +7,7 @@ use serde::Deserialize;
 #[cfg(test)]
 use serde::Serialize;
 
-use crate::{Generation, Json};
+use crate::{Generation, Json, JsonScanner};
 
 /// Name of the record header that holds an encoded [`Hw`].
 pub const HW_HEADER: &str = "hw";
@@ -126,48 +126,24 @@ fn put_number(out: &mut impl BufMut, name: &str, number: Option<impl itoa::Integ
     out.put_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Reads a header in the exact form that [`Hw::write`] gives it, which is several times faster than a JSON parser.
-/// A member that is missing or has another form stays unread.
-struct Members<'a>(&'a str);
-
-impl<'a> Members<'a> {
-    #[inline(always)]
-    fn text(&mut self, name: &str) -> Option<&'a str> {
-        let rest = self.0.strip_prefix(name)?.strip_prefix('"')?;
-        let end = rest.bytes().position(|byte| byte < b' ' || byte == b'"' || byte == b'\\')?;
-        let (text, rest) = rest.split_at_checked(end)?;
-        self.0 = rest.strip_prefix('"')?;
-        Some(text)
-    }
-
-    #[inline(always)]
-    fn number<N: TryFrom<u64>>(&mut self, name: &str) -> Option<N> {
-        let rest = self.0.strip_prefix(name)?;
-        let (digits, rest) =
-            rest.split_at_checked(rest.bytes().position(|byte| !byte.is_ascii_digit())?)?;
-        let number: u64 =
-            digits.parse().ok().filter(|_| digits.len() == 1 || !digits.starts_with('0'))?;
-        let number = N::try_from(number).ok()?;
-        self.0 = rest;
-        Some(number)
-    }
-
-    fn read(mut self) -> Option<Hw> {
-        self.number::<u8>("{\"v\":").filter(|version| *version == VERSION)?;
-        let hw = Hw {
-            generation: self.text(",\"g\":")?.parse().ok()?,
-            lane: self.text(",\"lane\":").map(str::to_owned),
-            position: self.text(",\"pos\":")?.to_owned(),
-            index: self.number(",\"i\":")?,
-            part: self.number(",\"part\":").unwrap_or(0),
-            commit_time_us: self.number(",\"ct\":"),
-            table_version: self.number(",\"tv\":"),
-            xid: self.text(",\"xid\":").map(str::to_owned),
-            count: self.number(",\"n\":"),
-            repeats_from_us: self.number(",\"rf\":"),
-        };
-        (self.0 == "}").then_some(hw)
-    }
+/// Reads a header in the exact form that [`Hw::write`] gives it. Returns `None` for any other.
+#[inline]
+fn scan(mut input: JsonScanner<'_>) -> Option<Hw> {
+    let text = JsonScanner::text;
+    input.after("{\"v\":", JsonScanner::number::<u8>).filter(|version| *version == VERSION)?;
+    let hw = Hw {
+        generation: input.after(",\"g\":", text)?.parse().ok()?,
+        lane: input.after(",\"lane\":", text).map(str::to_owned),
+        position: input.after(",\"pos\":", text)?.to_owned(),
+        index: input.after(",\"i\":", JsonScanner::number)?,
+        part: input.after(",\"part\":", JsonScanner::number).unwrap_or(0),
+        commit_time_us: input.after(",\"ct\":", JsonScanner::number),
+        table_version: input.after(",\"tv\":", JsonScanner::number),
+        xid: input.after(",\"xid\":", text).map(str::to_owned),
+        count: input.after(",\"n\":", JsonScanner::number),
+        repeats_from_us: input.after(",\"rf\":", JsonScanner::number),
+    };
+    (input.0 == "}").then_some(hw)
 }
 
 impl Hw {
@@ -200,11 +176,13 @@ impl Hw {
     ///
     /// # Errors
     /// When it is not such JSON, or of a later version.
+    #[inline]
     pub fn decode(bytes: &[u8]) -> Result<Self, HwError> {
-        let usual = str::from_utf8(bytes).ok().and_then(|text| Members(text).read());
+        let usual = str::from_utf8(bytes).ok().and_then(|text| scan(JsonScanner(text)));
         usual.map_or_else(|| Self::parse(bytes), Ok)
     }
 
+    #[cold]
     fn parse(bytes: &[u8]) -> Result<Self, HwError> {
         let wire: Wire = serde_json::from_slice(bytes)?;
         if wire.v > VERSION {
@@ -356,7 +334,7 @@ mod tests {
     #[test]
     fn a_usual_header_needs_no_parser() {
         let text = r#"{"v":1,"g":"00000000000000a1","lane":"pg","pos":"0/1A","i":0,"part":2,"ct":17,"tv":1,"xid":"9","n":10,"rf":5}"#;
-        assert_eq!(Members(text).read(), Some(Hw::parse(text.as_bytes()).unwrap()));
+        assert_eq!(scan(JsonScanner(text)), Some(Hw::parse(text.as_bytes()).unwrap()));
     }
 
     #[test]

@@ -172,39 +172,31 @@ impl Json {
     }
 }
 
-/// Where the first byte stands that JSON escapes in a string.
+/// Returns the index of the first byte that JSON escapes in a string.
 #[inline]
-fn first_special(text: &[u8]) -> Option<usize> {
-    let (words, _) = text.as_chunks::<8>();
-    let mut plain = 0;
-    for word in words {
-        if !is_plain(u64::from_ne_bytes(*word)) {
-            break;
-        }
-        plain += 8;
-    }
+pub(crate) fn first_special(text: &[u8]) -> Option<usize> {
+    let found = |at: usize, word: &[u8; 8]| {
+        let marks = special_bytes(u64::from_le_bytes(*word));
+        (marks != 0).then(|| at + marks.trailing_zeros() as usize / 8)
+    };
+    let Some(last) = text.last_chunk() else {
+        return text.iter().position(|byte| *byte < 0x20 || *byte == b'"' || *byte == b'\\');
+    };
+    let mut words = text.as_chunks().0.iter().enumerate();
     // The last word overlaps the others, which saves a loop over the remaining bytes.
-    if plain + 8 > text.len()
-        && text.last_chunk().is_some_and(|word| is_plain(u64::from_ne_bytes(*word)))
-    {
-        return None;
-    }
-    let special = |byte: &u8| *byte < 0x20 || *byte == b'"' || *byte == b'\\';
-    Some(plain + text.get(plain..)?.iter().position(special)?)
+    words.find_map(|(index, word)| found(8 * index, word)).or_else(|| found(text.len() - 8, last))
 }
 
-/// Whether none of eight bytes is to be escaped: `x - 1 & !x & 0x80` is set for a byte that is zero
-/// (and, through a borrow, perhaps for the byte above one that is).
+/// Sets the high bit of each byte that needs an escape: `x - 1 & !x & 0x80` is set for a zero byte.
+/// A borrow can mark later bytes too, so only the lowest mark is exact.
 #[inline]
-const fn is_plain(word: u64) -> bool {
+const fn special_bytes(word: u64) -> u64 {
     const ONES: u64 = u64::MAX / 0xff;
     const HIGH: u64 = ONES << 7;
     let control = word.wrapping_sub(ONES * 0x20) & !word;
     let quote = word ^ (ONES * b'"' as u64);
     let slash = word ^ (ONES * b'\\' as u64);
-    let special =
-        control | (quote.wrapping_sub(ONES) & !quote) | (slash.wrapping_sub(ONES) & !slash);
-    special & HIGH == 0
+    (control | (quote.wrapping_sub(ONES) & !quote) | (slash.wrapping_sub(ONES) & !slash)) & HIGH
 }
 
 /// Whether a text is a JSON number (RFC 8259, section 6).
@@ -254,6 +246,12 @@ mod tests {
             java.string(&text);
             let back: String = serde_json::from_slice(&java.finish()).unwrap();
             prop_assert_eq!(back, text);
+        }
+
+        #[test]
+        fn the_first_special_byte_is_found(text in "[ !#\\[\\]aé]{0,20}[\\x00-\\x23\\\\]{0,3}[ !#a]{0,9}") {
+            let expected = text.bytes().position(|byte| byte < b' ' || b"\"\\".contains(&byte));
+            prop_assert_eq!(first_special(text.as_bytes()), expected);
         }
 
         #[test]

@@ -42,6 +42,7 @@ mod generation;
 mod hold;
 mod hw;
 mod json;
+mod json_scanner;
 mod offset;
 mod offset_move;
 mod order;
@@ -69,6 +70,7 @@ pub use highwater_protocol::TopicPartition;
 pub use hold::{Claim, Fact, Hold};
 pub use hw::{HW_HEADER, Hw, HwError, RecordId};
 pub use json::Json;
+pub use json_scanner::JsonScanner;
 pub use offset::{Position, SourceOffset, SourcePartition};
 pub use offset_move::{
     DeliveredRecord, MovePlan, MoveTarget, RecordCount, Redelivery, RedeliveryFilter, Repeats,

@@ -13,7 +13,9 @@ pub fn schema_topic(trail: &str) -> String {
 /// `"My.Schema"."Order.Items"` where a part is empty or holds a dot or a quote, so that two tables
 /// never share a name.
 pub fn qualified_name(qualifier: &str, table: &str) -> String {
-    [name_part(qualifier), name_part(table)].join(".")
+    let mut name = String::with_capacity(qualifier.len() + 1 + table.len());
+    name.extend([&*name_part(qualifier), ".", &*name_part(table)]);
+    name
 }
 
 /// The same where a database has containers, each with tables of its own: `PDB1.HR.EMP`.
@@ -22,6 +24,7 @@ pub fn contained_name(container: &str, qualifier: &str, table: &str) -> String {
 }
 
 /// One part of a qualified name: as it is, or in quotes where it is empty or holds a dot or a quote.
+#[inline]
 pub fn name_part(name: &str) -> Cow<'_, str> {
     if name.is_empty() || name.bytes().any(|byte| matches!(byte, b'.' | b'"')) {
         Cow::Owned(format!("\"{}\"", name.replace('"', "\"\"")))

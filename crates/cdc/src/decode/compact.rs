@@ -1,25 +1,27 @@
-//! Reads an envelope in the compact form that the encoders write, at half the cost of the JSON parser.
+//! Reads an envelope in the compact form that the encoders write, without the general JSON parser.
 //!
 //! Anything else, such as white space, an escape in a name or a DDL event, gives `None` and is left to the parser.
 
 use std::borrow::Cow;
 
+use highwater_connector::JsonScanner;
 use serde::Deserialize as _;
 use serde_json::value::RawValue;
 
 use super::event::{Envelope, Source};
 
 /// Returns what the JSON parser would return for `text`, or `None`.
+#[inline(always)]
 pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
-    let (mut input, mut op, mut source, mut before, mut after) =
-        (Input(text), None, None, None, None);
-    input.object(|input, name| match name {
+    let mut input = JsonScanner(text);
+    let (mut op, mut source, mut before, mut after) = (None, None, None, None);
+    object(&mut input, |input, name| match name {
         "op" => once(&mut op, input.text()?),
-        "before" => once(&mut before, input.nullable(Input::raw)?),
-        "after" => once(&mut after, input.nullable(Input::raw)?),
-        "source" => once(&mut source, input.source()?),
+        "before" => once(&mut before, nullable(input, raw)?),
+        "after" => once(&mut after, nullable(input, raw)?),
+        "source" => once(&mut source, read_source(input)?),
         "ddl" | "ddl_inferred" | "point" | "code" | "what" => None,
-        _ => input.skip(),
+        _ => skip(input),
     })?;
     let envelope = Envelope::of_row(op?, source?, before.flatten(), after.flatten());
     input.0.is_empty().then_some(envelope)
@@ -30,101 +32,72 @@ fn once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
     slot.replace(value).is_none().then_some(())
 }
 
-/// The unread rest of the text.
-struct Input<'a>(&'a str);
-
-impl<'a> Input<'a> {
-    #[inline(always)]
-    fn expect(&mut self, token: &str) -> Option<()> {
-        self.0 = self.0.strip_prefix(token)?;
-        Some(())
-    }
-
-    #[inline(always)]
-    fn take(&mut self, length: usize) -> Option<&'a str> {
-        let (taken, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    /// Reads an object that has members. `member` reads each value.
-    #[inline(always)]
-    fn object(&mut self, mut member: impl FnMut(&mut Self, &str) -> Option<()>) -> Option<()> {
-        self.expect("{")?;
-        loop {
-            let name = self.text()?;
-            self.expect(":")?;
-            member(self, name)?;
-            if self.expect(",").is_none() {
-                return self.expect("}");
-            }
+/// Reads an object that has members. `member` reads each value.
+#[inline(always)]
+fn object<'a>(
+    input: &mut JsonScanner<'a>,
+    mut member: impl FnMut(&mut JsonScanner<'a>, &str) -> Option<()>,
+) -> Option<()> {
+    input.expect("{")?;
+    loop {
+        let name = input.text()?;
+        input.expect(":")?;
+        member(input, name)?;
+        if input.expect(",").is_none() {
+            return input.expect("}");
         }
     }
+}
 
-    /// Reads a string without escapes. Reads nothing if there is none.
-    #[inline(always)]
-    fn text(&mut self) -> Option<&'a str> {
-        let mut inside = Input(self.0.strip_prefix('"')?);
-        let text = inside.take(
-            inside.0.bytes().position(|byte| byte < b' ' || byte == b'"' || byte == b'\\')?,
-        )?;
-        self.0 = inside.0.strip_prefix('"')?;
-        Some(text)
-    }
+#[inline(always)]
+fn nullable<'a, T>(
+    input: &mut JsonScanner<'a>,
+    read: impl FnOnce(&mut JsonScanner<'a>) -> Option<T>,
+) -> Option<Option<T>> {
+    if input.expect("null").is_some() { Some(None) } else { read(input).map(Some) }
+}
 
-    /// Reads the digits of a number that is not negative. The caller fails at a fraction or an exponent.
-    #[inline(always)]
-    fn digits(&mut self) -> Option<&'a str> {
-        let length = self.0.bytes().position(|byte| !byte.is_ascii_digit())?;
-        let is_valid = length == 1 || length > 1 && !self.0.starts_with('0');
-        is_valid.then(|| self.take(length))?
-    }
+/// Lets the parser read any value but null.
+fn raw<'a>(input: &mut JsonScanner<'a>) -> Option<&'a RawValue> {
+    // The parser would skip white space, which the value's length does not include.
+    let text = Some(input.0).filter(|text| !text.starts_with([' ', '\t', '\r', '\n']))?;
+    let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
+    input.take(value.get().len()).map(|_| value)
+}
 
-    #[inline(always)]
-    fn nullable<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
-        if self.expect("null").is_some() { Some(None) } else { read(self).map(Some) }
-    }
+#[inline(always)]
+fn skip(input: &mut JsonScanner<'_>) -> Option<()> {
+    let is_simple =
+        input.number::<u64>().is_some() || input.text().is_some() || input.expect("null").is_some();
+    if is_simple { Some(()) } else { raw(input).map(drop) }
+}
 
-    /// Lets the parser read any value but null.
-    fn raw(&mut self) -> Option<&'a RawValue> {
-        // The parser would skip white space, which the value's length does not include.
-        let text = Some(self.0).filter(|text| !text.starts_with([' ', '\t', '\r', '\n']))?;
-        let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
-        self.take(value.get().len()).map(|_| value)
-    }
-
-    #[inline(always)]
-    fn skip(&mut self) -> Option<()> {
-        let is_simple =
-            self.digits().is_some() || self.text().is_some() || self.expect("null").is_some();
-        if is_simple { Some(()) } else { self.raw().map(drop) }
-    }
-
-    fn source(&mut self) -> Option<Source<'a>> {
-        let ([mut name, mut db, mut schema, mut table, mut pdb], [mut ts_us, mut ts_ms]) =
-            ([None; 5], [None; 2]);
-        let time = |input: &mut Self| input.nullable(|input| input.digits()?.parse::<i64>().ok());
-        self.object(|input, member| match member {
-            "name" => once(&mut name, input.nullable(Self::text)?),
-            "db" => once(&mut db, input.nullable(Self::text)?),
-            "schema" => once(&mut schema, input.nullable(Self::text)?),
-            "table" => once(&mut table, input.nullable(Self::text)?),
-            "pdb" => once(&mut pdb, input.nullable(Self::text)?),
-            "ts_us" => once(&mut ts_us, time(input)?),
-            "ts_ms" => once(&mut ts_ms, time(input)?),
-            _ => input.skip(),
-        })?;
-        let text = |member: Option<Option<&'a str>>| member.flatten().map(Cow::Borrowed);
-        Some(Source {
-            name: text(name),
-            db: text(db),
-            schema: text(schema),
-            table: text(table),
-            pdb: text(pdb),
-            ts_us: ts_us.flatten(),
-            ts_ms: ts_ms.flatten(),
-        })
-    }
+#[inline(always)]
+fn read_source<'a>(input: &mut JsonScanner<'a>) -> Option<Source<'a>> {
+    let ([mut name, mut db, mut schema, mut table, mut pdb], [mut ts_us, mut ts_ms]) =
+        ([None; 5], [None; 2]);
+    let text = |input: &mut JsonScanner<'a>| nullable(input, JsonScanner::text);
+    let time = |input: &mut JsonScanner<'a>| nullable(input, JsonScanner::number::<i64>);
+    object(input, |input, member| match member {
+        "name" => once(&mut name, text(input)?),
+        "db" => once(&mut db, text(input)?),
+        "schema" => once(&mut schema, text(input)?),
+        "table" => once(&mut table, text(input)?),
+        "pdb" => once(&mut pdb, text(input)?),
+        "ts_us" => once(&mut ts_us, time(input)?),
+        "ts_ms" => once(&mut ts_ms, time(input)?),
+        _ => skip(input),
+    })?;
+    let borrowed = |member: Option<Option<&'a str>>| member.flatten().map(Cow::Borrowed);
+    Some(Source {
+        name: borrowed(name),
+        db: borrowed(db),
+        schema: borrowed(schema),
+        table: borrowed(table),
+        pdb: borrowed(pdb),
+        ts_us: ts_us.flatten(),
+        ts_ms: ts_ms.flatten(),
+    })
 }
 
 #[cfg(test)]

@@ -148,6 +148,7 @@ impl<'a> ChangeEvent<'a> {
     ///
     /// # Errors
     /// If the `hw` header is missing, a header is unreadable, or the value is not a known envelope.
+    #[inline]
     pub fn decode(
         offset: i64,
         key: Option<&'a [u8]>,
@@ -248,6 +249,7 @@ impl<'a> ChangeEvent<'a> {
 }
 
 /// Parses a record's value, or the key of a tombstone.
+#[inline(always)]
 fn content<'a>(
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
@@ -266,9 +268,11 @@ fn content<'a>(
     // Validating UTF-8 once is cheaper than validating each string.
     let value = str::from_utf8(value).map_err(|error| format!("value: {error}"))?;
     // The parser's message would quote the value, which the client may not be allowed to see.
-    let envelope = compact::envelope(value)
-        .map_or_else(|| serde_json::from_str(value), Ok)
-        .map_err(|error| format!("value: invalid envelope at byte {}", error.column()))?;
+    let envelope = match compact::envelope(value) {
+        Some(envelope) => envelope,
+        None => serde_json::from_str(value)
+            .map_err(|error| format!("value: invalid envelope at byte {}", error.column()))?,
+    };
     let operation =
         operation(&envelope.op).ok_or_else(|| format!("unknown op {:?}", envelope.op))?;
     Ok((operation, envelope))
