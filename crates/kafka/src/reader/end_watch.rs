@@ -22,7 +22,7 @@ use super::list_offsets;
 use crate::KafkaError;
 use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::{CallError, Connection};
-use crate::reader::{OffsetSpec, Watermarks};
+use crate::reader::{Fetched, OffsetSpec, Watermarks};
 
 /// How long a broker holds a poll that has nothing to tell. An edge that moves without new
 /// records, such as the log start, is seen within this time.
@@ -32,8 +32,11 @@ const HOLD: Duration = Duration::from_millis(500);
 const GATHER: Duration = Duration::from_millis(1);
 const BURST: u32 = 3;
 
-/// An answer of this size also causes that pause, because its batch is fetched only to be dropped.
-const LARGE_ANSWER_BYTES: usize = 16 << 10;
+/// The most that a poll asks of a partition. An answer of half this size also causes that pause.
+const POLLED_BYTES: i32 = 32 << 10;
+
+/// The time for which a poll's records can replace a fetch. Older ones may be of a topic that was recreated since.
+const FRESH: Duration = Duration::from_millis(50);
 
 type Partition = (String, i32);
 
@@ -56,6 +59,25 @@ struct Watched {
     edges: watch::Sender<Watermarks>,
     /// The broker that polls for it.
     address: String,
+    polled: Option<Polled>,
+}
+
+/// The records that came with the latest poll.
+#[derive(Clone, Debug)]
+struct Polled {
+    from: i64,
+    at: Instant,
+    data: PartitionData,
+}
+
+impl Polled {
+    fn of(key: &Partition, data: PartitionData, asked: &[(Partition, i64)]) -> Option<Self> {
+        if size_of_records(&data) == 0 {
+            return None;
+        }
+        let from = asked.iter().find(|(partition, _)| partition == key)?.1;
+        Some(Self { from, at: Instant::now(), data })
+    }
 }
 
 impl Watches {
@@ -79,6 +101,16 @@ impl Watches {
         Ok(self.add(key, edges, leader.address))
     }
 
+    /// Returns the records from `offset` on, if the latest poll brought some.
+    pub(super) fn polled(&self, topic: &str, partition: i32, offset: i64) -> Option<Fetched> {
+        let key = (topic.to_owned(), partition);
+        let Polled { from, at, data } = self.state.lock().watched.get(&key)?.polled.clone()?;
+        if offset < from || offset >= data.high_watermark || at.elapsed() > FRESH {
+            return None;
+        }
+        fetch::committed(data, offset).ok().filter(|fetched| fetched.next_offset > offset)
+    }
+
     /// Adds a partition, unless another watcher was quicker.
     fn add(
         self: &Arc<Self>,
@@ -91,7 +123,7 @@ impl Watches {
             Entry::Occupied(watched) => watched.get().edges.subscribe(),
             Entry::Vacant(place) => {
                 let (edges, receiver) = watch::channel(edges);
-                place.insert(Watched { edges, address: address.clone() });
+                place.insert(Watched { edges, address: address.clone(), polled: None });
                 self.poll_too(&mut state, address);
                 receiver
             }
@@ -125,10 +157,11 @@ impl Watches {
         partitions
     }
 
-    /// Tells the watchers of a partition, and whether that was news.
-    fn tell(&self, key: &Partition, edges: Watermarks) -> bool {
-        let state = self.state.lock();
-        let Some(watched) = state.watched.get(key) else { return false };
+    /// Publishes a partition's edges and the poll's answer, if there is one. Returns true if the edges changed.
+    fn tell(&self, key: &Partition, edges: Watermarks, polled: Option<Polled>) -> bool {
+        let mut state = self.state.lock();
+        let Some(watched) = state.watched.get_mut(key) else { return false };
+        watched.polled = polled;
         watched.edges.send_if_modified(|known| std::mem::replace(known, edges) != edges)
     }
 
@@ -137,7 +170,7 @@ impl Watches {
         let (topic, partition) = key;
         let edges = edges(&self.cluster, topic, *partition).await?;
         let leader = self.cluster.leader(topic, *partition).await?;
-        self.tell(key, edges);
+        self.tell(key, edges, None);
         self.assign(key, leader.address);
         Ok(())
     }
@@ -214,8 +247,7 @@ impl Poll {
                 return Duration::ZERO;
             }
         };
-        let is_large =
-            answer.as_ref().is_ok_and(|answer| size_of_records(answer) >= LARGE_ANSWER_BYTES);
+        let is_large = answer.as_ref().is_ok_and(is_large);
         match answer {
             Ok(answer) => match self.take(partitions, answer).await {
                 News::Some => {
@@ -256,7 +288,10 @@ impl Poll {
             for data in topic.partitions {
                 let key = (topic.topic.clone(), data.partition_index);
                 match data.error_code {
-                    ErrorCode::NONE => news |= self.tell(&key, &data),
+                    ErrorCode::NONE => {
+                        let edges = fetch::watermarks(&data);
+                        news |= self.watches.tell(&key, edges, Polled::of(&key, data, partitions));
+                    }
                     _ => failed.push(key),
                 }
             }
@@ -272,10 +307,6 @@ impl Poll {
         } else {
             News::Failed
         }
-    }
-
-    fn tell(&self, key: &Partition, data: &PartitionData) -> bool {
-        self.watches.tell(key, fetch::watermarks(data))
     }
 
     /// The leader may have moved, or the log may have been cut below where we asked.
@@ -294,12 +325,13 @@ impl Poll {
     }
 }
 
-fn size_of_records(answer: &FetchResponse) -> usize {
+fn size_of_records(data: &PartitionData) -> usize {
+    data.records.clone().map_or(0, |records| records.into_bytes().len())
+}
+
+fn is_large(answer: &FetchResponse) -> bool {
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions
-        .filter_map(|data| data.records.clone())
-        .map(|records| records.into_bytes().len())
-        .sum()
+    partitions.map(size_of_records).sum::<usize>() >= POLLED_BYTES as usize / 2
 }
 
 /// What a poll brought.
@@ -309,15 +341,14 @@ enum News {
     Failed,
 }
 
-/// Asks for anything behind what may be read now. One byte a partition is wanted: the first
-/// batch comes whole in any case (KIP-74), and is the cost of a piece of news.
+/// Asks for the records after the last stable offset. The first batch comes whole at any size (KIP-74).
 fn request(partitions: &[(Partition, i64)]) -> FetchRequest {
     let mut topics: HashMap<&str, Vec<FetchPartition>> = HashMap::new();
     for ((topic, partition), fetch_offset) in partitions {
         topics.entry(topic).or_default().push(FetchPartition {
             partition: *partition,
             fetch_offset: *fetch_offset,
-            partition_max_bytes: 1,
+            partition_max_bytes: POLLED_BYTES,
             ..Default::default()
         });
     }
@@ -328,6 +359,6 @@ fn request(partitions: &[(Partition, i64)]) -> FetchRequest {
     FetchRequest {
         max_wait_ms: i32::try_from(HOLD.as_millis()).unwrap_or(i32::MAX),
         min_bytes: 1,
-        ..fetch::request(topics, 1)
+        ..fetch::request(topics, 4 * POLLED_BYTES)
     }
 }

@@ -120,7 +120,7 @@ pub(crate) fn watermarks(data: &PartitionData) -> Watermarks {
 
 /// Takes the committed records at or above `offset` out of an answer. An error comes with the
 /// offset of its batch.
-fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i64, BatchError)> {
+pub(super) fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i64, BatchError)> {
     let watermarks = watermarks(&data);
     let mut transactions = Transactions::new(data.aborted_transactions.unwrap_or_default());
     let mut fetched = Fetched { records: Vec::new(), next_offset: offset, watermarks };

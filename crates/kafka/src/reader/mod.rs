@@ -189,6 +189,12 @@ impl Reader {
         self.watches.watch(topic, partition).await
     }
 
+    /// Returns committed records from `offset` on if the long poll of [`Self::watch`] has just received them.
+    /// This saves a reader at the end of the log a fetch.
+    pub fn polled(&self, topic: &str, partition: i32, offset: i64) -> Option<Fetched> {
+        self.watches.polled(topic, partition, offset)
+    }
+
     /// Looks up an offset at isolation read_committed; `None` when no record answers.
     ///
     /// # Errors

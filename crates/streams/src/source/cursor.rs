@@ -177,7 +177,11 @@ impl Cursor {
         if after_outage {
             self.verify().await?;
         }
-        match self.log.fetch(&self.source, self.next, self.limits.fetch_bytes).await {
+        let fetched = match self.log.polled(&self.source, self.next).filter(|_| !after_outage) {
+            Some(polled) => Ok(polled),
+            None => self.log.fetch(&self.source, self.next, self.limits.fetch_bytes).await,
+        };
+        match fetched {
             Ok(fetched) => {
                 self.check_epoch(&fetched).await?;
                 Ok(fetched)

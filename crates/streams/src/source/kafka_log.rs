@@ -49,6 +49,10 @@ impl Log for KafkaLog {
         self.reader.fetch(&at.topic, at.partition, offset, max_bytes).await
     }
 
+    fn polled(&self, at: &TopicPartition, offset: i64) -> Option<Fetched> {
+        self.reader.polled(&at.topic, at.partition, offset)
+    }
+
     async fn watch(&self, at: &TopicPartition) -> Result<watch::Receiver<Watermarks>, KafkaError> {
         self.reader.watch(&at.topic, at.partition).await
     }

@@ -56,6 +56,11 @@ pub(crate) trait Log: Send + Sync {
         max_bytes: u32,
     ) -> Result<Fetched, KafkaError>;
 
+    /// Returns records from `offset` on that [`Self::watch`] has just received.
+    fn polled(&self, _at: &TopicPartition, _offset: i64) -> Option<Fetched> {
+        None
+    }
+
     /// The edges of a partition, kept up to date.
     async fn watch(&self, at: &TopicPartition) -> Result<watch::Receiver<Watermarks>, KafkaError>;
 
