@@ -32,6 +32,10 @@ const WARM: Duration = Duration::from_secs(60);
 /// The longest linger that an idle writer skips. A longer one was chosen to save requests.
 const SKIPPED_LINGER: Duration = Duration::from_millis(5);
 
+/// The most batches in flight that were sent without lingering. The second is in the log when the first one's
+/// fsync ends, so the next fsync starts at once.
+const EAGER_BATCHES: usize = 2;
+
 /// After a batch of this size the flow is heavy, and lingering saves enough to be worth its delay.
 const HEAVY_BYTES: usize = 32 << 10;
 
@@ -167,10 +171,10 @@ impl BatchQueue {
         self.hurried = !self.filling.is_empty();
     }
 
-    /// Returns true if the next batch would gain little from lingering: the flow is light, and nothing is in flight.
+    /// Returns true if the next batch would gain little from lingering: the flow is light, and little is in flight.
     pub(super) fn is_idle(&self, linger: Duration) -> bool {
         let is_light = self.filling.is_empty() || self.last_size < HEAVY_BYTES;
-        linger <= SKIPPED_LINGER && self.sealed.is_empty() && is_light
+        linger <= SKIPPED_LINGER && self.sealed.len() < EAGER_BATCHES && is_light
     }
 
     /// Numbers batches from 0 again, for a new epoch. The queue must be idle.

@@ -210,7 +210,7 @@ const SENDING_KEYS: &[ConfigKey] = &[
         Some("5"),
         Importance::Low,
         "Time in milliseconds to wait for more records before a batch is sent. At 5 or less, an at-least-once \
-         task with a light flow sends at once when nothing is in flight.",
+         task with a light flow sends at once while at most one batch is in flight.",
     ),
     ConfigKey::new(
         DELIVERY_TIMEOUT,

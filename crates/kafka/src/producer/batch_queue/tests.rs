@@ -285,6 +285,28 @@ fn a_batch_waits_to_grow_unless_it_is_full_or_hurried() {
 }
 
 #[test]
+fn only_a_light_flow_with_a_short_linger_skips_the_linger() {
+    let mut queue = BatchQueue::new(Arc::from("trail"), 0, 1 << 20);
+    let send = |queue: &mut BatchQueue, values| {
+        push(queue, values);
+        next(queue).unwrap().0
+    };
+    assert!(queue.is_idle(SKIPPED_LINGER));
+    assert!(!queue.is_idle(SKIPPED_LINGER + Duration::from_millis(1)));
+    let warming = send(&mut queue, 1..=1);
+    queue.stored(warming, Instant::now());
+
+    let first = send(&mut queue, 2..=2);
+    assert!(queue.is_idle(SKIPPED_LINGER), "one batch is in flight");
+    let heavy = send(&mut queue, 3..=5_000);
+    assert!(!queue.is_idle(SKIPPED_LINGER), "two are");
+    queue.stored(first, Instant::now());
+    queue.stored(heavy, Instant::now());
+    push(&mut queue, 5_001..=5_001);
+    assert!(!queue.is_idle(SKIPPED_LINGER), "the last batch was heavy");
+}
+
+#[test]
 fn a_silent_partition_begins_with_one_batch_alone() {
     let mut queue = queue();
     push(&mut queue, 1..=20);
