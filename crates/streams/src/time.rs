@@ -3,10 +3,30 @@
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimePrinter;
 
-/// ISO 8601 with six fraction digits and `Z`; `None` beyond the years that the form has.
+const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(6));
+
+/// A time that is printed in ISO 8601, with six fraction digits and `Z`.
+#[derive(Clone, Copy)]
+pub(crate) struct Iso(Timestamp);
+
+impl Iso {
+    /// Returns `None` beyond the years that the form has.
+    pub(crate) fn new(microseconds: i64) -> Option<Self> {
+        Timestamp::from_microsecond(microseconds).ok().map(Self)
+    }
+
+    /// Appends the time as a JSON string.
+    pub(crate) fn write_quoted(self, out: &mut Vec<u8>) {
+        out.push(b'"');
+        // Writing to a vector cannot fail.
+        let _ = PRINTER.print_timestamp(&self.0, &mut *out);
+        out.push(b'"');
+    }
+}
+
+/// Returns the text of an [`Iso`].
 pub(crate) fn iso(microseconds: i64) -> Option<String> {
-    let time = Timestamp::from_microsecond(microseconds).ok()?;
-    Some(DateTimePrinter::new().precision(Some(6)).timestamp_to_string(&time))
+    Iso::new(microseconds).map(|time| PRINTER.timestamp_to_string(&time.0))
 }
 
 /// The time now.

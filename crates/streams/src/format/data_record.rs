@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use super::json_writer::ObjectWriter;
+use super::json_writer::{ObjectWriter, write_json, write_quoted, write_text};
 use super::redaction::Redaction;
 use crate::resource::encoding::{Encoding, Model};
 use crate::resource::metafields::Meta;
@@ -19,12 +19,15 @@ const LARGE_TYPES: [&str; 7] = ["lob", "text", "bytea", "json", "xml", "long", "
 
 /// What a record says that it does not show as it is.
 #[derive(Default)]
-struct Omissions {
+struct Omitted {
     /// True sizes in bytes: of `ddl`, and of columns by image.
     cut: Map<String, Value>,
     withheld: BTreeSet<String>,
     masked: BTreeSet<String>,
 }
+
+/// Most records omit nothing, and do not pay for the collections.
+type Omissions = Option<Box<Omitted>>;
 
 /// What a record says of its place in its transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -62,9 +65,11 @@ impl DataRecord<'_> {
         let states = &self.change.states;
         record.optional(Some("unchanged"), Some(&states.unchanged).filter(|it| !it.is_empty()));
         record.optional(Some("unavailable"), Some(&states.unavailable).filter(|it| !it.is_empty()));
-        record.optional(Some("withheld"), Some(&omissions.withheld).filter(|it| !it.is_empty()));
-        record.optional(Some("masked"), Some(&omissions.masked).filter(|it| !it.is_empty()));
-        record.optional(Some("_truncated"), Some(&omissions.cut).filter(|it| !it.is_empty()));
+        if let Some(Omitted { cut, withheld, masked }) = omissions.as_deref() {
+            record.optional(Some("withheld"), Some(withheld).filter(|it| !it.is_empty()));
+            record.optional(Some("masked"), Some(masked).filter(|it| !it.is_empty()));
+            record.optional(Some("_truncated"), Some(cut).filter(|it| !it.is_empty()));
+        }
         // A static field named `code` or `key` must not replace the gap's own member.
         if self.change.operation != Operation::Gap {
             for (name, value) in &self.encoding.static_fields {
@@ -81,24 +86,26 @@ impl DataRecord<'_> {
     fn write_meta(&self, record: &mut ObjectWriter<'_>, pos: &str) {
         let Self { encoding, change, info, .. } = self;
         let hw = &change.hw;
-        let time = self.name(Meta::OpTs).and_then(|_| change.commit_time_us()).and_then(time::iso);
-        // Without its type a gap would look like a change.
-        let op_type = match change.operation {
-            Operation::Gap => Some(encoding.meta_fields.name_or_default(Meta::OpType)),
-            _ => self.name(Meta::OpType),
-        };
-        record.text(op_type, Some(label(encoding, change.operation)));
-        record.text(self.name(Meta::QualifiedTable), change.qualified_table());
-        record.plain_text(self.name(Meta::OpTs), time.as_deref());
-        record.plain_text(self.name(Meta::Pos), Some(pos));
-        record.text(self.name(Meta::Xid), hw.xid.as_deref());
-        record.text(self.name(Meta::Csn), Some(hw.position.as_str()));
-        record.optional(self.name(Meta::OpSeqno), Some(&hw.index));
+        let member = |meta| encoding.meta_fields.member(meta);
+        let label = Some(label(encoding, change.operation));
+        if change.operation == Operation::Gap {
+            // Without its type a gap would look like a change.
+            record.text(Some(encoding.meta_fields.name_or_default(Meta::OpType)), label);
+        } else {
+            record.encoded(member(Meta::OpType), label, write_text);
+        }
+        let time = change.commit_time_us().and_then(time::Iso::new);
+        record.encoded(member(Meta::QualifiedTable), change.qualified_table(), write_text);
+        record.encoded(member(Meta::OpTs), time, |out, time| time.write_quoted(out));
+        record.encoded(member(Meta::Pos), Some(pos), write_quoted);
+        record.encoded(member(Meta::Xid), hw.xid.as_deref(), write_text);
+        record.encoded(member(Meta::Csn), Some(hw.position.as_str()), write_text);
+        record.encoded(member(Meta::OpSeqno), Some(&hw.index), write_json);
         record.optional(Some("opOrdinal"), info.ordinal.as_ref());
-        record.plain_text(self.name(Meta::TransInd), info.indicator);
+        record.encoded(member(Meta::TransInd), info.indicator, write_quoted);
         record.optional(Some("headless"), info.is_headless.then_some(&true));
         record.optional(Some("unfinished"), info.is_unfinished.then_some(&true));
-        record.text(self.name(Meta::RecordId), Some(&change.id));
+        record.encoded(member(Meta::RecordId), Some(change.id.as_str()), write_text);
     }
 
     /// What is off by default.
@@ -172,7 +179,7 @@ impl DataRecord<'_> {
         match self.cut(ddl, self.encoding.max_ddl_text_size) {
             Some((beginning, size)) => {
                 record.value("ddl", &beginning);
-                omissions.cut.insert("ddl".to_owned(), json!(size));
+                omissions.get_or_insert_default().cut.insert("ddl".to_owned(), json!(size));
             }
             None => record.raw("ddl", ddl),
         }
@@ -228,7 +235,7 @@ impl DataRecord<'_> {
             change.envelope.after.filter(|_| !change.states.is_empty()).and_then(Image::parse);
         for (column, value) in &columns.0 {
             if self.redaction.withholds(change.qualified_table(), column) {
-                omissions.withheld.insert(column.to_string());
+                omissions.get_or_insert_default().withheld.insert(column.to_string());
                 continue;
             }
             // A placeholder stands in the image after the change; a real value before it stays.
@@ -243,7 +250,8 @@ impl DataRecord<'_> {
             let member = (!encoding.has_images()).then(|| encoding.member(image, column));
             let name = member.as_deref().unwrap_or(column);
             if let Some(size) = self.write_value(out, name, (column, value), omissions) {
-                omissions.cut.entry(image).or_insert(Value::Null)[&**column] = json!(size);
+                omissions.get_or_insert_default().cut.entry(image).or_insert(Value::Null)
+                    [&**column] = json!(size);
             }
         }
     }
@@ -258,7 +266,7 @@ impl DataRecord<'_> {
     ) -> Option<usize> {
         let cut = || self.cut(value, self.encoding.max_lob_size).filter(|_| self.is_large(column));
         if let Some(mask) = self.redaction.mask(self.change.qualified_table(), column) {
-            omissions.masked.insert(column.to_owned());
+            omissions.get_or_insert_default().masked.insert(column.to_owned());
             out.value(name, &mask.apply(value));
         } else if let Some((beginning, size)) = cut() {
             out.value(name, &beginning);

@@ -40,27 +40,38 @@ impl<'a> ObjectWriter<'a> {
     }
 
     /// As [`Self::optional`], of a text.
-    #[inline]
     pub(crate) fn text(&mut self, name: Option<&str>, text: Option<&str>) {
         if let (Some(name), Some(text)) = (name, text) {
             write_text(self.name(name), text);
         }
     }
 
-    /// As [`Self::text`], of a text that is known to need no escapes.
-    #[inline]
-    pub(super) fn plain_text(&mut self, name: Option<&str>, text: Option<&str>) {
-        if let (Some(name), Some(text)) = (name, text) {
-            write_quoted(self.name(name), text);
+    /// Writes a member whose name is given in JSON with its colon, unless the name or the value is missing.
+    #[inline(always)]
+    pub(super) fn encoded<T>(
+        &mut self,
+        member: Option<&str>,
+        value: Option<T>,
+        write: impl FnOnce(&mut Vec<u8>, T),
+    ) {
+        if let (Some(member), Some(value)) = (member, value) {
+            self.separate();
+            self.out.extend_from_slice(member.as_bytes());
+            write(self.out, value);
+        }
+    }
+
+    #[inline(always)]
+    fn separate(&mut self) {
+        if !std::mem::take(&mut self.empty) {
+            self.out.push(b',');
         }
     }
 
     /// Writes a name; the value is to follow.
     #[inline]
     pub(crate) fn name(&mut self, name: &str) -> &mut Vec<u8> {
-        if !std::mem::take(&mut self.empty) {
-            self.out.push(b',');
-        }
+        self.separate();
         write_text(self.out, name);
         self.out.push(b':');
         self.out
@@ -71,19 +82,21 @@ impl<'a> ObjectWriter<'a> {
     }
 }
 
-fn write_text(out: &mut Vec<u8>, text: &str) {
+#[inline]
+pub(super) fn write_text(out: &mut Vec<u8>, text: &str) {
     if Json::is_plain(text) { write_quoted(out, text) } else { write_json(out, text) }
 }
 
+/// Writes a text that is known to need no escapes.
 #[inline]
-fn write_quoted(out: &mut Vec<u8>, text: &str) {
+pub(super) fn write_quoted(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     out.extend_from_slice(text.as_bytes());
     out.push(b'"');
 }
 
 /// Texts, numbers and flags always serialise into a buffer.
-fn write_json(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
+pub(super) fn write_json(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
     let written = serde_json::to_writer(out, value);
     debug_assert!(written.is_ok(), "{written:?}");
 }

@@ -1,6 +1,6 @@
 //! What a connection sends for each record of the trail: the pure heart of a session.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, DedupState, Operation, Overlap};
@@ -56,7 +56,7 @@ pub(crate) struct Processor {
     /// None until a record asks for it.
     overlap: Option<Overlap>,
     /// The tables of the batch that is being written.
-    described: HashMap<String, Arc<TableDescription>>,
+    described: BTreeMap<String, Arc<TableDescription>>,
     held: Option<Held>,
     sending: Sending,
     transactions: Transactions,
@@ -74,7 +74,7 @@ impl Processor {
             qos,
             dedup,
             overlap: None,
-            described: HashMap::new(),
+            described: BTreeMap::new(),
             held: None,
             sending,
             transactions,
@@ -129,7 +129,7 @@ impl Processor {
 
     /// Each batch names its tables anew: who sends it may not have sent the one before.
     pub(crate) fn begin_batch(&mut self) -> Batch {
-        self.described = HashMap::new();
+        self.described = BTreeMap::new();
         Batch::new(self.context.event_source.clone())
     }
 

@@ -60,19 +60,38 @@ impl Meta {
 /// The name of each kind of metadata that is on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MetaFields {
-    names: [Option<String>; ALL.len()],
+    names: [Option<Name>; ALL.len()],
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Name {
+    text: String,
+    /// The name in JSON, with its colon.
+    member: String,
+}
+
+impl Name {
+    fn new(text: &str) -> Self {
+        Self { text: text.to_owned(), member: format!("{}:", Value::from(text)) }
+    }
 }
 
 impl Default for MetaFields {
     fn default() -> Self {
-        Self { names: ALL.map(|(meta, _, name)| meta.is_default().then(|| name.to_owned())) }
+        Self { names: ALL.map(|(meta, _, name)| meta.is_default().then(|| Name::new(name))) }
     }
 }
 
 impl MetaFields {
     /// The name under which records carry it; `None` when it is off.
     pub(crate) fn name(&self, meta: Meta) -> Option<&str> {
-        self.names.get(meta as usize)?.as_deref()
+        Some(&self.names.get(meta as usize)?.as_ref()?.text)
+    }
+
+    /// Returns [`Self::name`] in JSON, with its colon.
+    #[inline]
+    pub(crate) fn member(&self, meta: Meta) -> Option<&str> {
+        Some(&self.names.get(meta as usize)?.as_ref()?.member)
     }
 
     /// The name in metadata records, which carry it always.
@@ -83,7 +102,7 @@ impl MetaFields {
 
     /// All names in use.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.names.iter().flatten().map(String::as_str)
+        self.names.iter().flatten().map(|name| name.text.as_str())
     }
 
     /// Reads the attribute `metaFields`: a switch each, a new name, or `{"name": new name}`.
@@ -92,7 +111,7 @@ impl MetaFields {
         for ((_, attribute, default), name) in ALL.iter().zip(parsed.names.iter_mut()) {
             match fields.get(attribute).map(|value| switch(value, default)) {
                 None => {}
-                Some(Ok(chosen)) => *name = chosen,
+                Some(Ok(chosen)) => *name = chosen.as_deref().map(Name::new),
                 Some(Err(message)) => fields.wrong(attribute, message),
             }
         }
@@ -123,7 +142,7 @@ impl Serialize for MetaFields {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
         for ((meta, attribute, default), name) in ALL.iter().zip(&self.names) {
-            match name {
+            match name.as_ref().map(|name| &name.text) {
                 None if !meta.is_default() => {}
                 None => map.serialize_entry(attribute, &false)?,
                 Some(name) if name == default => map.serialize_entry(attribute, &true)?,
