@@ -266,6 +266,11 @@ def sim_filter_rows(_context: Context, database: Database, policy: str, table: s
 
 
 @procedure
+def sim_hide_policies(_context: Context, database: Database, is_hidden: int) -> None:
+    database.hides_policies = bool(is_hidden)
+
+
+@procedure
 def sim_backup(context: Context, _database: Database, database: str, name: str) -> None:
     context.server.backups[name] = copy.deepcopy(context.server.database(database))
 

@@ -60,6 +60,15 @@ class Switched(SnapshotTest):
         self.assertEqual(self.ids("r"), rows[:2] + rows)
         self.assertIn("cannot see row-level security policies", self.cli("doctor"))
 
+    def test_a_policy_that_a_deny_hides_is_noticed_by_the_number_of_rows(self) -> None:
+        self.numbers(30)
+        self.sql(f"GRANT VIEW DEFINITION TO {READER}")
+        self.sql("EXEC sim.filter_rows 'tenants', 't', 2; EXEC sim.hide_policies 1")
+        error = self.refusal()
+        self.assertIn("can read only 2 of about 30 rows of dbo.t", error)
+        self.assertIn("revoke the DENY VIEW DEFINITION", error)
+        self.assertFalse(self.has("snapshot_end", "t"))
+
     def test_a_key_with_both_directions_is_scanned_once(self) -> None:
         rows = [(a, b) for a in range(10) for b in range(10)]
         self.table("t", "a int, b int, PRIMARY KEY (a DESC, b ASC)", ", ".join(map(str, rows)))

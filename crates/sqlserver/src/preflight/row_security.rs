@@ -73,7 +73,8 @@ pub(crate) async fn incomplete(
     (name, instance): (&TableName, &Instance),
     rows: u64,
 ) -> Result<Option<ConnectorError>> {
-    if !may_be_hidden(settings, connection).await? {
+    // A DENY on a policy or its schema hides it even from a user with the database's grant.
+    if settings.is_policy_exempt {
         return Ok(None);
     }
     let mut count = async |query| -> Result<u64> {
@@ -87,12 +88,21 @@ pub(crate) async fn incomplete(
     // The table may have grown during the snapshot.
     let visible = count(sql::visible_rows(name)).await?;
     let stored = count(sql::stored_rows(instance.source)).await?.min(before);
-    Ok(lacks_rows(visible, stored).then(|| {
-        let what = format!(
-            "can read only {visible} of about {stored} rows of {}, and cannot see whether a \
-             row-level security policy hides the others",
-            name.qualified()
+    if !lacks_rows(visible, stored) {
+        return Ok(None);
+    }
+    let what = format!(
+        "can read only {visible} of about {stored} rows of {}, and cannot see whether a \
+         row-level security policy hides the others",
+        name.qualified()
+    );
+    let mut error = database.denied(&what, reveal(database));
+    if !may_be_hidden(settings, connection).await? {
+        error.remedy = format!(
+            "revoke the DENY VIEW DEFINITION that hides the policy or its schema from user {}, then \
+             restart the connector",
+            database.user
         );
-        database.denied(&what, reveal(database))
-    }))
+    }
+    Ok(Some(error))
 }
