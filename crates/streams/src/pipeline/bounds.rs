@@ -87,7 +87,13 @@ pub(crate) async fn scan(
     let (mut dedup, mut transactions, mut last) =
         (DedupState::default(), Transactions::default(), None);
     let mut scan = Scan::retained(log, &context.source, from..edges.last_stable);
-    while let Some(record) = scan.next().await? {
+    loop {
+        let next = scan.next().await?;
+        if scan.take_skipped() {
+            // Retention has also deleted everything that was read so far.
+            (dedup, transactions, last) = Default::default();
+        }
+        let Some(record) = next else { break };
         // What cannot be decoded stops a session that comes to it; a look back passes it.
         if let Ok(change) = decode(&record) {
             if !dedup.is_duplicate(&change.hw) {

@@ -129,6 +129,7 @@ pub(crate) struct Scan<'a> {
     /// Bytes of a fetch.
     at_once: u32,
     skips_deleted: bool,
+    has_skipped: bool,
     unread: Range<i64>,
     read: std::vec::IntoIter<ReadRecord>,
 }
@@ -137,7 +138,15 @@ impl<'a> Scan<'a> {
     /// Scans every record of the range, and fails if retention deletes one first.
     pub(crate) fn new(log: &'a dyn Log, source: &'a TopicPartition, offsets: Range<i64>) -> Self {
         let read = Vec::new().into_iter();
-        Self { log, source, at_once: 1 << 20, skips_deleted: false, unread: offsets, read }
+        Self {
+            log,
+            source,
+            at_once: 1 << 20,
+            skips_deleted: false,
+            has_skipped: false,
+            unread: offsets,
+            read,
+        }
     }
 
     /// Scans the records of the range that remain, although retention may run at the same time.
@@ -147,6 +156,11 @@ impl<'a> Scan<'a> {
         offsets: Range<i64>,
     ) -> Self {
         Self { skips_deleted: true, ..Self::new(log, source, offsets) }
+    }
+
+    /// Returns true if deleted records were skipped since the last call.
+    pub(crate) fn take_skipped(&mut self) -> bool {
+        std::mem::take(&mut self.has_skipped)
     }
 
     /// Up to where it has fetched: short of its end where the log gave nothing more.
@@ -162,7 +176,7 @@ impl<'a> Scan<'a> {
                     if start <= self.unread.start {
                         return Err(error);
                     }
-                    self.unread.start = start;
+                    (self.unread.start, self.has_skipped) = (start, true);
                     continue;
                 }
                 fetched => fetched?,
