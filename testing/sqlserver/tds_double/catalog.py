@@ -154,7 +154,8 @@ def partitions(context: Context, database: Database) -> Iterator[Row]:
 
 def policies(context: Context, database: Database) -> list[tuple[int, str, int]]:
     """Returns the id, name and table of each security policy. SELECT on the table does not reveal it."""
-    tables = database.tables.values() if context.may(database, "view definition") and not database.hides_policies else ()
+    is_visible = context.may(database, "view definition") and not database.hides_policies
+    tables = database.tables.values() if is_visible else ()
     return [(it.id + 1, it.policy[0], it.id) for it in tables if it.policy]
 
 
