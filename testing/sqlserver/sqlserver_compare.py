@@ -6,6 +6,7 @@ exact point in the captured history:
 
   - Every change of the workload must arrive once and in order, even if a snapshot row already includes it.
   - A snapshot row must be its row as of some commit at or after its chunk's point, and must arrive once.
+    It may lack the column that the workload adds, because the capture job may not have reached the new instance.
   - A row that exists from its chunk's point to the end of the run must be in the snapshot.
 
 The history comes from sqlserver_truth.py. Two counters have other evidence than with PostgreSQL:
@@ -30,6 +31,7 @@ from source import Transaction
 from tables import Table
 
 Points = dict[str, list[tuple[Any, int]]]
+ADDED_COLUMN = "coupon"
 
 
 class SqlServerReader(MySqlReader):
@@ -68,8 +70,8 @@ class SqlServerReader(MySqlReader):
             possible = {key: rows_since(point_of(key), it) for key, it in versions.items()}
             arrived = set()
             for record in delivery.snapshots[name].rows:
-                key, empty = catalog[name].key_of(record.after), dict.fromkeys(record.after)
-                if key in arrived or record.after not in (empty | row for row in possible.get(key, ()) if row):
+                key = catalog[name].key_of(record.after)
+                if key in arrived or not any(shows(record.after, row) for row in possible.get(key, ()) if row):
                     verdict.add("duplicates", f"repeated, or not a row of {name} since its point: {record}")
                 arrived.add(key)
             for key in possible.keys() - arrived:
@@ -77,6 +79,12 @@ class SqlServerReader(MySqlReader):
                     verdict.add("missing", f"row {key} of {name}'s snapshot")
         for record in delivery.misplaced:
             verdict.add("duplicates", f"no place for it here: {record}")
+
+
+def shows(delivered: dict[str, Any], row: dict[str, Any]) -> bool:
+    """Returns whether a snapshot's row is this state of the row."""
+    expected = dict.fromkeys(delivered) | row
+    return delivered == {name: it for name, it in expected.items() if name in delivered or name != ADDED_COLUMN}
 
 
 def rows_since(point: int, versions: list[tuple[int, Any]]) -> list[Any]:
