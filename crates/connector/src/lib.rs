@@ -83,7 +83,8 @@ pub use record::{
     ValueRecord,
 };
 pub use sink::{
-    LogRecord, Receipt, SinkConnector, SinkContext, SinkOffsets, SinkRecord, SinkTask, SinkTrouble,
+    LogRecord, Receipt, SinkConnector, SinkContext, SinkOffsets, SinkProgress, SinkRecord,
+    SinkTask, SinkTrouble,
 };
 pub use source::{
     ExactlyOnce, Keeps, LoggedRecord, OffsetChange, OffsetVerdict, OwnRecord, RecordForm, Routing,

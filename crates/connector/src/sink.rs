@@ -84,6 +84,22 @@ pub enum SinkTrouble {
     Failed(ConnectorError),
 }
 
+/// The accepted records that the target has confirmed. The worker derives a sink's lag, rate and state
+/// from it (rule U7). A record that was reported as bad counts as confirmed.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SinkProgress {
+    /// The target has confirmed all records before these offsets.
+    pub confirmed: SinkOffsets,
+    /// The number of unconfirmed records, if the target may have confirmed some after those offsets.
+    pub unconfirmed: Option<usize>,
+    /// Counts work that the target has done without confirming a record, such as the batches of an
+    /// open transaction. The target is not stalled while this number changes.
+    pub steps: u64,
+    /// Whether the sink holds its records back, for example until their transaction is complete. The
+    /// target is not stalled meanwhile.
+    pub is_holding: bool,
+}
+
 /// A sink plugin. One instance serves all connectors of its class, so methods receive the
 /// configuration as an argument. The synchronous methods must not contact the target system.
 #[async_trait]
@@ -274,6 +290,13 @@ pub trait SinkTask: Send {
     /// # Errors
     /// With [`crate::Retry::Backoff`] the worker asks again later. Otherwise the task fails.
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError>;
+
+    /// Returns the progress of the target. `accepted` is as in [`Self::pre_commit`]. The worker calls
+    /// this before every poll, so it must not block. With the default, `None`, records count as
+    /// confirmed once `pre_commit` reports them as durable.
+    fn progress(&self, _accepted: &SinkOffsets) -> Option<SinkProgress> {
+        None
+    }
 
     /// Returns a failure of background writing. The worker checks it after every poll, even without
     /// records. If it ends the run, a clean shutdown comes first. The default is `None`.
