@@ -10,7 +10,7 @@ import sys
 
 from links import DOCS, REPOSITORY, files_below, read
 
-PAGE = os.path.join("explanation", "guarantees.md")
+PAGE = os.path.join("..", "testing", "docs", "promises.md")
 PROOF = re.compile(r"`([\w/.-]+\.(?:rs|py))::(\w+)`")
 RULE = re.compile(r"\b[PLRSAUT]\d\b")
 TEST = r"#\[(?:tokio::)?test[^\n]*\](?:\s*#\[[^\n]*\])*\s*(?:async )?fn {}\("
@@ -58,7 +58,7 @@ def source_of(path):
 
 def main():
     """Prints what is wrong; the exit code says whether anything was."""
-    pages = {path: read(os.path.join(DOCS, path)) for path in files_below(DOCS, ".md")}
+    pages = {path: read(os.path.join(DOCS, path)) for path in [*files_below(DOCS, ".md"), PAGE]}
     wrong = [problem for page, text in pages.items() for problem in missing(page, text, source_of)]
     wrong += unproved(pages[PAGE])
     for problem in wrong:
