@@ -90,7 +90,7 @@ def parse_entry(code: str, fields: Mapping[str, str]) -> Entry:
         raise SourceError(f"{code!r} is not a valid code")
     if missing := [key for key in REQUIRED if not fields.get(key)]:
         raise SourceError(f"{code} lacks {', '.join(missing)}")
-    # The summary is also a table cell of the index, which is in another folder than the page.
+    # The summary can also appear in the index, which is in another folder than the page.
     if any(mark in fields["summary"] for mark in ("\n", "|", "](")):
         raise SourceError(f"{code}: summary must be one line without a link or |")
     return Entry(code, fields["summary"], fields["cause"], fields["kept"], fields.get("retry", ""), fields["action"])
@@ -150,12 +150,19 @@ def render_page(entry: Entry) -> str:
     )
 
 
+def render_codes(entries: list[Entry]) -> str:
+    """Lists the codes of a section. A numbered code says nothing by itself, so it gets its summary."""
+    links = {entry.code: f"[{entry.code}](errors/{entry.code}.md)" for entry in entries}
+    numbered = [f"- {links[entry.code]}: {entry.summary}" for entry in entries if entry.code[-1].isdigit()]
+    named = [links[code] for code in sorted(links) if not code[-1].isdigit()]
+    return "\n\n".join(block for block in (",\n".join(named), "\n".join(numbered)) if block)
+
+
 def render_index(intro: str, sections: list[Section]) -> str:
-    """Returns the index, with one table per section."""
+    """Returns the index, with the codes of each section."""
     blocks = ["# Error codes", intro]
     for section in sections:
-        rows = [f"| [{entry.code}](errors/{entry.code}.md) | {entry.summary} |" for entry in section.entries]
-        blocks += [f"## {section.title}", section.intro, "\n".join(["| Code | Meaning |", "|---|---|", *rows])]
+        blocks += [f"## {section.title}", section.intro, render_codes(section.entries)]
     return markdown(*blocks)
 
 

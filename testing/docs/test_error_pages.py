@@ -64,13 +64,17 @@ class ErrorPages(unittest.TestCase):
     def test_an_entry_overrides_or_clears_a_default(self):
         self.assertIn("**What is safe.** Everything.\n\n## What to do", (self.docs / PAGES / "CONFIG.md").read_text())
 
-    def test_the_index_keeps_the_order_of_the_source(self):
+    def test_the_index_lists_the_codes_of_a_section_by_name(self):
         self.assertEqual(
             (self.docs / INDEX).read_text(),
-            "# Error codes\n\nAll codes.\n\n## PostgreSQL\n\nTask errors.\n\n| Code | Meaning |\n|---|---|\n"
-            "| [SLOT_LOST](errors/SLOT_LOST.md) | The slot is lost. |\n"
-            "| [CONFIG](errors/CONFIG.md) | A key is invalid. |\n\n" + FOOTER + "\n",
+            "# Error codes\n\nAll codes.\n\n## PostgreSQL\n\nTask errors.\n\n"
+            "[CONFIG](errors/CONFIG.md),\n[SLOT_LOST](errors/SLOT_LOST.md)\n\n" + FOOTER + "\n",
         )
+
+    def test_the_index_explains_a_numbered_code(self):
+        (self.docs / SOURCE).write_text(TOML.replace("section.CONFIG", "section.CDC-1001"))
+        self.run_script()
+        self.assertIn("\n- [CDC-1001](errors/CDC-1001.md): A key is invalid.\n", (self.docs / INDEX).read_text())
 
     def test_only_the_error_lines_of_the_summary_change(self):
         lines = "  - [CONFIG](reference/errors/CONFIG.md)\n  - [SLOT_LOST](reference/errors/SLOT_LOST.md)\n"
