@@ -288,7 +288,7 @@ class Behaviour:
         trail = self.shell(f"kcat -C -b {self.server.kafka} -t {self.name} -eJ").splitlines()
         begin, *_, applied, _ = map(json.loads, trail)
         mark = json.loads(applied["headers"][1])
-        fixture = Path(__file__).parent / "fixtures" / f"e3ca52d6-{'mysql' if self.is_mysql else 'postgres'}.sql"
+        fixture = Path(__file__).parent / "fixtures" / f"0.2.0-{'mysql' if self.is_mysql else 'postgres'}.sql"
         self.target(
             fixture.read_text().format(
                 topic_id=json.loads(self.highwater("topic", "show", self.name, "--output", "json"))["id"],

@@ -1,4 +1,4 @@
-//! Uses every public item of release 46d8793 with its signature, as an application could.
+//! Uses every public item of versions 0.1.0 and 0.2.0 with its signature, as an application could.
 //!
 //! The check is that this module compiles. Add the items of a new release, and do not edit or
 //! remove a line to make a change compile: that change would break applications.
@@ -128,6 +128,12 @@ fn changes() {
     let _: for<'a> fn(&'a Change, &str) -> Cell<'a> = Change::after;
     implements!(Change => Clone + PartialEq + Debug + Display + Send + Sync);
     implements!(Change => FromStr<Err = serde_json::Error>);
+}
+
+#[test]
+fn changes_since_0_2_0() {
+    let _: fn(&Change) -> bool = Change::resets_table;
+    let _: fn(&Change) -> bool = Change::is_upsert;
 }
 
 #[test]
