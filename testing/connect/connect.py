@@ -182,7 +182,7 @@ def scenarios(ours):
     if "FileStreamSource" in listed:
         chosen += calls.WITH_CONNECTORS
     else:
-        print("ours has no FileStreamSource: what needs connectors is left out", flush=True)
+        print("Left out, because the server has no FileStreamSource: the scenarios with connectors.", flush=True)
     wanted = [name for name in os.environ.get("SCENARIOS", "").split(",") if name]
     return [each for each in chosen if not wanted or each.__name__ in wanted]
 

@@ -47,6 +47,8 @@ if [ "${1:-}" = test ]; then
     want javac "$java"
     want mvn maven
     want openssl openssl
+    # A test of PostgreSQL's money type compiles a locale.
+    [ -e /usr/share/i18n/locales/ja_JP ] || missing+=(locales)
 fi
 if [ "${2:-}" = compat ]; then
     # For the TypeScript client, and for kafkajs, which `make compat` runs.

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 
 import demos
+import servers
 from runner import REPOSITORY, Part, Result
 
 TESTING = REPOSITORY / "testing"
@@ -32,12 +33,12 @@ def script(path: str, *arguments: str) -> list[str]:
 def unit_tests(folder: str, pattern: str = "test*.py") -> list[str]:
     """Returns the command for the unit tests of a folder under testing/."""
     path = str(TESTING / folder)
-    return [PYTHON, "-m", "unittest", "discover", "-s", path, "-t", path, "-p", pattern]
+    return [PYTHON, "-m", "unittest", "discover", "-v", "-s", path, "-t", path, "-p", pattern]
 
 
 def remedies(tests: str) -> list[str]:
     """Returns the command for a module or class of testing/remedies."""
-    return ["env", f"PYTHONPATH={TESTING / 'remedies'}", PYTHON, "-m", "unittest", tests]
+    return ["env", f"PYTHONPATH={TESTING / 'remedies'}", PYTHON, "-m", "unittest", "-v", tests]
 
 
 def documentation(result: Result) -> None:
@@ -45,6 +46,8 @@ def documentation(result: Result) -> None:
     has_book = result.run([TESTING / "docs" / "book.sh", "--find"])[0] == 0
     if has_book:
         result.test([TESTING / "docs" / "book.sh"])
+    else:
+        result.skip("building the book", "mdBook is not installed; it needs micromamba")
     result.test(script("docs/links.py", *([] if has_book else ["--sources"])))
     for step in (script("docs/codes.py"), script("docs/promises.py"), script("docs/invariants.py"), unit_tests("docs")):
         result.test(step)
@@ -55,34 +58,18 @@ def browser(result: Result, command: Sequence[str]) -> None:
     if shutil.which("chromium"):
         result.test(command)
     else:
-        print(f"Left out, because chromium is not installed: {' '.join(command[1:])}", flush=True)
-
-
-def docker_lint(result: Result) -> None:
-    """Lints the Dockerfile and the compose file. Reports a missing linter even if the part passes."""
-    result.test(script("lint/docker.py"))
-    print_left_out(result)
-
-
-def debezium(result: Result, arguments: Sequence[str]) -> None:
-    """Compares Highwater with Debezium. Reports the cases that were left out even if the part passes."""
-    result.test(script("debezium/compat/run.py", *arguments))
-    print_left_out(result)
+        result.skip("all tests", "chromium is not installed")
 
 
 def mysql_demo(result: Result, prefix: str = demos.MYSQL, **env: str) -> None:
-    """Runs a demo on MySQL 8.4, if that release is installed or micromamba can install it."""
-    if shutil.which("micromamba") or result.run([TESTING / "mysql" / "server.sh", "find", "8.4"])[0] == 0:
+    """Runs a demo on MySQL 8.4."""
+    if servers.has_mysql(result, "8.4"):
         demos.passes(result, prefix, MYSQL_RELEASE="8.4", **env)
-    else:
-        print("Left out, because micromamba is not installed: the demo on MySQL 8.4.", flush=True)
 
 
-def print_left_out(result: Result) -> None:
-    """Prints the lines in which a part reports what it could not test."""
-    for line in result.output.splitlines():
-        if line.startswith("Left out"):
-            print(line, flush=True)
+def on_mysql(name: str, release: str, command: Sequence[str]) -> Part:
+    """Returns a part of the full tier that runs a command against a release of MySQL."""
+    return Part(name, partial(servers.test_on_mysql, release, command, REPOSITORY), full=True)
 
 
 # These need no build.
@@ -90,7 +77,7 @@ STATIC = [
     commands("format", ["cargo", "fmt", "--all", "--check"]),
     commands("house", script("house/house.py"), unit_tests("house")),
     commands("lint", script("lint/lint.py"), unit_tests("lint")),
-    Part("docker-lint", docker_lint),
+    commands("docker-lint", script("lint/docker.py")),
     Part("docs", documentation),
     commands("comparator", unit_tests("demo")),
     commands("replicate-comparator", unit_tests("replicate")),
@@ -131,11 +118,11 @@ BUILT = [
     commands("remedies/sql-sink", remedies("test_sql_sink_errors"), full=True),
     commands("sql-sink/postgres", [*unit_tests("sql_sink"), "-k", ".Postgres."]),
     commands("sql-sink/mariadb", [*unit_tests("sql_sink"), "-k", ".MySql."]),
-    commands("sql-sink/mysql-8.4", ["env", "MYSQL_RELEASE=8.4", *unit_tests("sql_sink"), "-k", ".MySql."], full=True),
+    on_mysql("sql-sink/mysql-8.4", "8.4", [*unit_tests("sql_sink"), "-k", ".MySql."]),
     commands("offset-moves", unit_tests("moves")),
     commands("verify", [*unit_tests("verify"), "-k", "test_verify.", "-k", "postgres_to_mysql", "-k", "own_target"]),
     commands("replicate-command", unit_tests("verify", "test_replicate.py"), full=True),
-    commands("verify-mysql-8.4", ["env", "MYSQL_RELEASE=8.4", *unit_tests("verify", "test_verify.py")], full=True),
+    on_mysql("verify-mysql-8.4", "8.4", unit_tests("verify", "test_verify.py")),
     commands("oracle-position", script("demo/oracle_position.py")),
     commands("oracle-tools", script("demo/oracle_tools.py")),
     commands("oracle-snapshot", script("demo/oracle_snapshot.py")),
@@ -144,8 +131,8 @@ BUILT = [
     commands("sqlserver", script("sqlserver/check.py", "--short")),
     commands("servicenow", script("servicenow/check.py")),
     commands("webhooks", script("webhooks/check.py")),
-    Part("debezium-short", partial(debezium, arguments=["--short"])),
-    Part("debezium", partial(debezium, arguments=[]), full=True),
+    commands("debezium-short", script("debezium/compat/run.py", "--short")),
+    commands("debezium", script("debezium/compat/run.py"), full=True),
     commands("remedies/http-sink", remedies("test_http_sink"), full=True),
     commands("remedies/sqlserver", script("remedies/test_sqlserver.py"), full=True),
     commands("remedies/mysql-setup", remedies("test_mysql.Setup"), full=True),

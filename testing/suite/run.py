@@ -3,23 +3,22 @@
 
 import os
 import secrets
-import shutil
 import signal
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 
 import parts
 import rust
-from runner import Part, run_part, run_parts, summary
+import servers
+from progress import Progress, current_revision
+from runner import REPOSITORY, Part, run_part, run_parts, summary
 
 FULL_SCALE = 5
-# Parts that need a program from conda-forge, with the command that finds or installs it.
-OPTIONAL = {
-    "the tests of generated columns, standbys and failover on PostgreSQL 18": ["postgres/server.sh", "fetch", "18"],
-    "building the documentation with mdBook": ["docs/book.sh", "--find"],
-}
+PROGRESS = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "test-full.json"
 
 
 def select(available: Sequence[Part], names: Sequence[str], is_full: bool) -> list[Part]:
@@ -37,40 +36,59 @@ def select(available: Sequence[Part], names: Sequence[str], is_full: bool) -> li
     return sorted(selected, key=lambda part: rank.get(part.name, len(rank)))
 
 
-def left_out() -> list[str]:
-    """Installs the optional programs, and returns what cannot be tested without those that are missing."""
-    missing = []
-    for what, (script, *arguments) in OPTIONAL.items():
-        if subprocess.run([parts.TESTING / script, *arguments], stdout=subprocess.DEVNULL, check=False).returncode:
-            missing.append(what)
-    return missing
+def number(variable: str, default: int | str) -> str:
+    """Returns an environment variable that must be a positive whole number."""
+    value = os.environ.get(variable) or str(default)
+    if not value.isdecimal() or int(value) < 1:
+        raise ValueError(f"{variable} must be a positive whole number, not {value!r}")
+    return value
+
+
+def start_or_resume(is_full: bool) -> Progress:
+    """Returns the progress of the interrupted run if RESUME is set, and otherwise that of a new run."""
+    if os.environ.get("RESUME", "") in ("", "0"):
+        seed = number("HW_SEED", secrets.randbelow(10**9) + 2 if is_full else 1)
+        return Progress(PROGRESS, seed, number("HW_SCALE", FULL_SCALE if is_full else 1))
+    if not is_full:
+        raise ValueError("RESUME works only with make test-full")
+    progress = Progress.load(PROGRESS)
+    for variable, value in {"HW_SEED": progress.seed, "HW_SCALE": progress.scale}.items():
+        if number(variable, value) != value:
+            raise ValueError(f"the run to resume has {variable}={value}; unset {variable} or RESUME")
+    return progress
 
 
 def main() -> int:
     """Builds, runs the selected parts and returns the exit code."""
     started, is_full = time.monotonic(), sys.argv[1:] == ["--full"]
     names = [name.strip() for name in os.environ.get("PARTS", "").split(",") if name.strip()]
-    seed = os.environ.get("HW_SEED") or str(secrets.randbelow(10**9) + 2 if is_full else 1)
-    scale = os.environ.get("HW_SCALE") or str(FULL_SCALE if is_full else 1)
-    jobs = os.environ.get("JOBS") or str(len(os.sched_getaffinity(0)) + 2)
-    for variable, value in {"HW_SEED": seed, "HW_SCALE": scale, "JOBS": jobs}.items():
-        if not value.isdecimal() or int(value) < 1:
-            raise ValueError(f"{variable} must be a positive whole number, not {value!r}")
-    os.environ.update(HW_SEED=seed, SEED=seed, HW_SCALE=scale)
-    print(f"HW_SEED={seed} HW_SCALE={scale} JOBS={jobs}", flush=True)
+    progress, revision = start_or_resume(is_full), current_revision()
+    jobs = number("JOBS", len(os.sched_getaffinity(0)) + 2)
+    os.environ.update(HW_SEED=progress.seed, SEED=progress.seed, HW_SCALE=progress.scale)
+    print(f"HW_SEED={progress.seed} HW_SCALE={progress.scale} JOBS={jobs}", flush=True)
 
-    missing, results = left_out(), []
+    results = []
     available = parts.BUILT + parts.STATIC
     if not names or not set(names) <= {part.name for part in parts.STATIC}:
+        # If this fails, the tests that need PostgreSQL 18 report that they were skipped.
+        subprocess.run([servers.POSTGRES, "fetch", "18"], stdout=subprocess.DEVNULL, check=False)
         available = parts.BUILT + rust.build_tests() + parts.STATIC
         print(f"Built in {time.monotonic() - started:.0f} s.", flush=True)
         results.append(run_part(Part("one-build", rust.demo_needs_no_second_build)))
-    results += run_parts(select(available, names, is_full), int(jobs))
+    selected = select(available, names, is_full)
+    earlier = [part.name for part in selected if part.name in progress.parts]
+    results += [progress.result_of(name) for name in earlier]
+    # A run of a few parts must not replace the record of a long run.
+    is_recorded = is_full and (not names or bool(progress.parts))
+    if is_recorded:
+        progress.save()
+    record = partial(progress.record, revision=revision) if is_recorded else None
+    results += run_parts([part for part in selected if part.name not in earlier], int(jobs), record)
 
-    print(f"\nHW_SEED={seed} HW_SCALE={scale}: {(time.monotonic() - started) / 60:.1f} minutes in all.")
-    reason = "its installation failed" if shutil.which("micromamba") else "micromamba is not installed"
-    for what in missing:
-        print(f"Left out, because {reason}: {what}.")
+    minutes = (time.monotonic() - started) / 60
+    print(f"\nHW_SEED={progress.seed} HW_SCALE={progress.scale}: {minutes:.1f} minutes in all.")
+    for other, count in Counter(progress.parts[name].revision for name in earlier).items():
+        print(f"The totals include {count} parts that passed before this run was resumed, on {other}.")
     print(summary(results))
     return 1 if any(result.failed for result in results) else 0
 

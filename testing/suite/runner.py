@@ -12,6 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import skips
+from skips import Skip
+
 REPOSITORY = Path(__file__).resolve().parents[2]
 # Only ends a command that hangs. HW_SCALE multiplies it, as it does the work.
 TIMEOUT_SECONDS = 3600
@@ -32,6 +35,7 @@ class Result:
     output: str = ""
     passed: int = 0
     failed: int = 0
+    skips: list[Skip] = field(default_factory=list)
     seconds: float = 0.0
     cpu_seconds: float = 0.0
 
@@ -70,15 +74,30 @@ class Result:
         code, output = self.run(command, cwd, env)
         rust = [(int(passed), int(failed)) for passed, failed in RUST_RESULT.findall(output)]
         python = [int(count) for count in PYTHON_RESULT.findall(output)]
+        skipped = skips.find(output)
+        self.skips += skipped
         if not rust and not python:
-            self.check(code == 0, f"exit code {code}")
+            # A script that left something out has not shown what its exit code claims.
+            if code != 0 or not skipped:
+                self.check(code == 0, f"exit code {code}")
             return
-        passed = sum(passed for passed, _ in rust) + (sum(python) if code == 0 else 0)
+        reported = sum(passed for passed, _ in rust) + (sum(python) if code == 0 else 0)
+        passed = max(0, reported - sum(skip.is_in_total for skip in skipped))
         failed = sum(failed for _, failed in rust)
         self.passed += passed
         self.failed += failed
-        if not failed and (code != 0 or not passed):
+        if not failed and (code != 0 or not (passed or skipped)):
             self.check(False, f"exit code {code}, {passed} tests passed")
+
+    def skip(self, test: str, reason: str) -> None:
+        """Counts one test that cannot run on this machine."""
+        self.skips.append(Skip(test, reason))
+
+    def fail_unassigned_skips(self) -> None:
+        """Turns each skip into a failure, unless another part runs the test."""
+        for skip in [skip for skip in self.skips if not skips.assigned_part(self.name, skip)]:
+            self.skips.remove(skip)
+            self.check(False, f"CI=true does not allow skipping {skip.test}: {skip.reason}")
 
     def check(self, is_good: bool, problem: str) -> None:
         """Counts one test."""
@@ -108,19 +127,30 @@ def run_part(part: Part) -> Result:
     except (OSError, ValueError, KeyError) as error:
         result.check(False, repr(error))
     result.seconds = time.monotonic() - started
-    verdict = "FAILED" if result.failed else "ok"
+    if os.environ.get("CI") == "true":
+        result.fail_unassigned_skips()
+    verdict = "FAILED" if result.failed else "ok" if result.passed or not result.skips else "skip"
     details = f"{result.output.rstrip()}\n" if result.failed or os.environ.get("VERBOSE") else ""
-    tests = f"{result.passed + result.failed} tests, {result.cpu_seconds:.0f} s of CPU"
+    skipped = f"{len(result.skips)} skipped, " if result.skips else ""
+    tests = f"{result.passed + result.failed} tests, {skipped}{result.cpu_seconds:.0f} s of CPU"
     print(f"{details}{verdict:6} {result.seconds:6.1f} s  {part.name} ({tests})\n", end="", flush=True)
     return result
 
 
-def run_parts(parts: Sequence[Part], jobs: int) -> list[Result]:
+def run_parts(parts: Sequence[Part], jobs: int, on_result: Callable[[Result], None] | None = None) -> list[Result]:
     """Starts the parts in order, `jobs` at a time, and then those that run alone. A failure stops nothing."""
+
+    def run(part: Part) -> Result:
+        result = run_part(part)
+        # An interrupted script may exit with 0 before it has finished.
+        if on_result and not _interrupted.is_set():
+            on_result(result)
+        return result
+
     with ThreadPoolExecutor(jobs) as pool:
         try:
-            results = list(pool.map(run_part, [part for part in parts if not part.alone]))
-            return results + [pool.submit(run_part, part).result() for part in parts if part.alone]
+            results = list(pool.map(run, [part for part in parts if not part.alone]))
+            return results + [pool.submit(run, part).result() for part in parts if part.alone]
         except KeyboardInterrupt:
             # Each command has its own process group, which the terminal's signal does not reach.
             _interrupted.set()
@@ -131,13 +161,23 @@ def run_parts(parts: Sequence[Part], jobs: int) -> list[Result]:
 
 
 def summary(results: Sequence[Result]) -> str:
-    """Returns the slowest parts, the failed parts and the totals."""
+    """Returns the slowest parts, the skipped tests, the failed parts and the totals."""
     slowest = sorted(results, key=lambda result: result.seconds, reverse=True)[:10]
     lines = ["Slowest parts:", *(f"{result.seconds:8.1f} s  {result.name}" for result in slowest), ""]
+    skipped = [describe(result.name, skip) for result in results for skip in result.skips]
+    if skipped:
+        lines += ["Skipped:", *skipped, ""]
     if failed := [result.name for result in results if result.failed]:
         lines.append(f"Run the failed parts again with PARTS={','.join(failed)}")
-    lines.append(f"{sum(it.passed for it in results)} passed, {sum(it.failed for it in results)} failed")
+    passed, failures = sum(result.passed for result in results), sum(result.failed for result in results)
+    lines.append(f"{passed} passed, {failures} failed, {len(skipped)} skipped")
     return "\n".join(lines)
+
+
+def describe(part: str, skip: Skip) -> str:
+    """Returns the summary's line for a skipped test."""
+    other = skips.assigned_part(part, skip)
+    return f"  {part}: {skip.test}: {skip.reason}" + (f" (runs in {other})" if other else "")
 
 
 def _end_group(group: int) -> None:

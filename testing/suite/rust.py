@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import servers
 from runner import REPOSITORY, Part, Result
 
 # Many tests wait for sockets and timers, so more of them run at once than there are cores.
@@ -35,7 +36,7 @@ SHARDS = {
     ],
     "kafka": [Shard("apache", ["apache"], full=True)],
     "log": [Shard("model", ["model::"], background=True)],
-    "mysql": [Shard("mysql-only", ["mysql_only::"], full=True), Shard("conformance", ["conformance::"])],
+    "mysql": [Shard("conformance", ["conformance::"])],
     "oracle": [Shard("replay", ["replay::"], background=True)],
     "postgres": [Shard("debezium", ["debezium::"], full=True)],
     "worker": [Shard("apache", ["apache"], full=True)],
@@ -43,8 +44,9 @@ SHARDS = {
 
 # The full tier repeats the PostgreSQL connector's tests on these releases.
 POSTGRES_RELEASES = ("13", "15", "17", "18")
-# The MySQL connector's tests run on MariaDB, and in the full tier also on these releases of MySQL.
+# The MySQL connector's tests run on MariaDB and on these releases of MySQL. `make test` uses one of them.
 MYSQL_RELEASES = ("8.0.33", "8.4", "9.6")
+MYSQL_CI_RELEASE = "8.4"
 
 
 def build(*targets: str) -> list[dict[str, Any]]:
@@ -84,32 +86,16 @@ def parts_of(program: dict[str, Any]) -> Iterator[Part]:
         work = partial(Result.test, command=[*priority, *command, *shard.filters], cwd=folder)
         yield Part(f"{name}/{shard.name}", work, full=shard.full)
         command += [f"--skip={pattern}" for pattern in shard.filters]
+    # These tests need MySQL, and the parts for its releases run them.
+    command += ["--skip=mysql_only::"] if name == "cargo/mysql" else []
     if kind == "test" or has_tests(program["executable"]):
         yield Part(name, partial(Result.test, command=command, cwd=folder))
     for release in POSTGRES_RELEASES if name == "cargo/postgres" else ():
-        yield Part(f"{name}/{release}", partial(test_on_postgres, release, command, folder), full=True)
+        yield Part(f"{name}/{release}", partial(servers.test_on_postgres, release, command, folder), full=True)
     for release in MYSQL_RELEASES if name == "cargo/mysql" else ():
         on_mysql = [program["executable"], "--test-threads", THREADS, "--skip=mariadb_only::"]
-        yield Part(f"{name}/{release}", partial(test_on_mysql, release, on_mysql, folder), full=True)
-
-
-def test_on_mysql(release: str, command: Sequence[str], folder: Path, result: Result) -> None:
-    """Runs tests against a release of MySQL, which is installed if it is missing."""
-    if result.run([REPOSITORY / "testing" / "mysql" / "server.sh", "fetch", release])[0]:
-        result.check(False, f"MySQL {release} is not installed; it needs micromamba")
-    else:
-        result.test(command, folder, {"MYSQL_RELEASE": release})
-
-
-def test_on_postgres(release: str, command: Sequence[str], folder: Path, result: Result) -> None:
-    """Runs tests against a release of PostgreSQL, which is installed if it is missing."""
-    script = REPOSITORY / "testing" / "postgres" / "server.sh"
-    result.run([script, "fetch", release])
-    code, programs = result.run([script, "find", release])
-    if code:
-        result.check(False, f"PostgreSQL {release} is not installed; it needs micromamba")
-    else:
-        result.test(command, folder, {"PG_BIN": programs.strip()})
+        work = partial(servers.test_on_mysql, release, on_mysql, folder)
+        yield Part(f"{name}/{release}", work, full=release != MYSQL_CI_RELEASE)
 
 
 def has_tests(executable: str) -> bool:

@@ -51,7 +51,7 @@ class Scheduling(unittest.TestCase):
         with contextlib.redirect_stdout(io.StringIO()):
             results = runner.run_parts(parts, 2)
         self.assertEqual([result.name for result in results], ["missing", "a", "b", "alone"])
-        self.assertTrue(runner.summary(results).endswith("PARTS=missing\n1 passed, 1 failed"))
+        self.assertTrue(runner.summary(results).endswith("PARTS=missing\n1 passed, 1 failed, 0 skipped"))
 
     def test_selection(self):
         available = [Part("x", print), Part("x/slow", print, full=True), Part("xy", print)]

@@ -13,9 +13,11 @@ mod isolation;
 mod kafka;
 mod postgres;
 mod random;
+mod skip;
 
 pub use certificate::{Authority, Certificate};
 pub use isolation::in_own_process;
 pub use kafka::KafkaNode;
 pub use postgres::PostgresServer;
 pub use random::{cases, config, number, rounds, seed};
+pub use skip::skip;

@@ -2,11 +2,13 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{LazyLock, OnceLock};
 
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls};
+
+use crate::skip;
 
 /// A running server with logical decoding on. It stops when the value is dropped or the test process ends.
 ///
@@ -16,9 +18,9 @@ pub struct PostgresServer {
     pub port: u16,
     /// The folder with its Unix socket. The data directory is `data` in it.
     pub dir: String,
-    /// Stops the server when its standard input closes.
     /// The folder of its programs.
     programs: String,
+    /// Stops the server when its standard input closes.
     _holder: Child,
 }
 
@@ -34,17 +36,35 @@ impl PostgresServer {
         &SERVER
     }
 
-    /// Starts a server of this major release, if one is installed.
+    /// Starts a server of this major release. If none is installed, reports the test as skipped.
     pub fn of_release(release: u32) -> Option<Self> {
         let found = script().args(["find", &release.to_string()]).output().expect("server.sh runs");
         let programs = String::from_utf8_lossy(&found.stdout);
-        found.status.success().then(|| Self::hold(script().env("PG_BIN", programs.trim())))
+        if !found.status.success() {
+            skip(&format!("PostgreSQL {release} is not installed; it needs micromamba"));
+            return None;
+        }
+        Some(Self::hold(script().env("PG_BIN", programs.trim())))
     }
 
-    /// Starts a server whose `lc_monetary` is this locale. Returns `None` where it cannot be compiled.
+    /// Returns the PostgreSQL 18 that all tests of this program share. If none is installed, reports the test as skipped.
+    pub fn shared_18() -> Option<&'static Self> {
+        static SERVER: OnceLock<Option<PostgresServer>> = OnceLock::new();
+        let server = SERVER.get_or_init(|| Self::of_release(18)).as_ref();
+        if server.is_none() {
+            skip("PostgreSQL 18 is not installed; it needs micromamba");
+        }
+        server
+    }
+
+    /// Starts a server whose `lc_monetary` is this locale. If it cannot be compiled, reports the test as skipped.
     pub fn with_locale(locale: &str) -> Option<Self> {
         let server = Self::hold(script().env("PG_LOCALE", locale));
-        std::path::Path::new(&server.dir).join("locales/LOADED").exists().then_some(server)
+        if !std::path::Path::new(&server.dir).join("locales/LOADED").exists() {
+            skip(&format!("localedef cannot compile {locale}; install the package locales"));
+            return None;
+        }
+        Some(server)
     }
 
     fn hold(script: &mut Command) -> Self {

@@ -70,10 +70,10 @@ const OUT_AND_IN: [&str; 3] = [
 async fn a_table_that_was_out_of_the_publication_for_a_while_is_read_anew() {
     for (number, statements) in OUT_AND_IN.into_iter().enumerate() {
         for (running, mode) in [(false, "filtered"), (true, "filtered"), (true, "disabled")] {
-            let mut rig = Rig::capturing(mode).await;
-            if number == 2 && rig.version().await < 15 {
+            if number == 2 && crate::rig::is_before(15).await {
                 return;
             }
+            let mut rig = Rig::capturing(mode).await;
             // A running task must not see the row filter, which is an error of its own.
             if running {
                 rig.sql(&statements.replace(";;", ";")).await;

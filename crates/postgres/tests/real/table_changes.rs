@@ -250,10 +250,10 @@ async fn a_write_from_before_a_table_was_published_is_awaited() {
 
 #[tokio::test]
 async fn a_table_that_leaves_a_published_schema_for_a_while_is_read_again() {
-    let mut rig = Rig::watchful(TABLES, &[("publication.autocreate.mode", "disabled")]).await;
-    if rig.version().await < 15 {
+    if crate::rig::is_before(15).await {
         return;
     }
+    let mut rig = Rig::watchful(TABLES, &[("publication.autocreate.mode", "disabled")]).await;
     rig.sql("create schema away; create publication dbz_publication for tables in schema public")
         .await;
     rig.quiesce().await;

@@ -15,8 +15,12 @@ struct Write {
 
 fn write(entry: &str, name: &str, bytes: &[u8]) {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../testing/fuzz/corpus");
-    std::fs::create_dir_all(folder.join(entry)).unwrap();
-    std::fs::write(folder.join(entry).join(name), bytes).unwrap();
+    let path = folder.join(entry).join(name);
+    if std::env::var_os("HIGHWATER_WRITE_CORPUS").is_some() {
+        std::fs::create_dir_all(folder.join(entry)).unwrap();
+        std::fs::write(&path, bytes).unwrap();
+    }
+    assert!(path.exists(), "{entry}/{name} is missing; set HIGHWATER_WRITE_CORPUS=1 to write it");
 }
 
 impl Visitor for Write {
@@ -50,10 +54,7 @@ impl Visitor for Write {
 }
 
 #[test]
-fn the_corpus_is_written_when_asked_for() {
-    if std::env::var_os("HIGHWATER_WRITE_CORPUS").is_none() {
-        return;
-    }
+fn the_fuzz_corpus_has_a_seed_for_every_message_and_codec() {
     every_message(&mut Write { response: false });
     for codec in Compression::ALL {
         let mut batch = BatchBuilder::new(codec).base_offset(5).leader_epoch(1).producer(9, 0, 0);
