@@ -1,12 +1,12 @@
 //! Starting and stopping.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater_broker::{BrokerConfig, BrokerError, Endpoint, Reach};
 use highwater_protocol::{FetchRequest, FetchResponse, MetadataRequest};
 
-use crate::support::client::{SOON, fetch};
+use crate::support::client::{NEVER, SOON, fetch};
 use crate::support::server::Server;
 
 #[tokio::test]
@@ -35,17 +35,16 @@ async fn beyond_loopback_only_in_so_many_words() {
 
 #[tokio::test]
 async fn a_shutdown_ends_polls_and_idle_connections_at_once() {
-    let server = Server::start().await;
+    let server = Server::start_with(|config| config.limits.shutdown = NEVER).await;
     server.topic("t");
     let (mut idle, mut polling) = (server.client().await, server.client().await);
     idle.call(9, &MetadataRequest::default()).await;
-    let request = FetchRequest { max_wait_ms: 60_000, ..fetch("t", 0) };
+    let request = FetchRequest { max_wait_ms: i32::MAX, ..fetch("t", 0) };
     let poll = polling.send(11, &request).await;
     polling.begun(&server).await;
     let address = server.broker.local_addr();
-    let began = Instant::now();
-    server.broker.shutdown().await;
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    let shutdown = tokio::time::timeout(SOON, server.broker.shutdown());
+    shutdown.await.expect("the shutdown does not wait for the poll");
     let response: FetchResponse = polling.receive(11, poll).await;
     assert!(response.error_code.is_ok(), "what there is");
     assert_eq!(polling.frame().await, None);
@@ -57,7 +56,7 @@ async fn a_shutdown_ends_polls_and_idle_connections_at_once() {
 async fn a_shutdown_is_bounded() {
     let server = Server::start_with(|config| {
         config.limits.shutdown = Duration::from_millis(100);
-        config.limits.stall = SOON * 6;
+        config.limits.stall = NEVER;
     })
     .await;
     server.topic_with("t", 1, &[("max.message.bytes", "40000000")]);
@@ -66,7 +65,6 @@ async fn a_shutdown_is_bounded() {
     // An answer larger than the sockets' buffers, which nobody reads.
     client.send(11, &fetch("t", 0)).await;
     client.begun(&server).await;
-    let began = Instant::now();
-    server.broker.shutdown().await;
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    let shutdown = tokio::time::timeout(SOON, server.broker.shutdown());
+    shutdown.await.expect("the shutdown does not wait for the reader");
 }

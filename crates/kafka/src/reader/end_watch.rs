@@ -102,10 +102,19 @@ impl Watches {
     }
 
     /// Returns the records from `offset` on, if the latest poll brought some.
-    pub(super) fn polled(&self, topic: &str, partition: i32, offset: i64) -> Option<Fetched> {
+    pub(super) fn polled(
+        &self,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        now: Instant,
+    ) -> Option<Fetched> {
         let key = (topic.to_owned(), partition);
         let Polled { from, at, data } = self.state.lock().watched.get(&key)?.polled.clone()?;
-        if offset < from || offset >= data.high_watermark || at.elapsed() > FRESH {
+        if offset < from
+            || offset >= data.high_watermark
+            || now.saturating_duration_since(at) > FRESH
+        {
             return None;
         }
         fetch::committed(data, offset).ok().filter(|fetched| fetched.next_offset > offset)

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_protocol::{ErrorCode, frame};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::network::cluster::{Cluster, Failure, refused};
 use crate::network::connection::Limits;
@@ -192,7 +193,19 @@ impl Reader {
     /// Returns committed records from `offset` on if the long poll of [`Self::watch`] has just received them.
     /// This saves a reader at the end of the log a fetch.
     pub fn polled(&self, topic: &str, partition: i32, offset: i64) -> Option<Fetched> {
-        self.watches.polled(topic, partition, offset)
+        self.polled_at(topic, partition, offset, Instant::now())
+    }
+
+    /// Does the same as [`Self::polled`], but judges the age of the records at `now`. For tests.
+    #[doc(hidden)]
+    pub fn polled_at(
+        &self,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        now: Instant,
+    ) -> Option<Fetched> {
+        self.watches.polled(topic, partition, offset, now)
     }
 
     /// Looks up an offset at isolation read_committed; `None` when no record answers.

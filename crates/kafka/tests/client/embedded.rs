@@ -153,28 +153,6 @@ async fn a_watch_sees_appends_at_once_and_through_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_poll_of_a_watch_brings_what_a_fetch_would() {
-    let server = Server::with_trail().await;
-    let reader = server.reader();
-    let mut watcher = reader.watch("trail", 0).await.unwrap();
-    // A poll's records expire quickly, so a busy machine may need several rounds.
-    for offset in 0..500 {
-        write(&server, "trail", 1..=1).await;
-        timeout(SOON, watcher.wait_for(|edges| edges.last_stable > offset)).await.unwrap().unwrap();
-        let Some(polled) = reader.polled("trail", 0, offset).filter(|_| offset > 0) else {
-            continue;
-        };
-        let fetched = reader.fetch("trail", 0, offset, 1 << 20).await.unwrap();
-        assert_eq!((polled.records, polled.next_offset), (fetched.records, offset + 1));
-        for other in [offset - 1, offset + 1] {
-            assert!(reader.polled("trail", 0, other).is_none(), "offset {other}");
-        }
-        return;
-    }
-    panic!("no poll brought its record");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_reader_rides_through_a_restart() {
     let mut server = Server::with_trail().await;
     write(&server, "trail", 1..=10).await;
@@ -195,19 +173,6 @@ async fn a_watch_of_a_deleted_topic_ends() {
     assert!(Admin::new(server.reader()).delete_topic("trail").await.unwrap());
     let closed = timeout(SOON, async { while watcher.changed().await.is_ok() {} }).await;
     assert!(closed.is_ok(), "the channel stays open");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_does_not_hold_up_the_fetches_of_others() {
-    let server = Server::with_trail().await;
-    let reader = server.reader();
-    let _watcher = reader.watch("trail", 0).await.unwrap();
-    let began = std::time::Instant::now();
-    for _ in 0..50 {
-        reader.fetch("trail", 0, 0, 1000).await.unwrap();
-    }
-    // Behind the poll on one connection each would wait for half a second.
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
 #[test]

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::contract::SOON;
 use crate::fake::{Asked, Fake, Reply, metadata, versions};
 use bytes::{Bytes, BytesMut};
 use highwater_kafka::{KafkaError, OffsetSpec, Reader, ReaderSettings};
@@ -13,6 +14,8 @@ use highwater_protocol::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse, MetadataResponse, PartitionData, Records,
 };
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 /// A reader that gives up soon.
 fn hasty(fake: &Fake) -> Reader {
@@ -130,10 +133,9 @@ async fn a_damaged_batch_is_told_with_its_place() {
 #[tokio::test]
 async fn a_silent_broker_is_given_up_within_bounds() {
     let fake = fetching(|_| Reply::Silence).await;
-    let began = Instant::now();
-    let error = hasty(&fake).fetch("trail", 0, 0, 1000).await.unwrap_err();
+    let fetched = timeout(SOON, hasty(&fake).fetch("trail", 0, 0, 1000)).await;
+    let error = fetched.expect("the reader gives up").unwrap_err();
     assert!(matches!(error, KafkaError::Unreachable { .. }), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(3));
     // Two are shared in any case.
     assert!(fake.connections() > 2, "a connection without an answer is not used again");
 }
@@ -310,5 +312,72 @@ async fn a_leader_that_is_too_old_fails_its_own_partitions_alone() {
     assert_eq!(ask(1, OffsetSpec::MaxTimestamp).await.unwrap().unwrap().offset, 17);
     for partition in 0..2 {
         assert_eq!(ask(partition, OffsetSpec::Latest).await.unwrap().unwrap().offset, 17);
+    }
+}
+
+/// Starts a broker whose log gets its one record, at offset 5, during a watch's first long poll.
+/// The next long poll notifies `polling` and blocks its connection.
+async fn with_one_polled_record(polling: Arc<Notify>) -> Fake {
+    const NEVER: Duration = Duration::from_secs(3600);
+    let long_polls = AtomicUsize::new(0);
+    Fake::start(move |asked| match asked.header.api_key {
+        ApiKey::ListOffsets => {
+            let partitions = vec![ListOffsetsPartitionResponse { offset: 5, ..Default::default() }];
+            let topics = vec![ListOffsetsTopicResponse { name: "trail".to_owned(), partitions }];
+            asked.answer(&ListOffsetsResponse { topics, ..Default::default() })
+        }
+        ApiKey::Fetch => {
+            let is_long = asked.request::<FetchRequest>().max_wait_ms > 0;
+            match (is_long, long_polls.fetch_add(usize::from(is_long), Ordering::SeqCst)) {
+                (false, 0) => asked.fetched(data(5, &[])),
+                (false, _) | (true, 0) => asked.fetched(data(6, &[batch(5, None, "new")])),
+                (true, _) => {
+                    polling.notify_one();
+                    Reply::Late(NEVER, BytesMut::new())
+                }
+            }
+        }
+        _ => asked.basics(),
+    })
+    .await
+}
+
+/// Returns a reader that does not give up a blocked long poll during a test.
+fn without_timeout(fake: &Fake) -> Reader {
+    let request_timeout = Duration::from_secs(3600);
+    Reader::with_settings(
+        &fake.bootstrap(),
+        ReaderSettings { request_timeout, ..Default::default() },
+    )
+}
+
+#[tokio::test]
+async fn polled_records_equal_a_fetch_until_they_expire() {
+    let (before, polling) = (Instant::now(), Arc::new(Notify::new()));
+    let fake = with_one_polled_record(Arc::clone(&polling)).await;
+    let reader = without_timeout(&fake);
+    let _watcher = reader.watch("trail", 0).await.unwrap();
+    timeout(SOON, polling.notified()).await.unwrap();
+
+    let polled = reader.polled_at("trail", 0, 5, before).expect("the poll brought the record");
+    let fetched = reader.fetch("trail", 0, 5, 1 << 20).await.unwrap();
+    assert_eq!((polled.records, polled.next_offset), (fetched.records, 6));
+    for other in [4, 6] {
+        assert!(reader.polled_at("trail", 0, other, before).is_none(), "offset {other}");
+    }
+    assert!(reader.polled_at("trail", 0, 5, Instant::now() + Duration::from_secs(1)).is_none());
+}
+
+#[tokio::test]
+async fn a_long_poll_does_not_block_fetches() {
+    let polling = Arc::new(Notify::new());
+    let fake = with_one_polled_record(Arc::clone(&polling)).await;
+    let reader = without_timeout(&fake);
+    let _watcher = reader.watch("trail", 0).await.unwrap();
+    timeout(SOON, polling.notified()).await.unwrap();
+    // Enough fetches to use every shared connection.
+    for _ in 0..10 {
+        let fetched = timeout(SOON, reader.fetch("trail", 0, 5, 1000)).await;
+        assert_eq!(fetched.expect("the fetch has another connection").unwrap().records.len(), 1);
     }
 }

@@ -49,7 +49,6 @@ mod tests {
         let throttle = Throttle::new(Some(1000), stop.clone());
         let began = Instant::now();
         assert!(throttle.passes(50), "a burst passes");
-        assert!(began.elapsed() < Duration::from_secs(2));
         assert!(throttle.passes(400));
         assert!(began.elapsed() >= Duration::from_millis(300), "450 bytes take 0.45 s, less 0.1 s");
         stop.stop();

@@ -438,31 +438,50 @@ fn a_partition_that_cannot_be_compacted_is_passed_over_and_others_are_not() {
 
 #[test]
 fn a_topic_can_be_deleted_and_a_log_closed_while_it_is_compacted() {
-    let dir = tempfile::tempdir().unwrap();
+    for is_deleted in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = during_a_slow_compaction(dir.path());
+        let (done, finished) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            if is_deleted {
+                log.delete_topic("t").unwrap();
+            }
+            log.close().unwrap();
+            done.send(()).unwrap();
+        });
+        finished.recv_timeout(Duration::from_secs(120)).expect("the pass is abandoned");
+        assert_eq!(dir.path().join("t-0").exists(), !is_deleted);
+    }
+}
+
+/// Returns a log whose cleaner has begun to copy topic `t`, at a rate that takes over 20 minutes.
+fn during_a_slow_compaction(dir: &std::path::Path) -> Log {
+    let log = Log::open(Arc::new(RealFileSystem), dir, support::manual()).unwrap();
+    log.create_topic("t", 1, support::settings(&[COMPACT, EAGER])).unwrap();
+    let partition = log.partition("t", 0).unwrap();
+    for key in 0..2000 {
+        partition.try_put(keyed(Compression::None, &[(&key.to_string(), Some("1"))])).unwrap();
+    }
+    partition.roll().unwrap();
+    // The slow pass then has only one record to map before it starts to copy.
+    assert_eq!(log.run_compaction(NOW), 1);
+    put(&partition, &[("0", Some("2"))]);
+    partition.roll().unwrap();
+    drop(partition);
+    log.close().unwrap();
+    drop(log);
+
     let mut config =
         LogConfig { housekeeping: Some(Duration::from_millis(5)), ..support::manual() };
     config.compaction.interval = Duration::from_millis(1);
-    config.compaction.bytes_per_second = Some(20_000);
-    let log = Log::open(Arc::new(RealFileSystem), dir.path(), config).unwrap();
-    for name in ["t", "u"] {
-        log.create_topic(name, 1, support::settings(&[COMPACT, EAGER])).unwrap();
-        let partition = log.partition(name, 0).unwrap();
-        for _ in 0..2000 {
-            partition.try_put(keyed(Compression::None, &[("a", Some("1"))])).unwrap();
-        }
-        partition.roll().unwrap();
-        let began = Instant::now();
-        let cleaned = dir.path().join(format!("{name}-0/00000000000000000000.log.cleaned"));
-        while name == "t" && !cleaned.exists() {
-            assert!(began.elapsed() < Duration::from_secs(60), "no pass begins");
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    }
+    config.compaction.bytes_per_second = Some(100);
+    let log = Log::open(Arc::new(RealFileSystem), dir, config).unwrap();
     let began = Instant::now();
-    log.delete_topic("t").unwrap();
-    assert!(!dir.path().join("t-0").exists());
-    log.close().unwrap();
-    assert!(began.elapsed() < Duration::from_secs(5), "a pass at this rate takes longer");
+    while !dir.join("t-0/00000000000000000000.log.cleaned").exists() {
+        assert!(began.elapsed() < Duration::from_secs(60), "no pass begins");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    log
 }
 
 #[test]

@@ -241,16 +241,17 @@ fn event(record: &SourceRecord) -> Option<Value> {
 async fn a_task_ends_while_its_database_is_lost() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
     let sessions = Simulated::of(&simulation);
-    let bench = Bench::new(sessions.clone());
+    let bench = Bench::with(sessions.clone(), &[("cdc.shutdown.timeout.ms", "600000")]);
     let mut task = bench.start(None).await.unwrap();
     let lost = || simulation.fail_next(Call::CurrentScn, Moment::Before, ora(3113, "end-of-file"));
     for _ in 0..50 {
         lost();
         task.poll().await.unwrap();
     }
-    let begun = Instant::now();
-    task.stop().await;
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    // The engine must not depend on the database's return to notice the stop.
+    *sessions.0.lock().unwrap() = None;
+    let stop = tokio::time::timeout(Duration::from_secs(120), task.stop());
+    stop.await.expect("the engine ends before the shutdown timeout");
 }
 
 /// The event's position used to cover the whole commit, so a crash after it lost the rest.

@@ -322,11 +322,10 @@ async fn a_long_poll_comes_back_in_time() {
     rig.set("snapshot.mode", "no_data");
     rig.started().await;
     rig.settle().await;
-    let begun = std::time::Instant::now();
-    for _ in 0..5 {
-        rig.poll().await.unwrap();
-    }
-    assert!(begun.elapsed().as_millis() < 1_500, "{:?}", begun.elapsed());
+    // Other tests move the server's WAL, so only an empty poll shows that a poll ends by itself.
+    let empty_poll = async { while rig.poll().await.unwrap() > 0 {} };
+    let ended = tokio::time::timeout(crate::rig::PATIENCE, empty_poll).await;
+    ended.expect("a poll returns although nothing has changed");
 }
 
 #[tokio::test]

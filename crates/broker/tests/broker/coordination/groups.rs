@@ -12,7 +12,7 @@ use highwater_protocol::{
     SyncGroupRequest, SyncGroupRequestAssignment,
 };
 
-use crate::support::client::{Client, plain};
+use crate::support::client::{Client, NEVER, SOON, plain};
 use crate::support::server::Server;
 
 fn join(group: &str, member_id: &str) -> JoinGroupRequest {
@@ -214,7 +214,7 @@ async fn two_brokers_in_front_of_a_log_share_its_groups() {
 
 #[tokio::test]
 async fn a_broker_that_stops_does_not_wait_for_those_who_wait_for_others() {
-    let server = Server::start().await;
+    let server = Server::start_with(|config| config.limits.shutdown = NEVER).await;
     let (mut here, mut there) = (server.client().await, server.client().await);
     joined(&mut here, 3, "g").await;
     let waiting = there.send(3, &join("g", "")).await;
@@ -223,9 +223,8 @@ async fn a_broker_that_stops_does_not_wait_for_those_who_wait_for_others() {
     {
         tokio::task::yield_now().await;
     }
-    let began = std::time::Instant::now();
-    server.broker.shutdown().await;
-    assert!(began.elapsed() < std::time::Duration::from_secs(4), "it waits for nobody");
+    let shutdown = tokio::time::timeout(SOON, server.broker.shutdown());
+    shutdown.await.expect("the shutdown does not wait for the rebalance");
     let answer: JoinGroupResponse = there.receive(3, waiting).await;
     assert_eq!(answer.error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
 }

@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use highwater_protocol::{ErrorCode, FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 
-use crate::support::client::{Client, SOON, fetch, found_batches, large, plain, produce, records};
+use crate::support::client::{
+    Client, NEVER, SOON, fetch, found_batches, large, plain, produce, records,
+};
 use crate::support::server::Server;
 
 async fn start() -> (Server, Client) {
@@ -126,14 +128,12 @@ async fn the_first_batch_comes_whole_and_the_others_within_the_limits() {
 #[tokio::test]
 async fn a_poll_waits_for_a_record_and_holds_nobody_up() {
     let (server, mut client) = start().await;
-    let polling = client.send(11, &waiting("t", 0, 1, SOON)).await;
+    let polling = client.send(11, &waiting("t", 0, 1, NEVER)).await;
     // The same thread of the runtime serves both connections.
     let appended = server.client().await.produce(9, "t", plain(&[5])).await;
     assert!(appended.error_code.is_ok());
-    let began = Instant::now();
     let mut response: FetchResponse = client.receive(11, polling).await;
     assert_eq!(records(&response.responses.remove(0).partitions.remove(0)).len(), 1);
-    assert!(began.elapsed() < SOON / 2, "the record wakes the poll");
 }
 
 #[tokio::test]
@@ -168,10 +168,8 @@ async fn there_is_enough_when_two_segments_have_it() {
     client.produce(9, "t", large(1_000)).await;
     server.partition("t", 0).roll().unwrap();
     client.produce(9, "t", large(1_000)).await;
-    let began = Instant::now();
-    let answer = client.fetch(11, &waiting("t", 0, 1_500, SOON / 2)).await;
+    let answer = client.fetch(11, &waiting("t", 0, 1_500, NEVER)).await;
     assert_eq!(found_batches(&answer).len(), 2);
-    assert!(began.elapsed() < SOON / 4, "it waited for what was there");
 }
 
 /// More than a connection takes at once, in slices of many files, and a second answer behind it.

@@ -18,7 +18,9 @@ use tokio::time::timeout;
 use crate::support::server::Server;
 
 /// Longer than anything here may take.
-pub(crate) const SOON: Duration = Duration::from_secs(10);
+pub(crate) const SOON: Duration = Duration::from_secs(20);
+/// A timeout that no test reaches. If the broker waits for it, the test fails after [`SOON`].
+pub(crate) const NEVER: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Client<S = TcpStream> {
     pub(crate) stream: S,

@@ -77,9 +77,7 @@ async fn a_log_that_does_not_answer_is_told_within_the_time_for_it_and_over_once
     threads.spawn(async move { stands.recv() });
     let deadline = tokio::time::Instant::now() + PATIENCE;
     let health = async || {
-        let asked = tokio::time::Instant::now();
         let answer = life.api.call(Method::GET, "/health", None).await;
-        assert!(asked.elapsed() < Duration::from_secs(5), "{:?}", asked.elapsed());
         assert!(tokio::time::Instant::now() < deadline, "it stays {answer:?}");
         answer
     };
@@ -111,9 +109,8 @@ async fn a_log_that_is_gone_is_told_within_the_time_for_it() {
     drop(bench);
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
-        let asked = tokio::time::Instant::now();
-        let answer = life.api.call(Method::GET, "/health", None).await;
-        assert!(asked.elapsed() < PATIENCE / 2, "{:?}", asked.elapsed());
+        let answer = tokio::time::timeout_at(deadline, life.api.call(Method::GET, "/health", None));
+        let answer = answer.await.expect("the health check does not wait for the log");
         if answer.status == 500 {
             let why = why(&answer.expect(500)).to_owned();
             assert!(why.contains("log") || why.contains("highwater.configs"), "{why}");

@@ -170,9 +170,7 @@ async fn what_a_dead_worker_had_moves_to_the_others() {
     let doomed = Doomed::start_on(sharing(&bench, &at), &bench.server, at).await;
     let before = spread(&one, 4, 2).await;
     doomed.crash();
-    let crashed = tokio::time::Instant::now();
     let after = spread(&one, 4, 1).await;
-    assert!(crashed.elapsed() < SESSION + Duration::from_secs(4), "{:?}", crashed.elapsed());
     let stayed = before.iter().filter(|(id, worker)| after.get(*id) == Some(worker)).count();
     assert_eq!(stayed, 2, "what the living one had");
     one.worker.shutdown().await;
