@@ -199,11 +199,40 @@ impl ColumnRules {
         masks.chain([&self.filter.exclude]).any(|patterns| patterns.matches(&name))
     }
 
+    /// Returns true if an exclusion, a mask or a truncation names one of these columns of `table`.
+    pub fn restricts<'a>(&self, table: &str, mut columns: impl Iterator<Item = &'a str>) -> bool {
+        let lists =
+            || self.masks.iter().map(|(patterns, _)| patterns).chain([&self.filter.exclude]);
+        lists().any(|patterns| !patterns.is_empty())
+            && columns.any(|column| {
+                let name = format!("{table}.{column}");
+                lists().any(|patterns| patterns.matches(&name))
+            })
+    }
+
     /// Applies the rules to a column of `table`. `length` is its declared length, if it has one.
     pub fn apply(&self, table: &str, column: &mut ColumnSchema, length: Option<usize>) {
-        let name = format!("{table}.{}", column.name);
-        column.is_excluded |= !self.filter.accepts(&name);
-        let mask = self.masks.iter().find(|(patterns, _)| patterns.matches(&name));
+        self.apply_any(&[table.to_owned()], &[], column, length);
+    }
+
+    /// Applies the rules to a column of a table that has several `names`, such as a partition. The
+    /// exclusions and masks of the `related` tables apply too, but their inclusions do not.
+    pub fn apply_any(
+        &self,
+        names: &[String],
+        related: &[String],
+        column: &mut ColumnSchema,
+        length: Option<usize>,
+    ) {
+        let all: Vec<String> =
+            names.iter().chain(related).map(|table| format!("{table}.{}", column.name)).collect();
+        let Some(name) = all.first() else { return };
+        let is_named = |patterns: &Patterns| all.iter().any(|name| patterns.matches(name));
+        let NameFilter { include, exclude } = &self.filter;
+        let is_included =
+            include.is_empty() || all.iter().take(names.len()).any(|name| include.matches(name));
+        column.is_excluded |= !is_included || is_named(exclude);
+        let mask = self.masks.iter().find(|(patterns, _)| is_named(patterns));
         column.mask = match mask.map(|(_, mask)| mask).filter(|_| !column.is_excluded) {
             Some(mask) if !mask.fits(&column.logical_type) => {
                 if mask.hides() {
@@ -232,6 +261,11 @@ impl ColumnRules {
             key.extend(found);
         }
         Some(key).filter(|key| !key.is_empty())
+    }
+
+    /// Returns the patterns of `message.key.columns` that match none of these qualified column names.
+    pub fn unmatched_keys(&self, names: &[String]) -> Vec<&str> {
+        self.keys.iter().flat_map(|patterns| patterns.unmatched(names)).collect()
     }
 
     /// Returns the patterns of exclusions, masks and keys that match none of these qualified column names.
@@ -278,6 +312,22 @@ mod tests {
         let mut number = ColumnSchema::new("a", LogicalType::Int64, true);
         rules.as_ref().unwrap().apply("s.t", &mut number, None);
         assert!(number.is_excluded);
+    }
+
+    #[test]
+    fn a_related_table_restricts_a_column_but_does_not_include_it() {
+        let is_excluded = |key: &str, names: &[&str], related: &[&str]| {
+            let owned =
+                |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
+            let mut column = ColumnSchema::new("a", LogicalType::Text, true);
+            let rules = rules(&[(key, "s.parent.a")]).unwrap();
+            rules.apply_any(&owned(names), &owned(related), &mut column, None);
+            column.is_excluded
+        };
+        assert!(is_excluded("column.exclude.list", &["s.t", "s.parent"], &[]));
+        assert!(is_excluded("column.exclude.list", &["s.t"], &["s.parent"]));
+        assert!(!is_excluded("column.include.list", &["s.t", "s.parent"], &[]));
+        assert!(is_excluded("column.include.list", &["s.t"], &["s.parent"]));
     }
 
     #[test]

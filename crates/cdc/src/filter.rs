@@ -1,6 +1,10 @@
 //! Include and exclude lists for schemas, tables and columns.
 
+mod work_tables;
+
 use regex::{Regex, RegexBuilder};
+
+pub use work_tables::{Engine, WorkTable, work_table_notice};
 
 /// Regular expressions, each of which must match a whole name.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +31,20 @@ impl Patterns {
     /// Returns true if any pattern matches `name`.
     pub fn matches(&self, name: &str) -> bool {
         self.0.iter().any(|(_, regex)| regex.is_match(name))
+    }
+
+    /// Returns true if a pattern matches the qualified `name` and spells out its last part, `table`.
+    pub fn spells_out(&self, name: &str, table: &str) -> bool {
+        let table = table.replace('\\', "").to_lowercase();
+        self.0.iter().filter(|(_, regex)| regex.is_match(name)).any(|(pattern, _)| {
+            let text = pattern.replace("[$]", "$").replace("[.]", ".").replace('\\', "");
+            let text = text.to_lowercase();
+            text.match_indices(&table).any(|(at, _)| {
+                let (before, after) = (&text[..at], &text[at + table.len()..]);
+                (before.is_empty() || before.ends_with(['.', '(', '|', ':', '^']))
+                    && (after.is_empty() || after.starts_with([')', '|', '$']))
+            })
+        })
     }
 
     /// Returns the patterns that match none of `names`.

@@ -57,7 +57,7 @@ impl SnapshotFilter {
     }
 
     /// Returns the key that restricts snapshots, if one does.
-    pub(super) fn key(&self) -> Option<&'static str> {
+    pub fn key(&self) -> Option<&'static str> {
         let overrides = (!self.conditions.is_empty()).then_some(OVERRIDES);
         overrides.or((!self.included.is_empty()).then_some(INCLUDED))
     }
@@ -80,13 +80,15 @@ impl SnapshotFilter {
     }
 
     /// Returns the condition for a table that has several names, such as with and without its database.
+    /// The first name that has a condition decides.
     pub fn condition_of_any(&self, names: &[&str]) -> Option<&str> {
         if !self.included.is_empty() && !names.iter().any(|name| self.included.matches(name)) {
             return Some(NO_ROWS);
         }
-        let is_named = |table: &str| names.iter().any(|name| name.eq_ignore_ascii_case(table));
-        let found = self.conditions.iter().find(|(table, _)| is_named(table));
-        found.map(|(_, condition)| condition.as_str())
+        let of_name = |name: &&str| {
+            self.conditions.iter().find(|(table, _)| name.eq_ignore_ascii_case(table))
+        };
+        names.iter().find_map(of_name).map(|(_, condition)| condition.as_str())
     }
 }
 

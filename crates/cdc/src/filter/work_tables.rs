@@ -1,0 +1,185 @@
+//! Recognizes the work tables of online rebuild tools.
+//!
+//! A work table holds another table's rows under a name that no column rule matches (rule R10). A
+//! source therefore captures one only if the include list spells out its name.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+/// The tables that a notice names.
+const NAMED: usize = 10;
+
+/// A database system. Each has its own tools, so a name that is suspect in one is ordinary in another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "product names")]
+pub enum Engine {
+    Postgres,
+    MySql,
+    SqlServer,
+    Oracle,
+}
+
+struct Convention {
+    engine: Engine,
+    tool: &'static str,
+    /// The schema that the tool works in, if it has its own.
+    schema: Option<&'static str>,
+    /// Matches the whole table name. A capture group is [`WorkTable::original`].
+    pattern: &'static str,
+}
+
+impl Convention {
+    const fn new(engine: Engine, tool: &'static str, pattern: &'static str) -> Self {
+        Self { engine, tool, schema: None, pattern }
+    }
+
+    const fn within(self, schema: &'static str) -> Self {
+        Self { schema: Some(schema), ..self }
+    }
+}
+
+const CONVENTIONS: &[Convention] = {
+    use Engine::{MySql, Oracle, Postgres, SqlServer};
+    &[
+        Convention::new(Postgres, "pg_repack", r"(?:log|table)_\d+").within("repack"),
+        Convention::new(Postgres, "pg_reorg", r"(?:log|table)_\d+").within("reorg"),
+        Convention::new(Postgres, "pg_squeeze", r"tmp_(\d{5,10})"),
+        Convention::new(Postgres, "pg-osc", r"pgosc_(?:at|st|op_table)_.+"),
+        Convention::new(Postgres, "TimescaleDB compression", r"compress_hyper_\d+_\d+_chunk")
+            .within("_timescaledb_internal"),
+        Convention::new(MySql, "Vitess", r"_vt_[a-zA-Z]{3,5}_[0-9a-f]{32}_\d{14}_?"),
+        Convention::new(MySql, "Vitess", r"_[0-9a-f_]{36}_\d{14}_vrepl"),
+        Convention::new(MySql, "gh-ost", r"_.+_(?:gho|ghc|ghk|del)"),
+        Convention::new(MySql, "pt-online-schema-change or Spirit", r"_.+_(?:new|old)"),
+        Convention::new(MySql, "Spirit", r"_.+_(?:chkpnt|old_\d{8}_\d{6})"),
+        Convention::new(MySql, "Spirit", r"_spirit_(?:sentinel|checkpoint)"),
+        Convention::new(MySql, "LHM", r"lhmn_.+|lhma_\d{4}(?:_\d{2}){5}_.+"),
+        Convention::new(MySql, "OnlineSchemaChange", r"(?:__osc_(?:new|chg|old)_|[nco]!).+"),
+        Convention::new(MySql, "oak-online-alter-table", r"__(?:oak|arc)_.+"),
+        Convention::new(MySql, "ALTER TABLE", r"#sql2?[-_].+"),
+        Convention::new(SqlServer, "SQL Server Management Studio", r"Tmp_(.+?)(?:_\d)?"),
+        Convention::new(SqlServer, "SQL Server Data Tools", r"tmp_ms_xx_.+"),
+        Convention::new(SqlServer, "SQL Compare", r"(?:tmp_rg_xx|RG_Recovery_\d+)_.+"),
+        Convention::new(Oracle, "DBMS_REDEFINITION", r"(?:MLOG|RUPD|REDEF)\$_.+"),
+        Convention::new(Oracle, "an online rebuild", r"SYS_JOURNAL_\d+|SYS_RMTAB\$\$_H\d+"),
+    ]
+};
+
+static PATTERNS: LazyLock<Vec<(&Convention, Regex)>> = LazyLock::new(|| {
+    let compile = |convention: &'static Convention| {
+        Some((convention, Regex::new(&format!(r"(?s)\A(?:{})\z", convention.pattern)).ok()?))
+    };
+    CONVENTIONS.iter().filter_map(compile).collect()
+});
+
+/// A table whose name follows the convention of an online rebuild tool.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WorkTable<'a> {
+    /// The tool's name, for messages.
+    pub tool: &'static str,
+    /// Set if users also choose such names. The table is then a work table only if the table that it
+    /// would rebuild exists. This is that table's name in the same schema, or its OID in PostgreSQL.
+    pub original: Option<&'a str>,
+}
+
+impl<'a> WorkTable<'a> {
+    /// Recognizes a work table by its name. Case matters, because each tool has one spelling.
+    pub fn recognize(engine: Engine, schema: &str, table: &'a str) -> Option<Self> {
+        let applies = |convention: &Convention| {
+            convention.engine == engine && convention.schema.is_none_or(|own| own == schema)
+        };
+        PATTERNS.iter().filter(|(convention, _)| applies(convention)).find_map(
+            |(convention, regex)| {
+                let original = regex.captures(table)?.get(1).map(|group| group.as_str());
+                Some(Self { tool: convention.tool, original })
+            },
+        )
+    }
+}
+
+/// Returns the status sentence that lists the work tables that were left out, if there are any.
+pub fn work_table_notice(names: impl IntoIterator<Item = impl ToString>) -> Option<String> {
+    let mut names = names.into_iter();
+    let named: Vec<String> = names.by_ref().take(NAMED).map(|name| name.to_string()).collect();
+    let more = match names.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!named.is_empty()).then(|| {
+        format!(
+            "work tables of online rebuild tools are not captured: {}{more}; to capture one, add its \
+             exact name to the table include list",
+            named.join(", ")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::filter::Patterns;
+
+    fn recognize(engine: Engine, name: &str) -> Option<WorkTable<'_>> {
+        let (schema, table) = name.split_once('.').unwrap();
+        WorkTable::recognize(engine, schema, table)
+    }
+
+    #[test]
+    fn work_tables_are_recognized() {
+        assert_eq!(PATTERNS.len(), CONVENTIONS.len());
+        for (engine, names) in [
+            (Engine::Postgres, "repack.log_16384 repack.table_16384 s.pgosc_at_t_714a8b"),
+            (Engine::Postgres, "s.pgosc_st_t_714a8b s.pgosc_op_table_t"),
+            (Engine::MySql, "s._t_gho s._t_ghc s._t_20260101120000_del s.___t_new s._t_old"),
+            (Engine::MySql, "s.lhmn_t s.lhma_2026_01_02_03_04_05_000_t s._t_chkpnt s.__osc_chg_t"),
+            (
+                Engine::MySql,
+                "s._vt_hld_6ace8bcef73211ea87e9f875a4d24e90_20200915120410_ s.#sql-1_a",
+            ),
+            (Engine::MySql, "s._6ace8bce_f732_11ea_87e9_f875a4d24e90_20200915120410_vrepl"),
+            (Engine::SqlServer, "dbo.tmp_ms_xx_t dbo.RG_Recovery_1_t"),
+            (Engine::Oracle, "S.MLOG$_T S.RUPD$_T S.SYS_JOURNAL_73001"),
+        ] {
+            for name in names.split(' ') {
+                assert_eq!(recognize(engine, name).map(|it| it.original), Some(None), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_common_name_depends_on_its_original() {
+        assert_eq!(recognize(Engine::SqlServer, "dbo.Tmp_t").unwrap().original, Some("t"));
+        assert_eq!(recognize(Engine::Postgres, "s.tmp_16384").unwrap().original, Some("16384"));
+    }
+
+    #[test]
+    fn similar_names_are_ordinary_tables() {
+        for (engine, names) in [
+            (Engine::Postgres, "public.log_2026 repack.orders s._t_new s.tmp_2026 s.Tmp_t"),
+            (
+                Engine::MySql,
+                "s.t_new s.t_old s._new s._t_news s._vt_settings s.lhma_t repack.log_1",
+            ),
+            (Engine::SqlServer, "dbo.tmp_t dbo._t_old"),
+            (Engine::Oracle, "S.MLOG S.SYS_JOURNAL_ENTRIES"),
+        ] {
+            for name in names.split(' ') {
+                assert_eq!(recognize(engine, name), None, "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_literal_name_is_spelled_out() {
+        let spells = |pattern: &str| {
+            Patterns::new(&[pattern.to_owned()], false).unwrap().spells_out("s._t_new", "_t_new")
+        };
+        for pattern in ["s._t_new", r"S\._T_NEW", r"^s\._t_new$", r"s\.(a|_t_new)", r".*\._t_new"] {
+            assert!(spells(pattern), "{pattern}");
+        }
+        for pattern in [".*", r"s\..*", r"s\._t_.*", ".*_t_new", "s._t_new.*", "other._t_new"] {
+            assert!(!spells(pattern), "{pattern}");
+        }
+    }
+}
