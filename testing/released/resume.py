@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that PostgreSQL, Oracle and ServiceNow connectors resume from the offsets that a release stored.
+"""Checks that source connectors resume from the offsets and state topics that a release stored.
 
 The fixture is a data folder with stopped connectors. Each must deliver exactly the changes after its offset, in
 order, without a new snapshot, and under the generation that the release began.
@@ -13,17 +13,26 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness import Highwater, Json, Login, main, pack, temporary_server, unpack
-from sources import Change, OracleSource, PostgresSource, ServiceNowSource, Source
+from sources import Change, OracleSource, ServiceNowSource, Source
+from sql_sources import SNAPSHOT_END, SNAPSHOT_ROWS, MySqlSource, PostgresSource, SqlServerSource, SqlSource
+
+# isort: split
+from sqlserver_database import restart_with_packages
 
 FIXTURE = "connectors.tar.gz"
 OFFSETS_TOPIC = "highwater.offsets"
-# Only an administrator may write to the offsets topic.
+# Only an administrator may write to the offsets topic, a state topic or a trail.
 ADMIN = Login("admin", "fixture-admin-1")
 SOURCES: dict[str, Callable[[str, Path, ExitStack], Source]] = {
     "postgres": PostgresSource,
     "oracle": partial(OracleSource, threads=1),
     "oracle_rac": partial(OracleSource, threads=2),
     "servicenow": ServiceNowSource,
+    "mysql": MySqlSource,
+    "sqlserver": SqlServerSource,
+    "postgres_snapshot": partial(PostgresSource, is_in_snapshot=True),
+    "mysql_snapshot": partial(MySqlSource, is_in_snapshot=True),
+    "sqlserver_snapshot": partial(SqlServerSource, is_in_snapshot=True),
 }
 
 
@@ -35,8 +44,15 @@ class Record(NamedTuple):
     headers: dict[str, str]
 
 
+def has_topic(server: Highwater, topic: str) -> bool:
+    """Returns whether a topic exists."""
+    return f'"{topic}"'.encode() in server.kcat("-L")
+
+
 def read_topic(server: Highwater, topic: str) -> list[Record]:
-    """Reads a topic to its current end."""
+    """Reads a topic to its current end. A topic that does not exist has no records."""
+    if not has_topic(server, topic):
+        return []
     records = []
     for line in map(json.loads, server.kcat("-C", "-t", topic, "-e", "-J").splitlines()):
         headers = line.get("headers", [])
@@ -64,6 +80,16 @@ def localise_offset(server: Highwater, source: Source, recorded: Record) -> None
         server.kcat("-P", "-t", OFFSETS_TOPIC, "-k", key, *headers, stdin=value)
 
 
+def localise_state(server: Highwater, source: Source) -> None:
+    """Appends each entry of the state topic again that has values which must be those of the live source."""
+    topic = f"{source.name}.state"
+    newest = {record.key: record.value for record in read_topic(server, topic)}
+    for key, text in newest.items():
+        stored = json.loads(text or "null")
+        if stored and (entry := source.localise_state(stored["entry"])) != stored["entry"]:
+            server.kcat("-P", "-t", topic, "-k", key, stdin=json.dumps(stored | {"entry": entry}))
+
+
 def by_lane(changes: list[Change]) -> dict[object, list[Change]]:
     """Groups changes by lane, keeping their order."""
     lanes: dict[object, list[Change]] = {}
@@ -72,13 +98,21 @@ def by_lane(changes: list[Change]) -> dict[object, list[Change]]:
     return lanes
 
 
+def has_open_snapshot(server: Highwater, connector: str) -> bool:
+    """Returns whether a snapshot is waiting or running. Its rows may not have reached the topic yet."""
+    tables = server.rest("GET", f"/highwater/v1/connectors/{connector}/snapshots")["tables"]
+    return any(table["state"] in ("waiting", "reading") for table in tables)
+
+
 def check_source(server: Highwater, source: Source) -> Iterator[str]:
     """Resumes one connector and compares what it appends with what the source committed after the offset."""
     name = source.name
     before, recorded = delivered(server, source), offset_record(server, name)
     old_records = len(read_topic(server, name))
+    source.prepare_check()
     source.write_before()
     localise_offset(server, source, recorded)
+    localise_state(server, source)
     expected = source.write_after(before)
     assert before and expected, "the offset must lie between two changes"
 
@@ -86,6 +120,8 @@ def check_source(server: Highwater, source: Source) -> Iterator[str]:
     server.rest("PUT", f"/connectors/{name}/resume")
     last = {changes[-1] for changes in by_lane(expected).values()}
     server.wait_for_connector(name, "has delivered the last change", lambda: last <= set(delivered(server, source)))
+    if isinstance(source, SqlSource):
+        server.wait_for_connector(name, "has no snapshot to finish", lambda: not has_open_snapshot(server, name))
     server.stop_connector(name)
 
     actual = delivered(server, source)[len(before) :]
@@ -104,27 +140,35 @@ def check_source(server: Highwater, source: Source) -> Iterator[str]:
         yield f"{name}: expected generation {generation}, found {sorted(generations)}"
 
 
+def start_with_admin(server: Highwater, settings: str = "") -> None:
+    """Starts the server with the user ADMIN."""
+    server.cli("user", "add", ADMIN.user, "--role", "admin", "--users-file", "users.toml", stdin=ADMIN.password)
+    server.start(f'access.users_file = "users.toml"\n{settings}')
+
+
 def check(release: Path) -> Iterator[str]:
     """Resumes each connector of the fixture."""
     with temporary_server(ADMIN) as server:
         unpack(release / FIXTURE, server.folder)
-        server.cli("user", "add", ADMIN.user, "--role", "admin", "--users-file", "users.toml", stdin=ADMIN.password)
-        server.start('access.users_file = "users.toml"')
-        for name, start_source in SOURCES.items():
+        start_with_admin(server)
+        names = server.rest("GET", "/connectors")
+        assert names, "the fixture's connectors are gone"
+        for name in names:
             with ExitStack() as cleanup:
-                yield from check_source(server, start_source(name, server.folder, cleanup))
+                yield from check_source(server, SOURCES[name](name, server.folder, cleanup))
         server.stop()
 
 
-def record_source(server: Highwater, source: Source) -> None:
-    """Runs one connector through its snapshot and the first changes, and stops it."""
+def record_changes(server: Highwater, source: Source) -> None:
+    """Runs a new connector through its snapshot and the first changes, and stops it."""
     name = source.name
 
     def offset() -> Json:
         return next((each["offset"] for each in server.offsets(name) if each["offset"]), {})
 
-    server.create_connector(name, source.config() | source.snapshot_config())
     server.wait_for_connector(name, "has finished its snapshot", lambda: source.has_finished_snapshot(offset()))
+    if isinstance(source, SqlSource):
+        server.wait_for_connector(name, "has ended its snapshot", lambda: SNAPSHOT_END in delivered(server, source))
     if source.snapshot_config():
         server.stop_connector(name)
         server.rest("PUT", f"/connectors/{name}/config", source.config())
@@ -132,8 +176,14 @@ def record_source(server: Highwater, source: Source) -> None:
     source.write_before()
     server.wait_for_connector(name, "has caught up", lambda: source.has_caught_up(offset(), delivered(server, source)))
     server.stop_connector(name)
-    server.cli("topic", "set", name, "retention.ms=-1")
-    print(offset_record(server, name))
+
+
+def record_snapshot(server: Highwater, source: Source) -> None:
+    """Stops a new connector soon after the first rows of its snapshot."""
+    server.wait_for_connector(source.name, "has a topic", lambda: has_topic(server, source.name))
+    server.kcat("-C", "-t", source.name, "-c", "6")
+    server.stop_connector(source.name)
+    assert len(delivered(server, source)) < SNAPSHOT_ROWS // 2, "the snapshot was too fast; record it again"
 
 
 def record(release: Path) -> None:
@@ -142,10 +192,15 @@ def record(release: Path) -> None:
         server.start()
         for name, start_source in SOURCES.items():
             with ExitStack() as cleanup:
-                record_source(server, start_source(name, server.folder, cleanup))
+                source = start_source(name, server.folder, cleanup)
+                server.create_connector(name, source.config() | source.snapshot_config())
+                (record_snapshot if source.is_in_snapshot else record_changes)(server, source)
+            server.cli("topic", "set", name, "retention.ms=-1")
+            print(offset_record(server, name))
         server.stop()
         pack(release / FIXTURE, server.folder, server.data.name)
 
 
 if __name__ == "__main__":
+    restart_with_packages()
     main(FIXTURE, check, record)

@@ -15,7 +15,6 @@ import oracle_database
 import processes
 import servicenow_instance
 from harness import Json, wait_until
-from postgres import ADMIN, ADMIN_PASSWORD, Postgres
 
 # Identifies a change. The first item is its lane: changes are ordered only within a lane.
 Change = tuple[object, ...]
@@ -24,12 +23,15 @@ Change = tuple[object, ...]
 class Source(ABC):
     """A running source system. Its name is also the name of its connector and of its topic."""
 
+    # Whether the offset is recorded in the middle of the first snapshot.
+    is_in_snapshot = False
+
     def __init__(self, name: str) -> None:
         self.name = name
 
     @abstractmethod
     def address(self) -> dict[str, str]:
-        """Returns the connector settings that differ from run to run."""
+        """Returns the connector settings that differ between the recording and a check."""
 
     @abstractmethod
     def config(self) -> dict[str, str]:
@@ -43,6 +45,9 @@ class Source(ABC):
     def has_finished_snapshot(self, offset: Json) -> bool:
         """Returns whether the connector has read the rows that existed at its first start."""
 
+    def prepare_check(self) -> None:  # noqa: B027
+        """Creates in the source what the recorded connector had created there."""
+
     @abstractmethod
     def write_before(self) -> None:
         """Commits the changes that precede the offset."""
@@ -55,6 +60,10 @@ class Source(ABC):
         """Replaces the values in a recorded offset that identify the system it was recorded on."""
         return partition, offset
 
+    def localise_state(self, entry: Json) -> Json:
+        """Does the same for an entry of the state topic."""
+        return entry
+
     @abstractmethod
     def write_after(self, delivered: list[Change]) -> list[Change]:
         """Commits further changes. Returns all changes that follow those the release delivered."""
@@ -62,83 +71,6 @@ class Source(ABC):
     @abstractmethod
     def change(self, value: Json) -> Change:
         """Identifies the change in a record value."""
-
-
-class PostgresSource(Source):
-    """A real PostgreSQL server with one published table."""
-
-    def __init__(self, name: str, folder: Path, cleanup: ExitStack) -> None:
-        super().__init__(name)
-        self.database = Postgres(folder, *processes.free_ports(1), fsync="off", autovacuum="off")
-        cleanup.callback(self.database.stop)
-        self.database.start()
-        self.sql(f"""
-            CREATE TABLE orders(id int PRIMARY KEY, note text);
-            INSERT INTO orders VALUES (1, 'snapshot'), (2, 'snapshot');
-            CREATE PUBLICATION {name} FOR TABLE orders;
-        """)
-
-    def sql(self, statements: str) -> str:
-        """Runs statements and returns their output."""
-        return str(self.database.run(statements, "postgres"))
-
-    def address(self) -> dict[str, str]:
-        return {"database.port": str(self.database.port)}
-
-    def config(self) -> dict[str, str]:
-        return self.address() | {
-            "connector.class": "postgres",
-            "database.hostname": "127.0.0.1",
-            "database.user": ADMIN,
-            "database.password": ADMIN_PASSWORD,
-            "database.dbname": "postgres",
-            "topic.prefix": self.name,
-            "slot.name": self.name,
-            "publication.name": self.name,
-            "trail.retention.ms": "-1",
-        }
-
-    def has_finished_snapshot(self, offset: Json) -> bool:
-        return offset.get("state") == "streaming"
-
-    def write_before(self) -> None:
-        # The slot still holds these changes, so a connector that ignored the offset would deliver them again.
-        self.sql(f"""
-            SELECT pg_create_logical_replication_slot('{self.name}', 'pgoutput')
-                WHERE NOT EXISTS (SELECT FROM pg_replication_slots);
-            INSERT INTO orders VALUES (3, 'before');
-            UPDATE orders SET note = 'before' WHERE id = 1;
-        """)
-
-    def has_caught_up(self, offset: Json, delivered: list[Change]) -> bool:
-        return (None, "u", 1) in delivered
-
-    def localise(self, partition: Json, offset: Json) -> tuple[Json, Json]:
-        # Positions must not go backwards, so the WAL is first advanced beyond the recorded LSN.
-        while self.sql(f"SELECT pg_current_wal_lsn() <= '{offset['lsn']}'") == "t":
-            self.sql("SELECT txid_current(); SELECT pg_switch_wal()")
-        catalog_rows = {
-            "": self.sql("SELECT oid || ':' || xmin FROM pg_publication"),
-            "public.orders": self.sql("SELECT oid || ':' || xmin FROM pg_publication_rel"),
-        }
-        live = {
-            "system_id": self.sql("SELECT system_identifier FROM pg_control_system()"),
-            "lsn": self.sql("SELECT pg_current_wal_lsn()"),
-            "publication": json.dumps({name: catalog_rows[name] for name in json.loads(offset["publication"])}),
-        }
-        return partition, {field: live.get(field, value) for field, value in offset.items()}
-
-    def write_after(self, delivered: list[Change]) -> list[Change]:
-        self.sql("""
-            INSERT INTO orders VALUES (4, 'after'), (5, 'after');
-            UPDATE orders SET note = 'after' WHERE id = 2;
-            DELETE FROM orders WHERE id = 3;
-            INSERT INTO orders VALUES (6, 'last');
-        """)
-        return [(None, "c", 4), (None, "c", 5), (None, "u", 2), (None, "d", 3), (None, "c", 6)]
-
-    def change(self, value: Json) -> Change:
-        return None, value.get("op"), (value.get("after") or value.get("before") or {}).get("id")
 
 
 class OracleSource(Source):
@@ -169,7 +101,7 @@ class OracleSource(Source):
         return connector | {"cdc.snapshot.mode": "initial", "cdc.rac.enabled": json.dumps(self.threads > 1)}
 
     def snapshot_config(self) -> dict[str, str]:
-        # The double rejects the query with which release 46d8793 reads a table in key order (ORA-00960).
+        # The double rejects the query with which version 0.1.0 reads a table in key order (ORA-00960).
         # Excluding a column of each primary key makes the snapshot read in ROWID order instead.
         return {
             "cdc.columns.exclude": r".*\.ORDERS\.ID,.*\.ITEMS\.LINE",
