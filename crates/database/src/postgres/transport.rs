@@ -38,6 +38,10 @@ const KEEPALIVE_PROBES: u32 = 3;
 /// delivered one by one. Other connections keep the kernel's tuning, which a long round trip needs.
 const LOOPBACK_BUFFER_BYTES: usize = 128 * 1024;
 
+const PASSWORD_WITHHELD: &str = "the TLS handshake failed, and the server asks for the password in \
+    clear, so it was not sent; set sslmode to require to see the cause, or to disable to send it \
+    unencrypted";
+
 /// A byte stream to a server.
 trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
@@ -48,6 +52,8 @@ pub struct Transport {
     encrypted: bool,
     /// What SCRAM binds a login to (RFC 5929, `tls-server-end-point`).
     binding: Option<Vec<u8>>,
+    /// After a failed TLS handshake, the message that would send the password in clear.
+    withheld: Option<BytesMut>,
 }
 
 impl Transport {
@@ -72,15 +78,18 @@ impl Transport {
                 if login.tls.mode == SslMode::Prefer && error.kind != ErrorKind::Configuration =>
             {
                 // Its text names host and user, which may stand in the configuration by reference.
-                tracing::warn!(code = error.code, "TLS is unavailable; connecting without TLS");
-                Ok(Self::plain(self::tcp(login).await.map_err(unreachable)?))
+                tracing::warn!(code = error.code, "TLS failed; connecting without TLS");
+                let mut message = BytesMut::new();
+                let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
+                let plain = Self::plain(self::tcp(login).await.map_err(unreachable)?);
+                Ok(Self { withheld: encoded.ok().map(|()| message), ..plain })
             }
             other => other,
         }
     }
 
     fn plain(stream: impl Stream + 'static) -> Self {
-        Self { stream: Box::new(stream), encrypted: false, binding: None }
+        Self { stream: Box::new(stream), encrypted: false, binding: None, withheld: None }
     }
 
     async fn encrypt(login: &Login, mut tcp: TcpStream) -> Result<Self, ConnectorError> {
@@ -101,7 +110,7 @@ impl Transport {
             .map_err(|error| handshake(login, &error))?;
         let certificates = stream.get_ref().1.peer_certificates();
         let binding = certificates.and_then(<[_]>::first).and_then(|first| server_end_point(first));
-        Ok(Self { stream: Box::new(stream), encrypted: true, binding })
+        Ok(Self { stream: Box::new(stream), encrypted: true, binding, withheld: None })
     }
 
     /// Whether TLS protects it.
@@ -185,6 +194,10 @@ impl AsyncWrite for Transport {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        // Both clients write a message at once. MD5 and SCRAM do not reveal the password.
+        if self.withheld.as_ref().is_some_and(|message| buf.starts_with(message)) {
+            return Poll::Ready(Err(io::Error::other(PASSWORD_WITHHELD)));
+        }
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
@@ -213,5 +226,55 @@ impl TlsConnect<Transport> for Established {
 
     fn connect(self, stream: Transport) -> Self::Future {
         ready(Ok(stream))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::postgres::tls::Tls;
+
+    /// Logs in to a server that answers the request for TLS with `answer`, breaks any handshake, and
+    /// asks for a clear password. Returns the bytes that the server gets in reply, and the error.
+    async fn log_in(answer: u8) -> (String, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let login = Login {
+            host: "127.0.0.1".to_owned(),
+            port: listener.local_addr().unwrap().port(),
+            user: "user".to_owned(),
+            password: "secret".to_owned(),
+            database: "shop".to_owned(),
+            connect_timeout: Duration::MAX,
+            answer_timeout: Duration::MAX,
+            tls: Tls { mode: SslMode::Prefer, ..Tls::default() },
+        };
+        let server = tokio::spawn(async move {
+            let mut socket = listener.accept().await.unwrap().0;
+            socket.read_u64().await.unwrap();
+            socket.write_u8(answer).await.unwrap();
+            if answer == b'S' {
+                drop(socket);
+                socket = listener.accept().await.unwrap().0;
+            }
+            let mut startup = vec![0; socket.read_u32().await.unwrap() as usize - 4];
+            socket.read_exact(&mut startup).await.unwrap();
+            socket.write_all(b"R\0\0\0\x08\0\0\0\x03").await.unwrap();
+            socket.shutdown().await.unwrap();
+            let mut reply = String::new();
+            socket.read_to_string(&mut reply).await.unwrap();
+            reply
+        });
+        let error = format!("{:?}", login.connect(&[]).await.err());
+        (server.await.unwrap(), error)
+    }
+
+    #[tokio::test]
+    async fn a_failed_handshake_never_leads_to_a_clear_password() {
+        assert!(log_in(b'N').await.0.contains("secret"));
+        let (reply, error) = log_in(b'S').await;
+        assert_eq!(reply, "");
+        assert!(error.contains("the TLS handshake failed"), "{error}");
     }
 }
