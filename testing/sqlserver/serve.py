@@ -26,6 +26,7 @@ def main() -> None:
     parser.add_argument("--port", type=int, default=0)
     parser.add_argument("--cert", help="a PEM certificate; without one, encryption is not supported")
     parser.add_argument("--key", help="the certificate's PEM key")
+    parser.add_argument("--ciphers", help="the only cipher suites, in OpenSSL's notation")
     parser.add_argument("--force-tls", action="store_true", help="reject clients that do not encrypt")
     parser.add_argument("--trace", type=argparse.FileType("a", errors="replace"), help="a file for every statement")
     parser.add_argument("--hold", action="store_true", help="exit when standard input is closed")
@@ -36,6 +37,8 @@ def main() -> None:
         # TLS 1.3 needs TDS 8.
         tls.maximum_version = ssl.TLSVersion.TLSv1_2
         tls.load_cert_chain(arguments.cert, arguments.key)
+        if arguments.ciphers:
+            tls.set_ciphers(arguments.ciphers)
     # Stored rows are never freed, so frequent collections only cost time.
     gc.set_threshold(50_000, 20, 1000)
     server, listener = Server(arguments.trace), socket.create_server(("127.0.0.1", arguments.port))

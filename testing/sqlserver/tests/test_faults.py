@@ -96,6 +96,20 @@ class Switched(SourceTest):
             self.use(self.address)
             self.assertIn("SQLSERVER_LOGIN", self.refusal(tls | wrong))
 
+    def test_a_failed_handshake_names_the_ciphers_and_sends_no_password(self):
+        _, cert, key = certificate()
+        self.use_own_double("--cert", cert, "--key", key, "--ciphers", "ECDHE-ECDSA-AES256-SHA384")
+        url = f"sqlserver://{READER}:{PASSWORD}@127.0.0.1:{self.address.port}/{self.name}?trustServerCertificate=true"
+        for encrypt in ("true", "false"):
+            self.assertIn("cipher suites", self.cli("capture", f"{url}&encrypt={encrypt}", "--count", "0"))
+        self.assertEqual(self.statements(), [])
+
+    def test_a_login_that_cannot_be_encrypted_causes_a_warning(self):
+        self.use_own_double()
+        self.start({"driver.encrypt": "false"})
+        for command in (["connector", "show", self.name], ["doctor"]):
+            self.assertIn("password is sent unencrypted", " ".join(self.cli(*command).split()))
+
     def test_no_password_is_sent_to_a_server_without_tls(self):
         self.assertIn(
             "SQLSERVER_LOGIN", self.refusal({"driver.encrypt": "true", "database.password": "Wrong-password-1"})

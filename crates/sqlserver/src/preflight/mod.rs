@@ -12,7 +12,7 @@ use crate::error::{Result, code, lost_position, unprepared, wrong_config};
 use crate::position::{Lsn, Offset};
 use crate::server::history::{self, Clock};
 use crate::server::sql::{self, remedy};
-use crate::server::{Catalog, Connection, Database, capture_job, user_tables};
+use crate::server::{Catalog, Connection, Database, NO_TLS, capture_job, user_tables};
 use crate::settings::{Settings, SnapshotMode};
 
 /// A connection to a database that has CDC, and its catalog.
@@ -122,6 +122,11 @@ pub(crate) async fn examine(
         return Err(error.clone());
     }
     let mut findings: Vec<_> = errors.iter().map(Finding::from_error).collect();
+    findings.extend(connection.is_downgraded.then(|| {
+        let remedy = "enable TLS on the server; or, to accept this, set driver.encrypt=disable";
+        let reason = "anyone on the network path can read the password";
+        Finding::new(Severity::Warning, code::ADVICE, NO_TLS, reason, remedy)
+    }));
     let job = capture_job::read(connection, (database, clock), settings).await?;
     findings.extend(job.stall.map(|why| stopped_job(database, &why)));
     if errors.is_empty() {

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt as _};
 
+use super::prelogin;
 use super::sql::{self, Query, remedy};
 use crate::error::{Result, code, patch, transient};
 use crate::position::Lsn;
@@ -21,6 +22,10 @@ use crate::settings::Login;
 
 /// The default of Microsoft's JDBC driver.
 const PACKET_BYTES: u32 = 8_000;
+
+/// The warning for a login that `encrypt=false` could not encrypt.
+pub(crate) const NO_TLS: &str =
+    "the server does not offer TLS, so the password is sent unencrypted";
 
 /// A failed query.
 #[derive(Debug)]
@@ -153,6 +158,8 @@ pub(crate) struct Page {
 pub(crate) struct Connection {
     client: Client<Compat<TcpStream>>,
     timeout: Duration,
+    /// Whether the login was meant to be encrypted, but the server has no TLS.
+    pub(crate) is_downgraded: bool,
 }
 
 struct Parameter<'a>(&'a ColumnData<'static>);
@@ -166,12 +173,11 @@ impl ToSql for Parameter<'_> {
 impl Connection {
     pub(crate) async fn open(login: &Login) -> Result<Self> {
         let (host, port) = (&login.host, login.port);
-        let client = timeout(login.connect_timeout, log_in(login)).await.map_err(|_| {
+        let opened = timeout(login.connect_timeout, log_in(login)).await.map_err(|_| {
             let seconds = login.connect_timeout.as_secs();
             transient(format!("SQL Server at {host}:{port} did not answer within {seconds} s"))
         })?;
-        let client = client.map_err(|error| refusal(login, error))?;
-        let mut connection = Self { client, timeout: login.query_timeout };
+        let mut connection = opened.map_err(|error| refusal(login, error))?;
         connection.all(sql::SESSION).await?;
         Ok(connection)
     }
@@ -226,30 +232,44 @@ impl Connection {
     }
 }
 
-async fn log_in(login: &Login) -> Result<Client<Compat<TcpStream>>, Error> {
-    let attempt = async |host: &str, port: u16, encryption| {
-        let socket = TcpStream::connect((host, port)).await?;
-        socket.set_nodelay(true)?;
-        let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));
-        SockRef::from(&socket).set_tcp_keepalive(&probes.with_interval(Duration::from_secs(10)))?;
+async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
+    let socket = TcpStream::connect((host, port)).await?;
+    socket.set_nodelay(true)?;
+    let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));
+    SockRef::from(&socket).set_tcp_keepalive(&probes.with_interval(Duration::from_secs(10)))?;
+    Ok(socket)
+}
+
+async fn log_in(login: &Login) -> Result<Connection, Error> {
+    match log_in_at(login, &login.host, login.port).await {
+        // Azure SQL Database and the listeners of availability groups redirect the login.
+        Err(Error::Routing { host, port }) => {
+            log_in_at(login, host.split('\\').next().unwrap_or(&host), port).await
+        }
+        result => result,
+    }
+}
+
+async fn log_in_at(login: &Login, host: &str, port: u16) -> Result<Connection, Error> {
+    let attempt = async |socket: TcpStream, encryption| {
         let mut config = login.driver.clone();
         config.host(host);
         config.port(port);
         config.encryption(encryption);
         config.packet_size(PACKET_BYTES);
-        Client::connect(config, socket.compat_write()).await
+        let client = Client::connect(config, socket.compat_write()).await?;
+        let is_downgraded = encryption != login.encryption;
+        Ok(Connection { client, timeout: login.query_timeout, is_downgraded })
     };
-    match attempt(&login.host, login.port, login.encryption).await {
-        // Azure SQL Database and the listeners of availability groups redirect the login.
-        Err(Error::Routing { host, port }) => {
-            attempt(host.split('\\').next().unwrap_or(&host), port, login.encryption).await
-        }
-        // The driver starts a handshake even if the server has no TLS.
-        Err(Error::Tls(_) | Error::Io { .. }) if login.encryption == EncryptionLevel::Off => {
-            attempt(&login.host, login.port, EncryptionLevel::NotSupported).await
-        }
-        result => result,
+    let result = attempt(connect(host, port).await?, login.encryption).await;
+    let may_lack_tls = login.encryption == EncryptionLevel::Off
+        && matches!(result, Err(Error::Tls(_) | Error::Io { .. }));
+    // A failed handshake alone is no reason to send the password in clear.
+    if may_lack_tls && prelogin::lacks_tls(connect(host, port).await?).await.unwrap_or(false) {
+        tracing::warn!("{NO_TLS}");
+        return attempt(connect(host, port).await?, EncryptionLevel::NotSupported).await;
     }
+    result
 }
 
 /// A rejected password is not retried, so that the account is not locked (rule R8).
@@ -293,6 +313,25 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
                 patch("driver.trustServerCertificate=true")
             ))
         }
+        // Windows closes the connection instead of sending an alert, as a server that restarts does.
+        Error::Tls(_) | Error::Io { .. } if is_handshake_failure(&text) => ConnectorError {
+            remedy: format!(
+                "enable TLS 1.2 or 1.3 on the server, with an ECDHE cipher suite that uses AES-GCM or \
+                 ChaCha20; or, to send the password and all data unencrypted: {}",
+                patch("driver.encrypt=disable")
+            ),
+            ..transient(format!(
+                "{what}; if this persists, the server probably has none of the TLS versions and \
+                 cipher suites that Highwater supports"
+            ))
+        },
         _ => transient(what),
     }
+}
+
+fn is_handshake_failure(text: &str) -> bool {
+    let text = text.to_lowercase();
+    ["handshake", "fatal alert", "peer is incompatible", "connection reset"]
+        .iter()
+        .any(|part| text.contains(part))
 }
