@@ -19,7 +19,7 @@ import unittest
 
 from sqlserver_database import HERE, Address, Double, restart_with_packages
 
-ANY_SERVER = [f"{module}.AnyServer" for module in ("test_reports", "test_values", "test_delivery")]
+ANY_SERVER = [f"{module}.AnyServer" for module in ("test_reports", "test_values", "test_delivery", "test_second_reads")]
 SWITCHED = [f"test_{name}.Switched" for name in ("reports", "delivery", "faults", "snapshots")]
 SHORT = ["test_double", *ANY_SERVER, *SWITCHED]
 LONG = ["test_drivers", "test_delivery.Long", "test_faults.Long", "test_snapshots.Long"]

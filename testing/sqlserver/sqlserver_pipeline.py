@@ -84,9 +84,8 @@ class Connector:
         records = []
         for line in map(json.loads, self.kcat(topic or self.name, "-J").splitlines()):
             pairs = line.get("headers", [])
-            headers = {
-                name: json.loads(it) for name, it in zip(pairs[::2], pairs[1::2], strict=True) if name[:2] == "hw"
-            }
+            named = zip(pairs[::2], pairs[1::2], strict=True)
+            headers = {name: json.loads(it) for name, it in named if name in ("hw", "hw.states")}
             records.append(Record(json.loads(line["key"] or "null"), json.loads(line["payload"] or "{}"), headers))
         return records
 

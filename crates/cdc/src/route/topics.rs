@@ -1,7 +1,9 @@
 //! Turns the names that tables ask for into valid topic names, and detects collisions.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+
+use crate::schema::SchemaHistory;
 
 /// The longest topic name that Kafka accepts.
 const MAX_NAME_BYTES: usize = 249;
@@ -31,12 +33,77 @@ pub struct TopicRegistry {
     reserved: Vec<Arc<str>>,
     /// For each topic, its tables and the name that each asked for.
     owners: HashMap<Arc<str>, Vec<(String, String)>>,
+    /// For each topic, the tables whose records it may hold, including those that are no longer captured.
+    writers: HashMap<Arc<str>, BTreeSet<String>>,
+    /// The topics with several writers.
+    shared: BTreeSet<Arc<str>>,
 }
 
 impl TopicRegistry {
     /// Returns an empty registry. No table may use one of the `reserved` topics.
     pub fn new(rule: TopicRule, reserved: Vec<Arc<str>>) -> Self {
-        Self { rule, reserved, owners: HashMap::new() }
+        Self {
+            rule,
+            reserved,
+            owners: HashMap::new(),
+            writers: HashMap::new(),
+            shared: BTreeSet::new(),
+        }
+    }
+
+    /// Notes a table that an earlier run delivered. Its records may be in the topic, but another
+    /// table can still claim that topic.
+    pub fn remember(&mut self, table: &str, wanted: &str) {
+        let topic = self.valid_name(wanted);
+        let writers = self.writers.entry(Arc::clone(&topic)).or_default();
+        writers.insert(table.to_owned());
+        if writers.len() > 1 {
+            self.shared.insert(topic);
+        }
+    }
+
+    /// Remembers every table of a history, whose topics are named `prefix.schema.table`.
+    pub fn remember_all(&mut self, prefix: &str, history: &SchemaHistory) {
+        for table in history.tables() {
+            self.remember(table, &format!("{prefix}.{}", unquoted(table)));
+        }
+    }
+
+    /// Gives a delivered table that is still captured its topic back, before any other table claims it.
+    /// This never fails, because release 0.2.0 let tables come to share a topic (rule U5).
+    pub fn restore(&mut self, table: &str, wanted: &str) {
+        self.remember(table, wanted);
+        let owners = self.owners.entry(self.valid_name(wanted)).or_default();
+        if !owners.iter().any(|(owner, _)| owner == table) {
+            owners.push((table.to_owned(), wanted.to_owned()));
+        }
+    }
+
+    /// Returns true if the topic may hold the records of several tables.
+    pub fn is_shared(&self, topic: &str) -> bool {
+        self.shared.contains(topic)
+    }
+
+    /// Returns a warning for each shared topic that a captured table uses.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.shared.iter().filter(|topic| self.owners.contains_key(*topic)).map(|topic| {
+            let tables = self.writers.get(topic).into_iter().flatten().map(String::as_str);
+            format!(
+                "{} share the topic {topic}: rows with equal keys replace each other, and a snapshot \
+                 removes only keys that are known to be its table's; rename the captured table to \
+                 give it its own topic",
+                tables.collect::<Vec<_>>().join(" and ")
+            )
+        })
+    }
+
+    fn valid_name(&self, wanted: &str) -> Arc<str> {
+        let is_debezium = self.rule == TopicRule::Debezium;
+        let valid = |c: char| match c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-') {
+            true => std::iter::repeat_n(c, 1),
+            false => std::iter::repeat_n('_', if is_debezium { c.len_utf16() } else { 1 }),
+        };
+        wanted.chars().flat_map(valid).collect::<String>().into()
     }
 
     /// Returns the topic of a table that asks for the name `wanted`.
@@ -44,12 +111,7 @@ impl TopicRegistry {
     /// # Errors
     /// When Kafka would reject the name, or it is reserved or belongs to another table.
     pub fn claim(&mut self, table: &str, wanted: &str) -> Result<Arc<str>, TopicError> {
-        let is_debezium = self.rule == TopicRule::Debezium;
-        let valid = |c: char| match c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-') {
-            true => std::iter::repeat_n(c, 1),
-            false => std::iter::repeat_n('_', if is_debezium { c.len_utf16() } else { 1 }),
-        };
-        let topic: Arc<str> = wanted.chars().flat_map(valid).collect::<String>().into();
+        let (is_debezium, topic) = (self.rule == TopicRule::Debezium, self.valid_name(wanted));
         let error = |reason| TopicError { table: table.into(), topic: topic.to_string(), reason };
         if topic.len() > MAX_NAME_BYTES || ["", ".", ".."].contains(&&*topic) {
             return Err(error(format!(
@@ -59,14 +121,15 @@ impl TopicRegistry {
         if self.reserved.contains(&topic) {
             return Err(error("which is one of the connector's own topics".to_owned()));
         }
-        let owners = self.owners.entry(Arc::clone(&topic)).or_default();
+        let owners = self.owners.get(&topic).map_or(&[][..], Vec::as_slice);
+        if owners.iter().any(|(owner, name)| owner == table && name == wanted) {
+            return Ok(topic);
+        }
         let mut others = owners.iter().filter(|(owner, _)| owner != table);
         if let Some((other, _)) = others.find(|(_, name)| is_debezium || name != wanted) {
             return Err(error(format!("which is already the topic of {other}")));
         }
-        if !owners.iter().any(|(owner, _)| owner == table) {
-            owners.push((table.to_owned(), wanted.to_owned()));
-        }
+        self.restore(table, wanted);
         Ok(topic)
     }
 
@@ -79,9 +142,30 @@ impl TopicRegistry {
     }
 }
 
+/// Removes the quotes from the parts of a qualified name.
+fn unquoted(name: &str) -> String {
+    let (mut plain, mut is_quoted, mut letters) = (String::new(), false, name.chars().peekable());
+    while let Some(letter) = letters.next() {
+        if letter != '"' || is_quoted && letters.next_if_eq(&'"').is_some() {
+            plain.push(letter);
+        } else {
+            is_quoted = !is_quoted;
+        }
+    }
+    plain
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_qualified_name_loses_only_its_own_quotes() {
+        for (schema, table) in [("a", "b"), ("a.b", "c"), ("\"", "x\"\"y."), ("", "\"a\"")] {
+            let name = highwater_connector::qualified_name(schema, table);
+            assert_eq!(unquoted(&name), format!("{schema}.{table}"));
+        }
+    }
 
     #[test]
     fn the_rules_differ_outside_the_basic_multilingual_plane() {
@@ -101,5 +185,27 @@ mod tests {
             assert!(error.contains("first") && error.contains("second"), "{error}");
         }
         assert!(topics.claim("third", &"t".repeat(250)).is_err());
+    }
+
+    #[test]
+    fn restored_tables_keep_their_topic_and_no_other_table_joins_them() {
+        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        topics.restore("first", "a b");
+        assert!(topics.claim("second", "a_b").is_err());
+        assert!(!topics.is_shared("a_b"));
+        topics.restore("second", "a_b");
+        assert!(topics.claim("first", "a b").is_ok() && topics.claim("second", "a_b").is_ok());
+        assert!(topics.claim("third", "a$b").is_err());
+        assert!(topics.warnings().any(|it| it.starts_with("first and second share the topic a_b")));
+    }
+
+    #[test]
+    fn the_topic_of_a_table_that_is_gone_is_reused_with_a_warning() {
+        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        topics.remember("first", "a b");
+        topics.claim("second", "a_b").unwrap();
+        assert_eq!((topics.is_shared("a_b"), topics.warnings().count()), (true, 1));
+        topics.release("second");
+        assert_eq!((topics.is_shared("a_b"), topics.warnings().count()), (true, 0));
     }
 }

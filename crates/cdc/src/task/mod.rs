@@ -3,6 +3,7 @@
 
 pub mod journal;
 pub mod request;
+pub mod reread;
 pub mod vanished;
 
 use std::sync::Arc;

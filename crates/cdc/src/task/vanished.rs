@@ -12,6 +12,9 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
+use crate::route::TopicRegistry;
+use crate::schema::TableSchema;
+
 /// The memory for the keys of one pass. A larger topic is read in several, each for a share of keys.
 const PASS_BYTES: usize = 64 << 20;
 
@@ -21,67 +24,115 @@ const BATCH: usize = 1_000;
 /// Keys with their partitions, or `None` after the last.
 pub type Vanished = Result<Option<Vec<(i32, Bytes)>>, ConnectorError>;
 
-/// Sends every key whose newest record has a value and is older than the snapshot that `began`
-/// at this position. Nothing else may be written to the topic meanwhile.
-pub async fn find(
-    store: Arc<dyn TaskStore>,
+/// The search for the keys that one table no longer has.
+#[derive(Debug)]
+pub struct Search {
     topic: Arc<str>,
-    began: (String, Generation),
-    found: mpsc::Sender<Vanished>,
-) {
-    let (hasher, mut shares) = (RandomState::new(), vec![(0_u64, 1_u64)]);
-    while let Some((share, of)) = shares.pop() {
-        let is_in_share = |key: &Bytes| hasher.hash_one(identity(key)) % of == share;
-        match pass(store.as_ref(), &topic, &began, is_in_share).await {
-            Ok(Some(keys)) => {
-                for batch in keys.chunks(BATCH) {
-                    let _ = found.send(Ok(Some(batch.to_vec()))).await;
+    /// The names of the database, the schema and the table.
+    names: [String; 3],
+    is_shared: bool,
+    position: String,
+    generation: Generation,
+}
+
+impl Search {
+    /// Prepares the search after a snapshot of `table` that began at this position and generation.
+    pub fn new(
+        table: &TableSchema,
+        topics: &TopicRegistry,
+        (position, generation): (String, Generation),
+    ) -> Self {
+        let (topic, names) = (Arc::clone(table.topic()), table.names.clone());
+        Self { is_shared: topics.is_shared(&topic), topic, names, position, generation }
+    }
+
+    /// Sends every key whose newest record is a row of the table from before the snapshot. The
+    /// connector must write nothing else to the topic meanwhile.
+    pub async fn run(self, store: Arc<dyn TaskStore>, found: mpsc::Sender<Vanished>) {
+        let (hasher, mut shares) = (RandomState::new(), vec![(0_u64, 1_u64)]);
+        while let Some((share, of)) = shares.pop() {
+            let is_in_share = |key: &Bytes| hasher.hash_one(payload(key)) % of == share;
+            match self.pass(store.as_ref(), is_in_share).await {
+                Ok(Some(keys)) => {
+                    for batch in keys.chunks(BATCH) {
+                        let _ = found.send(Ok(Some(batch.to_vec()))).await;
+                    }
+                }
+                Ok(None) => shares.extend([(share, 2 * of), (share + of, 2 * of)]),
+                Err(error) => return drop(found.send(Err(error)).await),
+            }
+        }
+        let _ = found.send(Ok(None)).await;
+    }
+
+    /// Returns `None` if the share's keys do not fit into memory.
+    async fn pass(
+        &self,
+        store: &dyn TaskStore,
+        is_in_share: impl Fn(&Bytes) -> bool + Send + Sync,
+    ) -> Result<Option<Vec<(i32, Bytes)>>, ConnectorError> {
+        let (mut seen, mut bytes, mut vanished) = (HashSet::new(), 0, Vec::new());
+        let mut delivered = HashSet::new();
+        let mut take = |record: LoggedRecord| {
+            let Some(key) = record.key.filter(&is_in_share) else {
+                return ControlFlow::Continue(());
+            };
+            let key = (record.partition, Bytes::copy_from_slice(&key));
+            if seen.insert(key.clone()) {
+                bytes += key.1.len() + 3 * size_of_val(&key);
+                let is_new = record.hw.is_some_and(|hw| {
+                    hw.generation == self.generation && hw.position >= self.position
+                });
+                match &record.value {
+                    None => {}
+                    Some(value) if !is_new && self.is_own(value) => vanished.push(key),
+                    Some(_) => drop(delivered.insert(key.1.slice_ref(payload(&key.1)))),
                 }
             }
-            Ok(None) => shares.extend([(share, 2 * of), (share + of, 2 * of)]),
-            Err(error) => return drop(found.send(Err(error)).await),
+            if bytes > PASS_BYTES && seen.len() > 1 {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        store.read_newest_first(&self.topic, &mut take).await?;
+        vanished.retain(|(_, key): &(i32, Bytes)| !delivered.contains(payload(key)));
+        Ok((bytes <= PASS_BYTES || seen.len() == 1).then_some(vanished))
+    }
+
+    /// Returns true if a record with this value belongs to the table. Other tables reach its topic
+    /// through a similar name, an earlier transform or another connector.
+    fn is_own(&self, value: &[u8]) -> bool {
+        #[derive(Deserialize)]
+        struct Envelope {
+            source: Source,
+        }
+        #[derive(Deserialize)]
+        struct Source {
+            connector: String,
+            db: String,
+            schema: Option<String>,
+            table: String,
+        }
+        let (value, [database, schema, table]) = (payload(value), &self.names);
+        match serde_json::from_slice(value) {
+            Ok(Envelope { source }) => {
+                // A PostgreSQL database can be renamed, and is not part of the topic's name.
+                (source.db == *database || source.connector == "postgresql")
+                    && source.schema.unwrap_or_default() == *schema
+                    && source.table == *table
+            }
+            // A transform removed the envelope, and may have merged tables.
+            Err(_) if value.starts_with(br#"{""#) => false,
+            // Formats such as Avro cannot be read here.
+            Err(_) => !self.is_shared,
         }
     }
-    let _ = found.send(Ok(None)).await;
 }
 
-/// Returns `None` if the share's keys do not fit into memory.
-async fn pass(
-    store: &dyn TaskStore,
-    topic: &str,
-    (position, generation): &(String, Generation),
-    is_in_share: impl Fn(&Bytes) -> bool + Send + Sync,
-) -> Result<Option<Vec<(i32, Bytes)>>, ConnectorError> {
-    let (mut seen, mut bytes, mut vanished) = (HashSet::new(), 0, Vec::new());
-    let mut delivered = HashSet::new();
-    let mut take = |record: LoggedRecord| {
-        let Some(key) = record.key.filter(&is_in_share) else { return ControlFlow::Continue(()) };
-        let key = (record.partition, Bytes::copy_from_slice(&key));
-        if seen.insert(key.clone()) {
-            bytes += key.1.len() + 3 * size_of_val(&key);
-            let is_new = record
-                .hw
-                .is_some_and(|hw| hw.generation == *generation && hw.position >= *position);
-            match (&record.value, is_new) {
-                (None, _) => {}
-                (Some(_), true) => drop(delivered.insert(key.1.slice_ref(identity(&key.1)))),
-                (Some(_), false) => vanished.push(key),
-            }
-        }
-        if bytes > PASS_BYTES && seen.len() > 1 {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    };
-    store.read_newest_first(topic, &mut take).await?;
-    vanished.retain(|(_, key): &(i32, Bytes)| !delivered.contains(identity(key)));
-    Ok((bytes <= PASS_BYTES || seen.len() == 1).then_some(vanished))
-}
-
-/// Returns a key without its schema. After the key's type changed, a consumer reads the old and the new
-/// bytes as one key, so a tombstone for the old would delete the row.
-fn identity(key: &[u8]) -> &[u8] {
+/// Returns a key or value without its schema. After a key's type changed, a consumer reads the old and
+/// the new bytes as one key, so a tombstone for the old would delete the row.
+fn payload(key: &[u8]) -> &[u8] {
     #[derive(Deserialize)]
     struct Wrapped<'a> {
         #[serde(rename = "schema")]
@@ -96,5 +147,52 @@ fn identity(key: &[u8]) -> &[u8] {
             serde_json::from_slice::<Wrapped<'_>>(key).map_or(key, |it| it.payload.get().as_bytes())
         }
         _ => key,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::route::TopicRule;
+    use crate::schema::Key;
+
+    fn search(names: [&str; 3], others: &[&str]) -> Search {
+        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        others.iter().for_each(|other| topics.remember(other, "t"));
+        let table =
+            TableSchema::new(names, topics.claim("own", "t").unwrap(), 1, vec![], Key::None);
+        Search::new(&table, &topics, (String::new(), Generation::mint()))
+    }
+
+    fn envelope(connector: &str, names: &str) -> String {
+        format!(r#"{{"after":{{"id":1}},"source":{{"connector":"{connector}",{names}}}}}"#)
+    }
+
+    #[test]
+    fn a_record_belongs_to_the_table_that_its_envelope_names() {
+        let (mysql, other) = (search(["a.b", "", "c"], &["old"]), search(["d", "s", "t"], &[]));
+        for (search, connector, names, is_own) in [
+            (&mysql, "mysql", r#""db":"a.b","table":"c""#, true),
+            (&mysql, "mysql", r#""db":"a","table":"b.c""#, false),
+            (&mysql, "mysql", r#""db":"a.b","table":"C""#, false),
+            (&other, "sqlserver", r#""db":"d","schema":"s","table":"t""#, true),
+            (&other, "sqlserver", r#""db":"e","schema":"s","table":"t""#, false),
+            (&other, "postgresql", r#""db":"e","schema":"s","table":"t""#, true),
+            (&other, "postgresql", r#""db":"d","schema":"r","table":"t""#, false),
+        ] {
+            let plain = envelope(connector, names);
+            let wrapped = format!(r#"{{"schema":{{"type":"struct"}},"payload":{plain}}}"#);
+            for value in [plain, wrapped] {
+                assert_eq!(search.is_own(value.as_bytes()), is_own, "{value}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_record_that_names_no_table_is_kept_if_it_may_be_another_tables() {
+        let (names, avro) = (["d", "s", "t"], [0, 0, 0, 0, 7, 2, 4]);
+        assert!(search(names, &["own"]).is_own(&avro));
+        assert!(!search(names, &["old"]).is_own(&avro));
+        assert!(!search(names, &[]).is_own(br#"{"id":1,"source":"web"}"#));
     }
 }

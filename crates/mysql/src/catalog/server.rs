@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use highwater_database::mysql::{ClientError, Connection, Flavor, Row};
 
 use crate::error::{Result, connection};
-use crate::position::resume::ServerLog;
+use crate::position::resume::{ModeHistory, ServerLog};
 use crate::position::{Gtids, Location};
 
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'binlog%' OR Variable_name IN ('aurora_version', \
@@ -54,10 +54,8 @@ fn gtids(text: &str) -> Result<Gtids> {
 
 pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
     let sql = match session.flavor {
-        Flavor::MySql => {
-            "SELECT @@gtid_mode, @@GLOBAL.gtid_executed, @@GLOBAL.gtid_executed, @@gtid_purged"
-        }
-        Flavor::MariaDb => "SELECT 'ON', @@gtid_binlog_pos, @@gtid_binlog_state, ''",
+        Flavor::MySql => "SELECT @@gtid_mode, @@GLOBAL.gtid_executed, @@GLOBAL.gtid_executed",
+        Flavor::MariaDb => "SELECT 'ON', @@gtid_binlog_pos, @@gtid_binlog_state",
     };
     let state = session.row(sql).await?;
     let files = session.query("SHOW BINARY LOGS").await?;
@@ -67,12 +65,34 @@ pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
     let end = log_end(session).await?;
     files.retain(|file| file.at(0) < end.at(0));
     files.push(end);
+    // These follow the list of files, so that they cover every purge that it shows.
+    let (purged, mode) = match session.flavor {
+        Flavor::MySql => (
+            gtids(session.row("SELECT @@gtid_purged").await?.text(0))?,
+            Some(mode_history(session).await?),
+        ),
+        Flavor::MariaDb => (Gtids::default(), None),
+    };
     Ok(ServerLog {
         server: session.server.clone(),
         files,
         gtids: Some(gtids(state.text(1))?).filter(|_| state.text(0) == "ON"),
         history: gtids(state.text(2))?,
-        purged: gtids(state.text(3))?,
+        purged,
+        mode,
+    })
+}
+
+/// Every user may read `performance_schema.variables_info`, but not every server has it.
+async fn mode_history(session: &mut Connection) -> Result<ModeHistory> {
+    let uptime: i64 = session.row("SHOW GLOBAL STATUS LIKE 'Uptime'").await?.number(1);
+    let sql = "SELECT UNIX_TIMESTAMP(), IF(VARIABLE_SOURCE = 'DYNAMIC', FLOOR(UNIX_TIMESTAMP(SET_TIME)), 0) \
+               FROM performance_schema.variables_info WHERE VARIABLE_NAME = 'gtid_mode'";
+    let row = session.optional(sql).await?.and_then(|mut rows| rows.pop());
+    Ok(match row.map(|row| (row.number::<i64>(0), row.number::<i64>(1))) {
+        Some((now, 0)) => ModeHistory::SinceStart(now - uptime),
+        Some((_, set)) => ModeHistory::SetAt(set),
+        None => ModeHistory::Unknown,
     })
 }
 

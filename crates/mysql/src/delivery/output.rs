@@ -119,7 +119,7 @@ pub(crate) struct Output {
     pub(crate) is_tolerant: bool,
     settings: Arc<Settings>,
     factory: RecordFactory,
-    topics: TopicRegistry,
+    pub(crate) topics: TopicRegistry,
 }
 
 impl Output {
@@ -140,15 +140,18 @@ impl Output {
         } else {
             Route::Trail
         };
+        let history = SchemaHistory::new(stored);
+        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        topics.remember_all(&settings.prefix, &history);
         Self {
             records: Vec::new(),
             bytes: 0,
             skipped: Vec::new(),
-            history: SchemaHistory::new(stored),
+            history,
             is_tolerant: false,
             settings: Arc::clone(settings),
             factory: RecordFactory::new(format, route, generation, &settings.options),
-            topics: TopicRegistry::new(TopicRule::Debezium, Vec::new()),
+            topics,
         }
     }
 
@@ -156,19 +159,27 @@ impl Output {
         self.factory.generation
     }
 
-    pub(crate) fn topic(&mut self, name: &TableName) -> Result<Arc<str>> {
-        let prefix = &self.settings.prefix;
-        if !self.settings.is_per_table {
-            return Ok(prefix.as_str().into());
+    fn wanted_topic(&self, name: &TableName) -> String {
+        format!("{}.{}", self.settings.prefix, name.plain())
+    }
+
+    /// Gives a table of the stored state its topic back, if an earlier run delivered the table.
+    pub(crate) fn restore_topic(&mut self, name: &TableName) {
+        if self.settings.is_per_table && self.history.knows(&name.to_string()) {
+            self.topics.restore(&name.to_string(), &self.wanted_topic(name));
         }
-        self.topics.claim(&name.to_string(), &format!("{prefix}.{}", name.plain())).map_err(
-            |error| {
-                let remedy =
-                    "exclude the table from capture, rename it, or set topic.routing=trail"
-                        .to_owned();
-                ConnectorError { remedy, ..wrong_config(error.to_string()) }
-            },
-        )
+    }
+
+    pub(crate) fn topic(&mut self, name: &TableName) -> Result<Arc<str>> {
+        if !self.settings.is_per_table {
+            return Ok(self.settings.prefix.as_str().into());
+        }
+        // The binary log keeps the old name, so a rename alone does not help.
+        let remedy = "exclude the table from capture, and to capture it, rename it afterwards; \
+                      or set topic.routing=trail";
+        self.topics.claim(&name.to_string(), &self.wanted_topic(name)).map_err(|error| {
+            ConnectorError { remedy: remedy.to_owned(), ..wrong_config(error.to_string()) }
+        })
     }
 
     /// Returns the version of a table at a position and event index, and describes it if it is new.
@@ -179,6 +190,7 @@ impl Output {
         at: (&str, u64),
         position: Arc<dyn Position>,
     ) -> Result<Table> {
+        let topic = self.topic(name)?;
         let (columns, key) = describe(&self.settings, name, &layout.definition)?;
         let pairs = layout.definition.columns.iter().zip(&columns).enumerate();
         let listed =
@@ -208,8 +220,7 @@ impl Output {
         let key = if key.is_empty() { Key::None } else { Key::Columns(key) };
         let names = [&name.database, "", &name.table];
         let schema =
-            TableSchema::new(names, self.topic(name)?, resolved.description.version, columns, key)
-                .of_binlog();
+            TableSchema::new(names, topic, resolved.description.version, columns, key).of_binlog();
         Ok(Table {
             name: name.clone(),
             layout: Arc::clone(layout),

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use highwater_cdc::task::journal::{self, Journal, Mark};
+use highwater_cdc::task::reread::{Removal, TableRead};
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
 use crate::name::TableName;
 use crate::schema::Definition;
+use crate::settings::Settings;
 
 /// The contents of the state topic.
 pub(crate) type StoredRecords = journal::StoredRecords<Entry>;
@@ -74,6 +76,9 @@ pub(crate) struct Job {
     pub(crate) is_first: bool,
     /// Whether rows were delivered before this reading, so that the topic may have vanished keys.
     pub(crate) is_repeat: bool,
+    /// Whether a first snapshot is of a table that was delivered before the job was queued.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_returning: bool,
     /// The id of the request or the signal.
     pub(crate) request: Option<String>,
     /// Why the connector started it by itself.
@@ -94,9 +99,21 @@ impl Job {
     /// Starts over. Changes of keys that consumers may have continue to be delivered.
     pub(crate) fn restart(&mut self) {
         let reach = if self.reach == Reach::Nothing { Reach::Nothing } else { Reach::All };
-        let Self { is_first, is_repeat, request, reason, condition, .. } = std::mem::take(self);
+        let Self { is_first, is_repeat, is_returning, request, reason, condition, .. } =
+            std::mem::take(self);
         let is_repeat = is_repeat || reach == Reach::All;
-        *self = Self { is_first, is_repeat, request, reason, condition, reach, ..Self::default() };
+        let flags = Self { is_first, is_repeat, is_returning, ..Self::default() };
+        *self = Self { request, reason, condition, reach, ..flags };
+    }
+
+    /// Returns the records that remove the rows which this snapshot does not deliver.
+    pub(crate) fn removal(&self, settings: &Settings) -> Removal {
+        let Settings { is_per_table, skipped, .. } = *settings;
+        // On a trail, a first snapshot that starts over must void the rows of its earlier attempt.
+        let has_rows = if is_per_table { self.is_repeat } else { self.is_returning };
+        let (is_partial, is_repeat) = (self.condition.is_some(), !self.is_first || has_rows);
+        TableRead { is_per_table, skipped, path: settings.options.path, is_partial, is_repeat }
+            .removal()
     }
 }
 

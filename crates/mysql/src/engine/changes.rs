@@ -106,6 +106,9 @@ impl Engine {
         {
             self.deliver(open.insert(self.open(&transaction, &body)), body).await?;
         }
+        if let Some(earlier) = self.before_file.take() {
+            self.offset.gtids = Some(earlier);
+        }
         match (&transaction.gtid, &mut self.offset.gtids) {
             (Some(gtid), Some(gtids)) => gtids.add(gtid),
             // A start by GTID would not find this point again.

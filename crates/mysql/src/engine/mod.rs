@@ -83,6 +83,10 @@ pub(crate) struct Engine {
     skips_until: Option<Location>,
     /// The GTIDs of the start and of every transaction since.
     seen: Gtids,
+    /// Whether the server gave every transaction a GTID when the task started.
+    has_gtids: bool,
+    /// The GTIDs before the current file, while the offset has none and the server may write none.
+    before_file: Option<Gtids>,
 
     /// The captured tables, by the bytes of their table maps.
     maps: HashMap<Box<[u8]>, Arc<changes::Mapped>>,
@@ -99,6 +103,8 @@ pub(crate) struct Engine {
     /// Whether a transaction was read since the status was last reported.
     is_busy: bool,
     warnings: BTreeSet<String>,
+    /// The work tables of online schema changes that exist and are not captured.
+    work_tables: BTreeSet<TableName>,
 }
 
 impl Engine {
@@ -134,9 +140,13 @@ impl Engine {
         match self.dump.buffered_step()? {
             Some(Step::Ended(transaction)) => self.transaction(*transaction).await?,
             Some(Step::Between(earlier)) => {
-                if let Some(earlier) = earlier {
-                    self.offset.gtids.get_or_insert_default().merge(&earlier);
-                    self.is_advanced = true;
+                match earlier {
+                    Some(earlier) if self.has_gtids || self.offset.gtids.is_some() => {
+                        self.offset.gtids.get_or_insert_default().merge(&earlier);
+                        self.is_advanced = true;
+                    }
+                    Some(earlier) => self.before_file = Some(earlier),
+                    None => {}
                 }
                 self.advance();
             }

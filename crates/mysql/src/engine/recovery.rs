@@ -4,6 +4,7 @@
 
 use std::ops::ControlFlow;
 
+use highwater_cdc::task::reread::Removal;
 use highwater_connector::{LoggedRecord, RecordPath};
 use serde_json::Value;
 
@@ -57,7 +58,8 @@ impl Engine {
         }
         let mut is_complete = false;
         self.state.change_job(&name, |job| {
-            is_complete = continue_after(job, intent, logged.first(), &definition)
+            let has_marks = job.removal(&self.settings) == Removal::Marks;
+            is_complete = continue_after(job, intent, logged.first(), &definition, has_marks)
         });
         if is_complete {
             self.end_job(&name, "completed", None, &self.position());
@@ -72,6 +74,7 @@ fn continue_after(
     intent: Intent,
     last: Option<&LoggedRecord>,
     definition: &Definition,
+    has_marks: bool,
 ) -> bool {
     let json = |bytes: Option<&[u8]>| {
         serde_json::from_slice::<Value>(bytes.unwrap_or_default()).unwrap_or_default()
@@ -81,8 +84,7 @@ fn continue_after(
         return false;
     };
     let (op, key) = (json(last.value.as_deref())["op"].take(), json(last.key.as_deref()));
-    let marks =
-        u64::from(job.began.is_none() && job.condition.is_none()) + u64::from(op == "snapshot_end");
+    let marks = u64::from(job.began.is_none() && has_marks) + u64::from(op == "snapshot_end");
     let rows = last.hw.as_ref().map_or(0, |hw| (hw.index + 1).saturating_sub(marks));
     let text = |name: &String| {
         key.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))

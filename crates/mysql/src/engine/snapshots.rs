@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::decode::TABLE_HEADER;
+use highwater_cdc::task::reread::Removal;
 use highwater_cdc::task::{Background, now_us, vanished};
 use highwater_cdc::{Cell, Op, Origin, SnapshotMark};
-use highwater_connector::{ConnectorError, Position, RecordPath, Retry};
+use highwater_connector::{ConnectorError, Position, Retry};
 use highwater_database::mysql::{ClientError, Connection, Flavor};
 use tokio::time::Instant;
 
@@ -441,11 +442,13 @@ impl Engine {
             self.mark(&mut batch, false)?;
         }
         let Batch { table: Table { name, layout, .. }, job, position, .. } = batch;
-        let sweeps = self.settings.is_per_table
-            && self.settings.options.path != RecordPath::Transformed
-            && job.condition.is_none()
-            && (!job.is_first || job.is_repeat)
-            && !layout.definition.key.is_empty();
+        let (removal, has_key) = (job.removal(&self.settings), !layout.definition.key.is_empty());
+        let sweeps = removal == Removal::Tombstones && has_key;
+        if is_last && !has_key && !job.is_first && self.settings.skipped.delete {
+            self.warn(format!(
+                "{name} has no key and deletes are skipped, so its new snapshot repeated rows"
+            ));
+        }
         self.state
             .change_job(&name, |stored| *stored = Job { intent: None, is_read: is_last, ..job });
         if is_last && !sweeps {
@@ -455,9 +458,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Marks tell consumers of a trail that these are all rows, so a partial snapshot has none (rule R2).
+    /// Marks tell consumers of a trail that these are all rows (rule R2).
     fn mark(&mut self, batch: &mut Batch, is_begin: bool) -> Result<()> {
-        if self.settings.is_per_table || batch.job.condition.is_some() {
+        if batch.job.removal(&self.settings) != Removal::Marks {
             return Ok(());
         }
         let point = batch.job.began.as_ref().map(|it| it.0.clone()).unwrap_or_default();
@@ -525,6 +528,11 @@ impl Engine {
 
     /// Writes a tombstone for each key in the table's topic that the snapshot did not deliver (rule R7).
     async fn sweep(&mut self, name: &TableName, job: Job) -> Result<()> {
+        if job.removal(&self.settings) != Removal::Tombstones {
+            // The settings changed after the rows were read.
+            self.end_job(name, "completed", None, &self.position());
+            return self.checkpoint().await.map(drop);
+        }
         // Delivered keys are recognised by their generation and position.
         let Some(began) = job.began.clone().filter(|it| it.1 == self.output.generation()) else {
             self.state.change_job(name, Job::restart);
@@ -533,12 +541,8 @@ impl Engine {
         let (point, table) = (self.next_point(), self.output.without_columns(name)?);
         self.checkpoint().await?.await.map_err(|_| connection("the task was stopped"))?;
         let (sender, mut found) = tokio::sync::mpsc::channel(4);
-        let _search = Background::spawn(vanished::find(
-            Arc::clone(&self.store),
-            Arc::clone(table.schema.topic()),
-            began,
-            sender,
-        ));
+        let search = vanished::Search::new(&table.schema, &self.output.topics, began);
+        let _search = Background::spawn(search.run(Arc::clone(&self.store), sender));
         let mut batch = Batch {
             table,
             point,

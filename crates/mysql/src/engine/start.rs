@@ -48,6 +48,7 @@ impl Engine {
         let source = Source { settings: Arc::clone(settings), server, flavor, folds_case };
         let log = server_log(&mut session).await?;
         let (mut offset, start, dump) = open(&source, &log, stored.as_ref()).await?;
+        let doubt = stored.as_ref().filter(|_| !offset.is_first).and_then(|it| log.doubt(it));
         if stored.is_none() {
             store.store(&offset.offset()).await?;
         } else if stored
@@ -64,11 +65,15 @@ impl Engine {
         drop(session);
         let mut output = Output::new(settings, generation, tables);
         output.is_tolerant = store.tolerates_errors();
+        let captured = state.tables().keys().filter(|name| settings.filter.matches(name));
+        captured.for_each(|name| output.restore_topic(name));
         let mut engine = Self {
             settings: Arc::clone(settings),
             at: dump.assembler.at.clone(),
             skips_until: matches!(start, Start::After(_)).then(|| log.end()),
             seen: offset.gtids.clone().unwrap_or_default(),
+            has_gtids: log.gtids.is_some(),
+            before_file: None,
             heartbeat: Heartbeat::start(settings),
             backlog: Backlog::start(settings, log.files.clone()),
             source,
@@ -90,10 +95,12 @@ impl Engine {
             next_tick: Instant::now(),
             is_busy: false,
             warnings: BTreeSet::new(),
+            work_tables: BTreeSet::new(),
         };
         for finding in report.findings.iter().filter(|it| it.severity > Severity::Note) {
             engine.warn(format!("{}: {}", finding.code, finding.what));
         }
+        doubt.into_iter().for_each(|doubt| engine.warn(doubt));
         engine.recover().await?;
         engine.list_tables(&start).await?;
         engine.follow_signals().await?;
@@ -118,9 +125,11 @@ impl Engine {
             self.state.change_snapshots(&name, |it| *it = Default::default());
         }
         let folds_case = self.source.folds_case;
-        let visible =
-            catalog::tables(self.session().await?, folds_case).await?.into_iter().map(|it| it.0);
+        let visible = catalog::tables(self.session().await?, folds_case).await?;
+        visible.iter().for_each(|(name, _)| self.note_work_table(name));
         for name in visible
+            .into_iter()
+            .map(|it| it.0)
             .chain(stored)
             .filter(|name| settings.filter.matches(name))
             .collect::<BTreeSet<_>>()
@@ -128,6 +137,10 @@ impl Engine {
             let is_new = !self.state.tables().contains_key(&name);
             if !is_new && !self.offset.is_moved {
                 continue;
+            }
+            if is_new && self.output.history.knows(&name.to_string()) {
+                // Once it is stored, a restart would give it its old topic, which may be another's now.
+                self.output.topic(&name)?;
             }
             let known = self.resolve(&name, start).await?.unwrap_or(Known::Unknown);
             match known {
@@ -200,12 +213,7 @@ async fn open(
     let at = async |offset: &Offset| {
         let start = log.start(offset)?;
         let dump = source.follow(&start).await?;
-        let location = offset.location.clone().filter(|_| matches!(start, Start::File(..)));
-        Ok::<_, ConnectorError>((
-            Offset { server: Some(log.server.as_str().into()), location, ..offset.clone() },
-            start,
-            dump,
-        ))
+        Ok::<_, ConnectorError>((log.offset_at(offset, &start), start, dump))
     };
     let may_start_over =
         matches!(source.settings.snapshot, SnapshotMode::WhenNeeded | SnapshotMode::Always);

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use highwater_cdc::Op;
+use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::settings::ChangeHandling;
+use highwater_cdc::task::reread::Removal;
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::changes::{Mapped, MappedRows, Open};
@@ -45,12 +47,7 @@ impl Engine {
         };
         let (mut changes, mut written) = (BTreeMap::new(), Vec::new());
         for (name, effect) in effects {
-            if matches!(effect, Effect::Create { .. }) && self.settings.filter.is_work_table(&name)
-            {
-                tracing::warn!(
-                    "{name} is not captured, because online schema changes use such names"
-                );
-            }
+            self.follow_work_tables(&name, &effect);
             match effect {
                 Effect::Write | Effect::Call => written.push((name, effect == Effect::Call)),
                 _ => self.note_effect(&mut changes, name, effect),
@@ -85,6 +82,26 @@ impl Engine {
             self.changed(open, &name, &change, [old, new])?;
         }
         Ok(())
+    }
+
+    fn follow_work_tables(&mut self, name: &TableName, effect: &Effect) {
+        match effect {
+            Effect::Create { .. } => self.note_work_table(name),
+            Effect::Drop => drop(self.work_tables.remove(name)),
+            Effect::DropDatabase => self.work_tables.retain(|it| it.database != name.database),
+            Effect::RenameTo(to) => {
+                self.work_tables.remove(name);
+                self.note_work_table(to);
+            }
+            _ => {}
+        }
+    }
+
+    /// Lists a table in the status if it is left out as a work table.
+    pub(super) fn note_work_table(&mut self, name: &TableName) {
+        if self.settings.filter.is_left_out(name) && self.work_tables.insert(name.clone()) {
+            tracing::warn!("{}", work_table_notice([name]).unwrap_or_default());
+        }
     }
 
     fn note_effect(
@@ -211,9 +228,11 @@ impl Engine {
             }
             self.state
                 .change_snapshots(name, |it| drop(it.last.take_if(|last| last.request.is_none())));
-            // A trail gets an empty snapshot. A table's topic keeps its records.
+            self.output.topics.release(&name.to_string());
+            // The marks of an empty snapshot void the rows. A table's topic keeps its records.
+            let has_marks = Job::default().removal(&self.settings) == Removal::Marks;
             let keeps_rows = handling == ChangeHandling::Warn
-                || handling == ChangeHandling::Snapshot && self.settings.is_per_table;
+                || handling == ChangeHandling::Snapshot && !has_marks;
             match is_delivered && new.is_none() {
                 true if keeps_rows => self.warn(format!(
                     "{}: {}; consumers keep its rows",
@@ -272,6 +291,7 @@ impl Engine {
             let job = Job {
                 is_first: true,
                 is_repeat,
+                is_returning: is_repeat,
                 reason,
                 condition,
                 reach: Reach::Nothing,

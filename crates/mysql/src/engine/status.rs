@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::task::{Background, now_us};
 use highwater_connector::Fact;
 use tokio::sync::watch;
@@ -83,8 +84,10 @@ impl Engine {
             },
         );
         let failure = self.heartbeat.as_ref().and_then(|it| it.failure.borrow().clone());
-        let warnings: Vec<String> =
+        let mut warnings: Vec<String> =
             self.warnings.iter().cloned().chain(failure).chain(stale.take(MAX_WARNINGS)).collect();
+        warnings.extend(self.output.topics.warnings().take(MAX_WARNINGS));
+        warnings.extend(work_table_notice(&self.work_tables));
         match warnings.len() {
             0 => {}
             1 => activity += "; 1 warning",

@@ -130,6 +130,11 @@ impl Gtids {
                 .any(|own| other.domains.iter().any(|it| (it.0, it.1) == (own.0, own.1)))
     }
 
+    /// Returns true if the MySQL server with this UUID wrote one of these transactions.
+    pub(crate) fn has_server(&self, server: &str) -> bool {
+        Uuid::try_parse(server).is_ok_and(|uuid| self.series.iter().any(|it| it.id.0 == uuid))
+    }
+
     /// Encodes a MySQL set. The form with tags is used only if needed, because 8.0 does not know it.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (count, has_tags) =

@@ -17,6 +17,25 @@ pub(crate) struct ServerLog {
     pub(crate) history: Gtids,
     /// The transactions that are no longer in the files. MariaDB does not report them.
     pub(crate) purged: Gtids,
+    /// `None` for MariaDB, where every transaction has a GTID.
+    pub(crate) mode: Option<ModeHistory>,
+}
+
+/// The time since which MySQL's `gtid_mode` has had its value, in seconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ModeHistory {
+    /// It was not set after the server started at this time.
+    SinceStart(i64),
+    SetAt(i64),
+    Unknown,
+}
+
+/// Whether transactions without a GTID follow an offset.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Anonymous {
+    Impossible,
+    Unknown,
+    Likely,
 }
 
 impl ServerLog {
@@ -37,27 +56,17 @@ impl ServerLog {
         }
     }
 
-    /// Returns where to read from. On the offset's own server that is the file position, because a
+    /// Returns where to read from. On the offset's own server that is a file position, because a
     /// start by GTID would skip transactions that were written without one.
     pub(crate) fn start(&self, offset: &Offset) -> Result<Start> {
-        let gtids = offset.gtids.as_ref().filter(|_| self.gtids.is_some());
-        let is_same = match &offset.server {
-            Some(server) => **server == self.server,
-            None => gtids.is_none_or(Gtids::is_empty),
-        };
-        if let Some(location) = offset.location.as_ref().filter(|_| is_same) {
-            let oldest = self.files.first().cloned().unwrap_or_default();
+        let (gtids, is_same) = (self.usable_gtids(offset), self.is_origin(offset));
+        let location = offset.location.as_ref().filter(|_| is_same);
+        if let Some(location) = location {
             match self.files.iter().find(|end| end.file == location.file) {
                 Some(end) if location <= end => {
                     return Ok(Start::File(location.clone(), offset.file_created));
                 }
-                None if *location < oldest.at(0) && gtids.is_some() => {}
-                None if *location < oldest.at(0) => {
-                    return Err(purged(&format!(
-                        "{location} is needed, and the oldest file is {}",
-                        oldest.file
-                    )));
-                }
+                None if self.is_purged(location) => self.check_purge(offset, location)?,
                 _ => {
                     return Err(reset(&format!(
                         "it has no position {location}, and ends at {}",
@@ -84,7 +93,114 @@ impl ServerLog {
         if !self.purged.is_within(gtids) {
             return Err(purged(&format!("the position is {place}, and {} is purged", self.purged)));
         }
-        Ok(Start::After(gtids.clone()))
+        let oldest = self.oldest();
+        match location {
+            _ if self.mode.is_none() => Ok(Start::After(gtids.clone())),
+            Some(_) if !gtids.is_within(&self.purged) => {
+                Err(reset(&format!("{} has transactions from before {place}", oldest.file)))
+            }
+            None if !gtids.is_empty() => Ok(Start::After(gtids.clone())),
+            None if oldest.number > 1 => Err(purged(&format!(
+                "an empty GTID set stands for the first file, and the oldest is {}",
+                oldest.file
+            ))),
+            // Every file that is left comes after the offset.
+            _ => Ok(Start::File(oldest, None)),
+        }
+    }
+
+    /// Returns the offset from which the stream continues, given the result of [`Self::start`].
+    pub(crate) fn offset_at(&self, stored: &Offset, start: &Start) -> Offset {
+        let (location, file_created) = match start {
+            Start::File(location, created) => (Some(location.clone()), *created),
+            Start::After(_) => (None, None),
+        };
+        // The set says nothing about the transactions that this server now writes.
+        let gtids = self.usable_gtids(stored).cloned();
+        let server = Some(self.server.as_str().into());
+        Offset { server, location, file_created, gtids, ..stored.clone() }
+    }
+
+    /// Returns a warning if the start is allowed, but may pass over transactions that GTIDs do not show.
+    pub(crate) fn doubt(&self, offset: &Offset) -> Option<String> {
+        let gtids = self.usable_gtids(offset)?;
+        let location = offset.location.as_ref().filter(|_| self.is_origin(offset));
+        let cause = match (location, self.anonymous_after(offset)) {
+            (Some(location), _) if !self.is_purged(location) => return None,
+            (Some(_), _) if gtids.is_empty() => "the binary log was reset",
+            (Some(_), Anonymous::Unknown) | (None, Anonymous::Likely) => "gtid_mode was not ON",
+            (None, Anonymous::Unknown) if offset.server.is_none() && offset.time.is_some() => {
+                "gtid_mode was not ON"
+            }
+            _ => return None,
+        };
+        Some(format!(
+            "{}: the connector continued after {} by its GTIDs; if {cause} \
+             in between, changes may be missing, so request a snapshot of the tables",
+            code::PURGED,
+            offset.place()
+        ))
+    }
+
+    /// Returns true if the server probably wrote transactions without GTIDs after the offset.
+    pub(crate) fn was_switched_after(&self, offset: &Offset) -> bool {
+        self.anonymous_after(offset) == Anonymous::Likely
+    }
+
+    fn anonymous_after(&self, offset: &Offset) -> Anonymous {
+        // Setting gtid_mode starts a new file, so the mode was the same throughout the offset's file.
+        let reached = offset.time.max(offset.file_created.map(i64::from));
+        match (self.mode, reached) {
+            (None, _) => Anonymous::Impossible,
+            (Some(ModeHistory::SetAt(set)), Some(reached)) if set > reached => Anonymous::Likely,
+            (Some(ModeHistory::SetAt(since) | ModeHistory::SinceStart(since)), Some(reached))
+                if since < reached =>
+            {
+                Anonymous::Impossible
+            }
+            _ => Anonymous::Unknown,
+        }
+    }
+
+    /// Fails unless GTIDs can tell whether the purged files had transactions after the offset.
+    fn check_purge(&self, offset: &Offset, location: &Location) -> Result<()> {
+        let why = match (self.usable_gtids(offset), self.anonymous_after(offset)) {
+            (None, _) => "",
+            (_, Anonymous::Likely) => "; gtid_mode was changed after that position",
+            (Some(gtids), Anonymous::Unknown) if gtids.is_empty() => {
+                "; no transaction before that position has a GTID"
+            }
+            _ => return Ok(()),
+        };
+        Err(purged(&format!(
+            "{location} is needed, and the oldest file is {}{why}",
+            self.oldest().file
+        )))
+    }
+
+    fn usable_gtids<'a>(&self, offset: &'a Offset) -> Option<&'a Gtids> {
+        offset.gtids.as_ref().filter(|_| self.gtids.is_some())
+    }
+
+    /// Returns true if the offset's file position belongs to this server. An imported offset names no
+    /// server, so its GTIDs are preferred unless they would miss transactions.
+    fn is_origin(&self, offset: &Offset) -> bool {
+        match (&offset.server, self.usable_gtids(offset)) {
+            (Some(server), _) => **server == self.server,
+            (None, Some(gtids)) if !gtids.is_empty() => {
+                self.was_switched_after(offset) && gtids.has_server(&self.server)
+            }
+            (None, _) => true,
+        }
+    }
+
+    /// Returns the first event of the oldest file.
+    fn oldest(&self) -> Location {
+        self.files.first().map(|end| end.at(Location::FIRST)).unwrap_or_default()
+    }
+
+    fn is_purged(&self, location: &Location) -> bool {
+        *location < self.oldest().at(0)
     }
 
     fn other_server(&self, offset: &Offset, why: &str) -> ConnectorError {
@@ -160,6 +276,7 @@ mod tests {
             gtids: set(executed),
             history: set(executed).unwrap_or_default(),
             purged: set(gone).unwrap_or_default(),
+            mode: executed.contains(':').then_some(ModeHistory::Unknown),
         };
         let location = Some(Location::new(&format!("b.{file:06}"), pos));
         let server = Some(server.into()).filter(|it: &std::sync::Arc<str>| !it.is_empty());
@@ -177,7 +294,9 @@ mod tests {
             ("one", 3, 501, ["A:1-5", "A:1-9", ""], code::RESET),
             ("one", 5, 4, ["off", "off", ""], code::RESET),
             ("one", 2, 90, ["off", "off", ""], code::PURGED),
-            ("one", 2, 90, ["A:1-5", "A:1-9", "A:1-5"], "gtids"),
+            ("one", 2, 90, ["A:1-5", "A:1-9", "A:1-5"], "file"),
+            ("one", 2, 90, ["A:1-5", "A:1-9", "A:1-4"], code::RESET),
+            ("one", 2, 90, ["0-1-5", "0-1-9", ""], "gtids"),
             ("one", 2, 90, ["A:1-5", "A:1-9", "A:1-6"], code::PURGED),
             ("one", 2, 90, ["A:1-5", "A:1-4", ""], code::RESET),
             ("two", 3, 90, ["A:1-5", "A:1-5,B:1-2", ""], "gtids"),
@@ -193,6 +312,59 @@ mod tests {
             ("", 3, 90, ["off", "A:1-9", ""], "file"),
         ] {
             assert_eq!(start(server, file, pos, sets), expected, "{server} {file}:{pos} {sets:?}");
+        }
+    }
+
+    #[test]
+    fn gtids_bridge_a_gap_only_if_every_transaction_had_one() {
+        use ModeHistory::{SetAt, SinceStart, Unknown};
+        let set = format!("{A}:1-5");
+        // The offset's file was created at the time 100. File 2 is purged, and file 3 is not.
+        for (server, file, gtids, mode, expected) in [
+            (Some(A), 2, &*set, Some(SinceStart(99)), "file"),
+            (Some(A), 2, &set, Some(SetAt(99)), "file"),
+            (Some(A), 2, &set, Some(SetAt(100)), "file with a warning"),
+            (Some(A), 2, &set, Some(SetAt(101)), code::PURGED),
+            (Some(A), 2, &set, Some(SinceStart(101)), "file with a warning"),
+            (Some(A), 2, &set, Some(Unknown), "file with a warning"),
+            (Some(A), 3, &set, Some(SetAt(101)), "file"),
+            (Some(A), 2, "", Some(SetAt(100)), code::PURGED),
+            (Some(A), 2, "", Some(SinceStart(101)), code::PURGED),
+            (Some(A), 2, "", Some(SinceStart(99)), "file with a warning"),
+            (Some(A), 2, "", None, "gtids with a warning"),
+            (Some(A), 0, "", Some(SinceStart(99)), code::PURGED),
+            (None, 2, "", Some(SetAt(101)), code::PURGED),
+            (None, 2, &set, Some(SetAt(101)), code::PURGED),
+            (None, 3, &set, Some(SetAt(101)), "file"),
+            (None, 3, &set, Some(SetAt(99)), "gtids"),
+            (None, 3, &set, Some(SinceStart(101)), "gtids with a warning"),
+            (Some(B), 3, &set, Some(SetAt(101)), "gtids with a warning"),
+            (Some(B), 3, &set, Some(SinceStart(101)), "gtids"),
+        ] {
+            let gtids: Gtids = gtids.parse().unwrap();
+            let log = ServerLog {
+                server: A.into(),
+                files: vec![Location::new("b.000003", 500)],
+                gtids: Some(gtids.clone()),
+                history: gtids.clone(),
+                purged: gtids.clone(),
+                mode,
+            };
+            let offset = Offset {
+                server: server.map(Into::into),
+                location: (file > 0).then(|| Location::new(&format!("b.{file:06}"), 90)),
+                file_created: Some(100),
+                time: Some(90),
+                gtids: Some(gtids),
+                ..Offset::default()
+            };
+            let warning = log.doubt(&offset).map_or("", |_| " with a warning");
+            let found = match log.start(&offset) {
+                Ok(Start::File(..)) => format!("file{warning}"),
+                Ok(Start::After(_)) => format!("gtids{warning}"),
+                Err(error) => error.code.to_owned(),
+            };
+            assert_eq!(found, expected, "{offset:?} {mode:?}");
         }
     }
 }

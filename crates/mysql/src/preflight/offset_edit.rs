@@ -71,8 +71,12 @@ async fn checked(
             format!("SELECT BINLOG_GTID_POS({}, {})", literal(&location.file), location.offset);
         offset.gtids = session.row(&sql).await?.0.pop().flatten().and_then(|it| it.parse().ok());
     }
+    let may_skip = |current: &Offset| {
+        !is_at_or_before(&offset, current)
+            || matches!(start, Start::After(_)) && log.was_switched_after(current)
+    };
     if let Some(current) =
-        current.filter(|it| !change.allow_skip && offset.is_moved && !is_at_or_before(&offset, it))
+        current.filter(|it| !change.allow_skip && offset.is_moved && may_skip(it))
     {
         let what =
             format!("moving from {} to {} may skip changes", current.place(), offset.place());

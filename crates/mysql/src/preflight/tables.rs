@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::filter::work_table_notice;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 use highwater_database::mysql::{Connection, Row};
 
@@ -55,19 +56,11 @@ pub(super) async fn check(
         let remedy = "remove binlog_do_db and binlog_ignore_db from the server's option file, and restart the server";
         report.errors.push(ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy));
     }
-    let work = list(visible.iter().filter(|it| filter.is_work_table(it)).map(ToString::to_string));
-    report.findings.extend((!work.is_empty()).then(|| {
-        let (what, reason) = (
-            format!("{work} is not captured"),
-            "online schema changes use such names for their work tables",
-        );
-        Finding::new(
-            Severity::Note,
-            code::TABLE,
-            what,
-            reason,
-            "to capture it, set table.include.list",
-        )
+    let work = visible.iter().filter(|name| filter.is_left_out(name));
+    report.findings.extend(work_table_notice(work).map(|what| {
+        let reason = "such a table holds another table's rows, and that table's rules miss it";
+        let remedy = "to capture it, add its full name to table.include.list";
+        Finding::new(Severity::Note, code::TABLE, what, reason, remedy)
     }));
     cascades(source, session, report).await?;
     if is_first { columns(source, session, &captured, report).await } else { Ok(()) }

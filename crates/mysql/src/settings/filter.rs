@@ -1,14 +1,11 @@
 //! Decides which tables are captured.
 
-use highwater_cdc::filter::NameFilter;
+use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_connector::{Config, Problem, patterns};
 
 use crate::name::TableName;
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
-
-/// The endings of the tables that gh-ost and pt-online-schema-change work in.
-const WORK_TABLES: [&str; 5] = ["_gho", "_ghc", "_del", "_new", "_old"];
 
 /// The include and exclude lists.
 #[derive(Clone, Debug)]
@@ -45,16 +42,21 @@ impl Filter {
         self.signals.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&name.plain()))
     }
 
-    /// Returns true for the work table of an online schema change, unless a list may have named it.
-    pub(crate) fn is_work_table(&self, name: &TableName) -> bool {
-        let is_work = |rest: &str| WORK_TABLES.iter().any(|ending| rest.ends_with(ending));
-        self.tables.include.is_empty() && name.table.strip_prefix('_').is_some_and(is_work)
+    fn is_listed(&self, name: &TableName) -> bool {
+        self.has_database(&name.database) && self.tables.accepts(&name.plain())
+    }
+
+    fn is_work_table(&self, name: &TableName) -> bool {
+        WorkTable::recognize(Engine::MySql, &name.database, &name.table).is_some()
+            && !self.tables.include.spells_out(&name.plain(), &name.table)
+    }
+
+    /// Returns true for the work table of an online schema change that only a wildcard selects.
+    pub(crate) fn is_left_out(&self, name: &TableName) -> bool {
+        self.is_listed(name) && !self.matches(name)
     }
 
     pub(crate) fn matches(&self, name: &TableName) -> bool {
-        self.has_database(&name.database)
-            && self.tables.accepts(&name.plain())
-            && !self.is_work_table(name)
-            || self.is_signal_table(name)
+        self.is_listed(name) && !self.is_work_table(name) || self.is_signal_table(name)
     }
 }

@@ -8,12 +8,14 @@
 
 mod conformance;
 mod convergence;
+mod gtid_mode;
 mod login;
 mod mariadb_only;
 mod mysql_only;
 mod pipeline;
 mod positions;
 mod schema_changes;
+mod second_reads;
 mod server;
 mod snapshots;
 mod transactions;

@@ -11,7 +11,7 @@ use crate::snapshots::each_row_is_read_or_inserted;
 use crate::transactions::resumes_inside_a_transaction;
 use crate::values::{Case, check, finite, literal, random, text};
 
-fn release() -> String {
+pub(crate) fn release() -> String {
     std::env::var("MYSQL_RELEASE")
         .ok()
         .filter(|it| !it.is_empty())
@@ -151,4 +151,20 @@ async fn a_snapshot_waits_for_a_commit_that_is_logged_and_not_visible() {
         assert_eq!(pipeline.changes(), ["r t {id:1}"], "{gtids}");
         each_row_is_read_or_inserted(&server, "PRIMARY KEY").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_generated_column_is_part_of_the_key() {
+    let server = Server::of(&release(), &[]);
+    let setup = "CREATE TABLE t (id INT, twice INT AS (2 * id) STORED, PRIMARY KEY (twice)); \
+                 INSERT INTO t (id) VALUES (1)";
+    let mut pipeline = Pipeline::started(&server, setup, &[]).await;
+    pipeline.db.run(
+        "SET binlog_row_image = MINIMAL; INSERT INTO t (id) VALUES (2); \
+         UPDATE t SET id = 3 WHERE id = 2; DELETE FROM t WHERE id = 1",
+    );
+    pipeline.sync().await.unwrap();
+    let events = pipeline.events();
+    let keys: Vec<_> = events.iter().filter_map(|event| event["key"]["twice"].as_i64()).collect();
+    assert_eq!(keys, [2, 4, 6, 2]);
 }

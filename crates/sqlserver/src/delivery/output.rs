@@ -58,7 +58,7 @@ pub(crate) struct Output {
     pub(crate) factory: RecordFactory,
     is_tolerant: bool,
     settings: Arc<Settings>,
-    topics: TopicRegistry,
+    pub(crate) topics: TopicRegistry,
 }
 
 impl Output {
@@ -82,19 +82,22 @@ impl Output {
                 it.version.checked_sub(settings.version_base).filter(|it| *it < VERSIONS)?;
             Some(TableDescription { version, ..it })
         });
+        let history = SchemaHistory::new(own.collect());
+        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        topics.remember_all(&format!("{}.{}", settings.prefix, settings.login.database), &history);
         Self {
             records: Vec::new(),
             bytes: 0,
             skipped: Vec::new(),
-            history: SchemaHistory::new(own.collect()),
+            history,
             factory: RecordFactory::new(format, route, generation, &settings.options),
             is_tolerant,
             settings: Arc::clone(settings),
-            topics: TopicRegistry::new(TopicRule::Debezium, Vec::new()),
+            topics,
         }
     }
 
-    fn topic(&mut self, name: &TableName) -> Result<Arc<str>> {
+    pub(crate) fn topic(&mut self, name: &TableName) -> Result<Arc<str>> {
         let prefix = &self.settings.prefix;
         if !self.settings.is_per_table {
             return Ok(prefix.as_str().into());
@@ -116,6 +119,7 @@ impl Output {
         position: Arc<dyn Position>,
     ) -> Result<(Table, String)> {
         let (settings, id) = (Arc::clone(&self.settings), name.qualified());
+        let topic = self.topic(name)?;
         let (columns, key) = describe(&settings, name, layout)?;
         let is_listed = |index: usize| !columns[index].is_excluded || key.contains(&index);
         let listed = layout.columns.iter().enumerate().filter(|(index, _)| is_listed(*index));
@@ -146,7 +150,7 @@ impl Output {
         let names = [settings.login.database.as_str(), &name.schema, &name.table];
         let has_large = layout.columns.iter().any(|it| it.sql_type.is_large());
         let table = Table {
-            schema: TableSchema::new(names, self.topic(name)?, version, columns, key),
+            schema: TableSchema::new(names, topic, version, columns, key),
             name: name.clone(),
             id,
             instance: instance.clone(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::decode::TABLE_HEADER;
+use highwater_cdc::task::reread::{Removal, TableRead};
 use highwater_cdc::task::{Background, now_us, vanished};
 use highwater_cdc::{Op, Origin, SnapshotMark};
 use highwater_connector::{Position, SourceOffset};
@@ -20,6 +21,7 @@ use crate::preflight::{Session, row_security, tables};
 use crate::schema::{Image, SortColumn, Style, Values, text};
 use crate::server::history::{self, Clock};
 use crate::server::{Connection, Failure, sql};
+use crate::settings::Settings;
 
 /// The most reads of a table without a key that changes meanwhile.
 const ATTEMPTS: u32 = 3;
@@ -254,10 +256,17 @@ impl Engine {
         self.mark(chunk, Op::SnapshotBegin(&point))
     }
 
-    /// Marks tell a consumer that these are all rows, so a filtered snapshot has none (rule R2).
+    /// Returns the records that remove the rows which a snapshot does not deliver.
+    fn removal(&self, table: &Table, job: &Job) -> Removal {
+        let Settings { is_per_table, skipped, .. } = *self.settings;
+        let is_partial = job.condition.is_some() && (is_per_table || !table.is_signal_table);
+        let (path, is_repeat) = (self.settings.options.path, job.has_old_keys);
+        TableRead { is_per_table, skipped, path, is_partial, is_repeat }.removal()
+    }
+
+    /// Marks tell a consumer that these are all rows (rule R2).
     fn mark(&mut self, chunk: &mut Chunk, op: Op<'_, Image<'_>>) -> Result<()> {
-        let is_whole = chunk.job.condition.is_none() || chunk.table.is_signal_table;
-        if self.settings.is_per_table || !is_whole {
+        if self.removal(&chunk.table, &chunk.job) != Removal::Marks {
             return Ok(());
         }
         let mark = if chunk.job.is_first { SnapshotMark::True } else { SnapshotMark::Incremental };
@@ -307,11 +316,7 @@ impl Engine {
             return Ok(());
         }
         let has_keys = self.settings.options.has_row_keys() && !table.layout.key.is_empty();
-        if self.settings.is_per_table
-            && has_keys
-            && chunk.job.has_old_keys
-            && chunk.job.condition.is_none()
-        {
+        if has_keys && self.removal(&table, &chunk.job) == Removal::Tombstones {
             // Delivered keys are recognised by their generation and position.
             if reading.began.1 != self.output.factory.generation {
                 self.offset.reading = None;
@@ -376,12 +381,13 @@ impl Engine {
         let overlaps = |it: &&Outcome| it.read_until.is_some_and(|end| commit_time <= end + 4_000);
         let last = self.state.tables().get(&table.id).and_then(|it| it.last.as_ref());
         let Some(job) = last.filter(overlaps).map(|it| it.job.clone()) else { return };
+        let has_marks = self.removal(table, &job) == Removal::Marks;
         let state = self.state.table_mut(&table.id);
         state.mark_stale(
             "it has no key and changed during its snapshot, so rows may be repeated".to_owned(),
         );
-        // Only a trail can void the rows of the earlier attempt.
-        if !self.settings.is_per_table && job.attempts + 1 < ATTEMPTS && state.jobs.is_empty() {
+        // Only marks can void the rows of the earlier attempt.
+        if has_marks && job.attempts + 1 < ATTEMPTS && state.jobs.is_empty() {
             state.jobs.push_back(Job { id: JobId::default(), attempts: job.attempts + 1, ..job });
         }
     }
@@ -390,9 +396,9 @@ impl Engine {
     async fn sweep(&mut self, chunk: &mut Chunk, reading: &Reading) -> Result<()> {
         self.checkpoint().await?;
         let (sender, mut found) = tokio::sync::mpsc::channel(4);
-        let (store, topic) = (Arc::clone(&self.store), Arc::clone(chunk.table.schema.topic()));
-        let _search =
-            Background::spawn(vanished::find(store, topic, reading.began.clone(), sender));
+        let search =
+            vanished::Search::new(&chunk.table.schema, &self.output.topics, reading.began.clone());
+        let _search = Background::spawn(search.run(Arc::clone(&self.store), sender));
         let ended = || Err(transient("the search for vanished keys ended early"));
         while let Some(keys) = found.recv().await.unwrap_or_else(ended)? {
             for (partition, key) in keys {

@@ -5,6 +5,7 @@ use highwater_connector::Fact;
 
 use super::Engine;
 use crate::preflight::stopped_job;
+use crate::server::NO_TLS;
 
 const MAX_WARNINGS: usize = 50;
 
@@ -46,6 +47,8 @@ impl Engine {
         });
         let warnings = stall
             .into_iter()
+            .chain(self.session.connection.is_downgraded.then(|| NO_TLS.to_owned()))
+            .chain(self.output.topics.warnings())
             .chain(stale)
             .chain(self.warnings.iter().chain(&self.dropped).cloned());
         let warnings: Vec<String> = warnings.take(MAX_WARNINGS).collect();

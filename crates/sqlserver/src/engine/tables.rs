@@ -13,7 +13,7 @@ use crate::delivery::state::{Capture, Job};
 use crate::error::{Result, code, lost_position, patch};
 use crate::preflight::instances::{Continuity, choose, cleaned};
 use crate::preflight::{Session, tables};
-use crate::schema::{Instance, TableName};
+use crate::schema::{Instance, TableName, UserTables};
 use crate::server::{history, user_tables};
 use crate::settings::SnapshotMode;
 
@@ -106,11 +106,15 @@ impl Engine {
         }
         let all = user_tables(&mut self.session.connection).await?;
         for (name, capture) in self.vanished() {
-            let table = all.iter().map(|it| &it.0).find(|it| it.qualified() == name);
-            self.forget(&name, capture, table)?;
+            self.forget(&name, capture, &all)?;
         }
         // The positions of their DDL records must ascend.
         due.sort_by_key(|(instance, _)| instance.id.cast_unsigned());
+        // A table that was read before keeps its topic, so that a collision is blamed on the new one.
+        let names = due.iter().filter_map(|(instance, _)| instance.table.as_ref());
+        for name in names.filter(|name| self.state.tables().contains_key(&name.qualified())) {
+            self.output.topic(name)?;
+        }
         let reads_new = self.offset.is_first || self.offset.state.is_some();
         for (instance, continuity) in &due {
             if let Some(name) = &instance.table {
@@ -130,19 +134,15 @@ impl Engine {
         Ok(true)
     }
 
-    /// Stops reading a table. `table` is its name if it still exists.
-    fn forget(
-        &mut self,
-        name: &str,
-        capture: Option<Capture>,
-        table: Option<&TableName>,
-    ) -> Result<()> {
+    /// Stops reading a table.
+    fn forget(&mut self, name: &str, capture: Option<Capture>, all: &UserTables) -> Result<()> {
+        let table = all.iter().map(|it| &it.0).find(|it| it.qualified() == name);
         let Session { database, catalog, .. } = &self.session;
         let instance = catalog.instances.iter().find(|it| capture.is_some_and(|own| own.is(it)));
         if let Some(Instance { table: None, name: instance, .. }) = instance {
             let (schema, table) = name.split_once('.').unwrap_or(("dbo", name));
             let table = TableName { schema: schema.to_owned(), table: table.to_owned() };
-            if self.settings.selects(name) {
+            if self.settings.selects(&table, all) {
                 // Only the capture job marks the instance of a dropped table, so this is retried.
                 let what = format!(
                     "{name} is no longer visible to user {}, but its capture instance {instance} exists",
@@ -157,8 +157,9 @@ impl Engine {
             }
         }
         self.tables.remove(name);
+        self.output.topics.release(name);
         self.offset.reading.take_if(|it| it.table == name);
-        match table.map(|it| self.settings.selects(&it.plain())) {
+        match table.map(|it| self.settings.selects(it, all)) {
             Some(true) if capture.is_some() => {
                 tracing::warn!("{name} has no capture instance any more, so its changes are lost");
                 let state = self.state.table_mut(name);

@@ -1,5 +1,6 @@
 //! Compares the configuration with the tables and their capture instances.
 
+use highwater_cdc::filter::work_table_notice;
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
 
@@ -8,17 +9,14 @@ use super::{advice, row_security};
 use crate::delivery::describe;
 use crate::error::{Result, code, unprepared, wrong_config};
 use crate::position::Lsn;
-use crate::schema::{Instance, TableName};
+use crate::schema::{Instance, TableName, UserTables};
 use crate::server::sql::{self, remedy};
 use crate::server::{Catalog, Connection, Database};
 use crate::settings::{Settings, SnapshotMode};
 
-/// Tables, each with whether it has a capture instance.
-type UserTables = [(TableName, bool)];
-
 /// Returns the selected tables that have no capture instance.
 pub(super) fn untracked<'a>(settings: &Settings, all: &'a UserTables) -> Vec<&'a TableName> {
-    let selected = all.iter().filter(|(name, _)| settings.selects(&name.plain()));
+    let selected = all.iter().filter(|(name, _)| settings.selects(name, all));
     selected.filter(|(_, is_tracked)| !is_tracked).map(|it| &it.0).collect()
 }
 
@@ -35,8 +33,8 @@ pub(crate) fn missing(
     all: &UserTables,
 ) -> Option<ConnectorError> {
     let names = |only_tracked: bool| -> Vec<String> {
-        let tables = all.iter().filter(|it| it.1 || !only_tracked).map(|it| it.0.plain());
-        tables.filter(|name| settings.selects(name)).collect()
+        let tables = all.iter().filter(|it| it.1 || !only_tracked).map(|it| &it.0);
+        tables.filter(|name| settings.selects(name, all)).map(TableName::plain).collect()
     };
     // With several databases, a pattern may be meant for another one.
     let include = Some(&settings.tables.include).filter(|_| settings.version_base == 0);
@@ -119,6 +117,13 @@ pub(super) fn with_large_columns<'a>(catalog: &'a Catalog, database: &Database) 
     catalog.tables().find(|(_, instances)| instances.iter().any(has_large)).map(|it| it.0)
 }
 
+fn work_tables(catalog: &Catalog) -> Option<Finding> {
+    let reason = "such a table holds another table's rows, and that table's rules miss it";
+    let remedy = "to capture it, add its full name to table.include.list";
+    let what = work_table_notice(&catalog.work_tables)?;
+    Some(Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy))
+}
+
 /// Returns the warnings for the status and the doctor. `first` is the lowest unread LSN.
 pub(crate) fn warnings(
     settings: &Settings,
@@ -143,6 +148,7 @@ pub(crate) fn warnings(
             Finding { severity: Severity::Note, ..finding }
         });
     }
+    findings.extend(work_tables(catalog));
     let hidden = catalog.instances.iter().filter(|it| it.table.is_none());
     findings.extend(hidden.filter(|_| settings.tables.include.is_empty()).map(|it| {
         let what =

@@ -30,6 +30,9 @@ impl TableName {
     }
 }
 
+/// Tables, each with whether it has a capture instance.
+pub(crate) type UserTables = [(TableName, bool)];
+
 /// A row of `cdc.change_tables`. A table has at most two.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Instance {

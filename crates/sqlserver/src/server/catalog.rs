@@ -1,6 +1,6 @@
 //! Reads the capture instances, their columns and their keys.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use highwater_connector::ConnectorError;
@@ -56,7 +56,9 @@ impl Database {
 }
 
 /// Returns the tables that the user can see, each with whether it has a capture instance.
-pub(crate) async fn user_tables(connection: &mut Connection) -> Result<Vec<(TableName, bool)>> {
+pub(crate) async fn user_tables(
+    connection: &mut Connection,
+) -> Result<Vec<(TableName, bool)>, Failure> {
     let table =
         |row: &Fields| Some((TableName { schema: row.text(0)?, table: row.text(1)? }, row.flag(2)));
     Ok(connection.all(sql::TABLES).await?.iter().filter_map(table).collect())
@@ -68,6 +70,8 @@ pub(crate) struct Catalog {
     pub(crate) instances: Vec<Instance>,
     /// The indexes of the instances of each table that the connector selects.
     selected: BTreeMap<String, Vec<usize>>,
+    /// The work tables that have an instance. One stays left out after the table that it rebuilds is dropped.
+    pub(crate) work_tables: BTreeSet<String>,
     layouts: HashMap<i32, Arc<Layout>>,
     denied: HashSet<i32>,
     /// The columns of each instance that the connector delivers, but could only read masked.
@@ -92,12 +96,19 @@ impl Catalog {
         let captured = by_object(connection.all(sql::CAPTURED_COLUMNS).await?);
         let columns = by_object(connection.all(sql::COLUMNS).await?);
         let keys = by_object(connection.all(sql::KEYS).await?);
-        *self = Self { denied: denied.filter_map(|row| row.int(0)).collect(), ..Self::default() };
+        let all = user_tables(connection).await?;
+        let is_work = |name: &&TableName| {
+            settings.is_left_out(name, &all) || self.work_tables.contains(&name.qualified())
+        };
+        let tables = instances.iter().filter_map(|it| it.table.as_ref());
+        let work_tables = tables.filter(is_work).map(TableName::qualified).collect();
+        let denied = denied.filter_map(|row| row.int(0)).collect();
+        *self = Self { denied, work_tables, ..Self::default() };
         for (index, it) in instances.iter().enumerate() {
-            let Some(name) = it.table.as_ref().filter(|name| settings.selects(&name.plain()))
-            else {
-                continue;
+            let is_selected = |name: &&TableName| {
+                settings.selects(name, &all) && !self.work_tables.contains(&name.qualified())
             };
+            let Some(name) = it.table.as_ref().filter(is_selected) else { continue };
             self.selected.entry(name.qualified()).or_default().push(index);
             let parts = || {
                 let keys = keys.get(&it.source).map_or(&[][..], Vec::as_slice);

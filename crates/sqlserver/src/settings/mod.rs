@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_cdc::debezium::Options;
 use highwater_cdc::encode::ValueModes;
-use highwater_cdc::filter::NameFilter;
+use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_cdc::settings::{self as shared, ChangeHandling, RECORD_LIMIT, Skipped};
 use highwater_connector::{CONNECTOR_NAME, Config, ConnectorError, Problem, Topics, patterns};
@@ -14,6 +14,7 @@ use jiff::tz::TimeZone;
 use tiberius::{AuthMethod, EncryptionLevel};
 
 use crate::error::{Result, patch, wrong_config};
+use crate::schema::{TableName, UserTables};
 pub use keys::UNIMPLEMENTED_KEYS;
 pub(crate) use keys::definition;
 
@@ -125,9 +126,24 @@ impl Settings {
         })
     }
 
-    /// Returns true if the table with this `schema.table` name is to be captured.
-    pub(crate) fn selects(&self, table: &str) -> bool {
-        self.tables.accepts(table) || self.is_signal_table(table)
+    /// Returns true if the table is to be captured, in a database that has `all` tables.
+    pub(crate) fn selects(&self, name: &TableName, all: &UserTables) -> bool {
+        let plain = name.plain();
+        self.tables.accepts(&plain) && !self.is_work_table(name, all)
+            || self.is_signal_table(&plain)
+    }
+
+    /// Returns true for the work table of a rebuild tool that only a wildcard selects.
+    pub(crate) fn is_left_out(&self, name: &TableName, all: &UserTables) -> bool {
+        self.tables.accepts(&name.plain()) && !self.selects(name, all)
+    }
+
+    fn is_work_table(&self, name: &TableName, all: &UserTables) -> bool {
+        let exists =
+            |table: &str| all.iter().any(|(it, _)| it.schema == name.schema && it.table == table);
+        WorkTable::recognize(Engine::SqlServer, &name.schema, &name.table)
+            .is_some_and(|work| work.original.is_none_or(exists))
+            && !self.tables.include.spells_out(&name.plain(), &name.table)
     }
 
     /// Returns false if the column lists exclude this column of a `schema.table`.
