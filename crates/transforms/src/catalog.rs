@@ -115,6 +115,11 @@ fn find(class: &str) -> Option<(&'static Kind, Place)> {
     (kind.placed == place.is_some()).then_some((kind, place.unwrap_or(Place::Value)))
 }
 
+/// Returns the simple name and the place of a transform's class.
+pub(crate) fn identify(class: &str) -> Option<(&'static str, Place)> {
+    find(class).map(|(kind, place)| (kind.name, place))
+}
+
 /// The keys of a transform, without its prefix; `None` for a class that is none.
 pub fn transform_keys(class: &str) -> Option<Vec<ConfigKey>> {
     find(class).map(|(kind, _)| (kind.keys)())

@@ -6,11 +6,13 @@ use highwater_config::Problem;
 use highwater_data::DataError;
 
 use crate::catalog::new_transform;
+use crate::effect::{Hiding, Observer, Profile, Shape, table_topics};
 use crate::options::{Problems, wrong};
+use crate::place::Place;
 use crate::predicate::Predicate;
 use crate::record::Record;
 use crate::stray_keys::stray_keys;
-use crate::transform::Transform;
+use crate::transform::{Applied, Transform};
 
 pub(crate) const TRANSFORMS: &str = "transforms";
 pub(crate) const PREDICATES: &str = "predicates";
@@ -40,11 +42,83 @@ struct Link {
     class: String,
     transform: Box<dyn Transform>,
     condition: Option<Condition>,
+    profile: Profile,
+    hiding: Option<Hiding>,
+    observer: Observer,
+    /// The reason why the transform cannot work with the connector's converters.
+    mismatch: Option<String>,
+}
+
+impl Link {
+    fn apply(&self, record: Record) -> Applied {
+        if !self.applies_to(&record) {
+            self.observer.exclude(&record);
+            return Ok(Some(record));
+        }
+        let before = self.observer.receive(&record);
+        let applied = match &self.hiding {
+            Some(hiding) => match hiding.missed(&record) {
+                Some(field) => return Err(self.leak(field)),
+                None => hiding.apply(&*self.transform, record)?,
+            },
+            None => self.transform.apply(record)?,
+        };
+        if let Some(before) = before {
+            self.observer.compare(&before, applied.as_ref());
+        }
+        Ok(applied)
+    }
+
+    fn applies_to(&self, record: &Record) -> bool {
+        let Some(condition) = &self.condition else { return true };
+        // A mask for one table's topic must not let that table pass in a trail.
+        let holds_for_table = || {
+            let is_topic = matches!(condition.predicate, Predicate::TopicNameMatches(_));
+            let mut topics = table_topics(record).into_iter().map(Record::new);
+            is_topic && !condition.negate && topics.any(|table| condition.holds(&table))
+        };
+        condition.holds(record) || self.hiding.is_some() && holds_for_table()
+    }
+
+    fn leak(&self, field: &str) -> DataError {
+        let what = format!(
+            "cannot hide {field}: a record has that field only below the top level, in unparsed text or in \
+             another spelling; list the exact name of a top-level field, or of a column of a change event"
+        );
+        self.observer.leak.get_or_init(|| what.clone());
+        DataError::unfit(what)
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        if let Some(mismatch) = &self.mismatch {
+            return vec![format!("{} {mismatch}", self.type_key())];
+        }
+        let mut warnings = self.observer.warnings();
+        // Tombstones, and records that are marked for dropping, may rightly be rare.
+        let is_expected = |condition: &&Condition| match condition.predicate {
+            Predicate::TopicNameMatches(_) => true,
+            Predicate::HasHeaderKey(_) => self.profile.kind != "Filter",
+            Predicate::RecordIsTombstone => self.hiding.is_some(),
+        };
+        if let Some(Condition { name, .. }) = self.condition.as_ref().filter(is_expected)
+            && self.observer.is_always_excluded()
+        {
+            warnings
+                .push(format!("has not run so far: predicate {name} has excluded every record"));
+        }
+        let subject = format!("transform {} ({})", self.name, self.profile.kind);
+        warnings.into_iter().map(|warning| format!("{subject} {warning}")).collect()
+    }
+
+    fn type_key(&self) -> String {
+        format!("{TRANSFORMS}.{}.type", self.name)
+    }
 }
 
 /// When a transform works on a record.
 #[derive(Clone, Debug)]
 struct Condition {
+    name: String,
     predicate: Predicate,
     negate: bool,
 }
@@ -59,6 +133,8 @@ impl Condition {
 #[derive(Debug, Default)]
 pub struct Chain {
     links: Vec<Link>,
+    /// The predicates that no transform refers to.
+    unused: Vec<String>,
 }
 
 impl Chain {
@@ -78,7 +154,47 @@ impl Chain {
             }
         }
         problems.extend(stray_keys(config));
-        if problems.is_empty() { Ok(Self { links }) } else { Err(problems) }
+        if !problems.is_empty() {
+            return Err(problems);
+        }
+        let hidden: Vec<_> =
+            links.iter().map(|it| (it.profile.place, it.profile.hidden.clone())).collect();
+        for link in &mut links {
+            hidden.iter().for_each(|(place, names)| link.observer.hidden_by_chain(*place, names));
+        }
+        let conditions = || links.iter().filter_map(|link| link.condition.as_ref());
+        let unused = predicates.into_keys().filter(|name| conditions().all(|it| it.name != *name));
+        Ok(Self { unused: unused.collect(), links })
+    }
+
+    /// Declares the keys and values that a sink's converters produce. See [`Self::mismatches`].
+    pub fn expect_shapes(&mut self, mut key: Shape, mut value: Shape) {
+        for Link { profile, mismatch, .. } in &mut self.links {
+            *mismatch = profile.mismatch(if profile.place == Place::Key { key } else { value });
+            (key, value) = (profile.reshape(Place::Key, key), profile.reshape(Place::Value, value));
+        }
+    }
+
+    /// Returns the transforms that can never work with the declared shapes.
+    pub fn mismatches(&self) -> Vec<Problem> {
+        let problem = |link: &Link| Some(Problem::new(&link.type_key(), link.mismatch.clone()?));
+        self.links.iter().filter_map(problem).collect()
+    }
+
+    /// Returns the transforms that have rejected a record because they could not hide a field.
+    pub fn leaks(&self) -> Vec<Problem> {
+        let problem = |link: &Link| {
+            let message = format!("is {}, which {}", link.profile.kind, link.observer.leak.get()?);
+            Some(Problem::new(&link.type_key(), message))
+        };
+        self.links.iter().filter_map(problem).collect()
+    }
+
+    /// Returns one sentence for each transform, field or predicate that cannot have an effect, or has had
+    /// none on the records so far (rule U5).
+    pub fn warnings(&self) -> Vec<String> {
+        let unused = self.unused.iter().map(|name| format!("no transform uses predicate {name}"));
+        self.links.iter().flat_map(Link::warnings).chain(unused).collect()
     }
 
     /// Whether it has no transform: records pass as they are.
@@ -97,13 +213,10 @@ impl Chain {
     /// A transform cannot work on it.
     pub fn apply(&self, record: Record) -> Result<Option<Record>, TransformError> {
         let mut record = record;
-        for Link { name, class, transform, condition } in &self.links {
-            if condition.as_ref().is_some_and(|condition| !condition.holds(&record)) {
-                continue;
-            }
-            let applied = transform.apply(record).map_err(|error| TransformError {
-                transform: name.clone(),
-                class: class.clone(),
+        for link in &self.links {
+            let applied = link.apply(record).map_err(|error| TransformError {
+                transform: link.name.clone(),
+                class: link.class.clone(),
                 error,
             })?;
             match applied {
@@ -199,10 +312,21 @@ fn link(
                     format!("refers to {named:?}, which is not listed in {PREDICATES}"),
                 )
             })?;
-            Some(Condition { predicate, negate })
+            Some(Condition { name: named.to_owned(), predicate, negate })
         }
     };
-    Ok(Link { name: name.to_owned(), class: class.to_owned(), transform, condition })
+    let profile = Profile::new(class, &options)
+        .ok_or_else(|| wrong(&format!("{prefix}type"), "is not a known transform"))?;
+    Ok(Link {
+        name: name.to_owned(),
+        class: class.to_owned(),
+        transform,
+        condition,
+        hiding: Hiding::new(&profile),
+        observer: Observer::new(&profile),
+        profile,
+        mismatch: None,
+    })
 }
 
 #[cfg(test)]

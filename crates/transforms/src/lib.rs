@@ -26,6 +26,7 @@ mod builtin;
 mod catalog;
 mod chain;
 mod debezium;
+mod effect;
 mod field_path;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -41,6 +42,7 @@ mod transform;
 
 pub use catalog::{TRANSFORMS, new_transform, transform_keys};
 pub use chain::{Chain, TransformError};
+pub use effect::Shape;
 pub use place::Place;
 pub use predicate::{PREDICATES, Predicate, predicate_keys};
 pub use record::Record;

@@ -1,0 +1,226 @@
+//! Keeps the fields that `MaskField` and `ReplaceField` hide from passing at another level.
+//!
+//! Both work on the top level only. In a change event, their fields are therefore also hidden in the
+//! old and the new row. Any other record that has such a field only below the top level fails.
+
+use std::sync::Arc;
+
+use highwater_data::{
+    DataError, Fields, Map, Schema, SchemaAndValue, SchemaMemo, Struct, Type, Value,
+};
+
+use super::members::{ROWS, any_member, at_path, is_change_event, member, rows};
+use super::profile::Profile;
+use crate::place::{Place, name, new_struct};
+use crate::record::Record;
+use crate::transform::{Applied, Transform};
+
+/// The fields that one transform hides.
+#[derive(Debug)]
+pub(crate) struct Hiding {
+    place: Place,
+    fields: Vec<String>,
+    /// Whether the fields are masked. Otherwise they are removed.
+    masks: bool,
+    /// Envelope schemas without the removed columns.
+    envelopes: SchemaMemo,
+}
+
+/// A column of a change event, and the name under which the transform lists it.
+struct Column<'a> {
+    name: &'a str,
+    listed: &'a str,
+}
+
+/// Returns the column that a listed field means in a change event.
+pub(super) fn column_of(field: &str) -> &str {
+    field.split_once('.').filter(|(row, _)| ROWS.contains(row)).map_or(field, |(_, name)| name)
+}
+
+impl Hiding {
+    /// Returns `None` for a transform that hides nothing.
+    pub(crate) fn new(profile: &Profile) -> Option<Self> {
+        (!profile.hidden.is_empty()).then(|| Self {
+            place: profile.place,
+            fields: profile.hidden.clone(),
+            masks: profile.kind == "MaskField",
+            envelopes: SchemaMemo::default(),
+        })
+    }
+
+    /// Returns a listed field whose value would pass, because the record has it at another level or in
+    /// another spelling.
+    pub(crate) fn missed(&self, record: &Record) -> Option<&str> {
+        let value = &self.place.of(record).value;
+        let is_event = is_change_event(value);
+        let is_missed = |field: &&str| {
+            if member(value, field).is_some() {
+                return false;
+            }
+            let is_path = || at_path(value, field).is_some_and(|it| !it.is_null());
+            if !is_event {
+                return is_path() || self.contains(value, field);
+            }
+            let column = column_of(field);
+            if rows(value).any(|row| member(row, column).is_some()) {
+                return false;
+            }
+            // Other tables lack the column, so only a qualified or miscapitalized name is a mistake.
+            let last = column.rsplit('.').next().unwrap_or(column);
+            let is_variant =
+                |name: &str, _: &Value| name.eq_ignore_ascii_case(last) && !self.lists(name);
+            is_path()
+                || rows(value).any(|row| any_member(row, is_variant) || has_json_key(row, column))
+        };
+        self.fields.iter().map(String::as_str).find(is_missed)
+    }
+
+    fn lists(&self, name: &str) -> bool {
+        self.fields.iter().any(|field| field == name || column_of(field) == name)
+    }
+
+    /// Searches the members that the transform leaves as they are.
+    fn contains(&self, value: &Value, field: &str) -> bool {
+        any_member(value, |name, value| !self.lists(name) && is_or_has(name, value, field))
+    }
+
+    /// Applies the transform, and hides the columns of a change event too.
+    pub(crate) fn apply(&self, transform: &dyn Transform, record: Record) -> Applied {
+        let event = &self.place.of(&record).value;
+        if !is_change_event(event) {
+            return transform.apply(record);
+        }
+        // `exclude=source` means the envelope's field, and must not remove a column of that name.
+        let columns = self.fields.iter().filter(|it| self.masks || member(event, it).is_none());
+        let columns: Vec<_> =
+            columns.map(|it| Column { name: column_of(it), listed: it }).collect();
+        let hidden = match event {
+            Value::Struct(event) if !self.masks => self.without_columns(event, &columns)?,
+            event => self.replace_rows(event, &columns, transform)?,
+        };
+        // `MaskField` would add the columns to an envelope without a schema, as nulls.
+        let is_done = self.masks && self.fields.iter().all(|it| member(&hidden, it).is_none());
+        let schema = match &hidden {
+            Value::Struct(event) => Some(event.schema().clone()),
+            _ => self.place.of(&record).schema.clone(),
+        };
+        let record = self.place.put(record, SchemaAndValue { schema, value: hidden });
+        if is_done { Ok(Some(record)) } else { transform.apply(record) }
+    }
+
+    /// Hides columns where that changes no schema.
+    fn replace_rows(
+        &self,
+        event: &Value,
+        columns: &[Column<'_>],
+        transform: &dyn Transform,
+    ) -> Result<Value, DataError> {
+        let mut event = event.clone();
+        for image in ROWS {
+            let Some(mut row) = member(&event, image).cloned() else { continue };
+            for column in columns {
+                let Some(old) = member(&row, column.name).cloned() else { continue };
+                if self.masks {
+                    set(&mut row, column.name, self.masked(transform, column.listed, old)?)?;
+                } else if let Value::Map(row) = &mut row {
+                    Arc::make_mut(row).shift_remove(&name(column.name));
+                }
+            }
+            set(&mut event, image, row)?;
+        }
+        Ok(event)
+    }
+
+    /// Lets `MaskField` mask one value.
+    fn masked(
+        &self,
+        transform: &dyn Transform,
+        field: &str,
+        old: Value,
+    ) -> Result<Value, DataError> {
+        let part = SchemaAndValue::schemaless(Value::Map(Map::from([(name(field), old)]).into()));
+        let masked = transform.apply(self.place.put(Record::new(""), part))?;
+        let masked = masked.as_ref().and_then(|it| member(&self.place.of(it).value, field));
+        Ok(masked.cloned().unwrap_or_default())
+    }
+
+    fn without_columns(&self, event: &Struct, columns: &[Column<'_>]) -> Result<Value, DataError> {
+        let is_kept = |name: &str| columns.iter().all(|column| column.name != name);
+        let schema = self.envelopes.get(event.schema(), || {
+            Ok(with_fields(event.schema(), |name, schema| {
+                let row = || with_fields(schema, |name, it| is_kept(name).then(|| it.clone()));
+                Some(if ROWS.contains(&name) { row() } else { schema.clone() })
+            }))
+        })?;
+        let mut new = new_struct(&schema)?;
+        for (field, value) in event.entries().filter(|(_, value)| !value.is_null()) {
+            let row_schema = schema.fields().and_then(|fields| fields.get(&field.name));
+            let value = match (value, row_schema.filter(|_| ROWS.contains(&&*field.name))) {
+                (Value::Struct(row), Some(row_schema)) => {
+                    let mut rest = new_struct(&row_schema.schema)?;
+                    let kept =
+                        row.entries().filter(|(it, value)| is_kept(&it.name) && !value.is_null());
+                    for (column, value) in kept {
+                        rest.put(&column.name, value.clone())?;
+                    }
+                    rest.into()
+                }
+                _ => value.clone(),
+            };
+            new.put(&field.name, value)?;
+        }
+        Ok(new.into())
+    }
+}
+
+/// Returns a struct schema with the fields that `change` returns, and any other schema unchanged.
+fn with_fields(schema: &Schema, change: impl Fn(&str, &Schema) -> Option<Schema>) -> Schema {
+    let Some(old) = schema.fields() else { return schema.clone() };
+    let mut fields = Fields::default();
+    for field in old.iter() {
+        if let Some(schema) = change(&field.name, &field.schema) {
+            fields.add(Arc::clone(&field.name), schema);
+        }
+    }
+    Schema::like(Type::Struct(fields), schema).optional(schema.is_optional())
+}
+
+/// Replaces an existing member.
+fn set(parent: &mut Value, field: &str, value: Value) -> Result<(), DataError> {
+    match parent {
+        Value::Map(map) => drop(Arc::make_mut(map).insert(name(field), value)),
+        Value::Struct(row) if !value.is_null() => Arc::make_mut(row).put(field, value)?,
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Returns true if a member is the field in another spelling, or has it at any depth.
+fn is_or_has(name: &str, value: &Value, field: &str) -> bool {
+    let split = name.len().checked_sub(field.len()).and_then(|at| name.split_at_checked(at));
+    let is_field = split.is_some_and(|(prefix, rest)| {
+        // `Flatten` joins names with a dot, unless it has another delimiter.
+        let is_row = ROWS.contains(&prefix.trim_end_matches(|it: char| it.is_ascii_punctuation()));
+        rest.eq_ignore_ascii_case(field) && (prefix.is_empty() || prefix.ends_with('.') || is_row)
+    });
+    match value {
+        Value::Null => false,
+        _ if is_field => true,
+        Value::Array(items) => items.iter().any(|item| is_or_has("", item, field)),
+        _ => has_json_key(value, field) || any_member(value, |name, it| is_or_has(name, it, field)),
+    }
+}
+
+/// Returns true for unparsed JSON that has the field.
+fn has_json_key(value: &Value, field: &str) -> bool {
+    let text = match value {
+        Value::String(text) => text.trim_start(),
+        Value::Bytes(bytes) => str::from_utf8(bytes).unwrap_or_default().trim_start(),
+        _ => "",
+    };
+    text.starts_with(['{', '['])
+        && text
+            .split(&format!("\"{field}\""))
+            .skip(1)
+            .any(|rest| rest.trim_start().starts_with(':'))
+}

@@ -1,0 +1,67 @@
+//! Reads the fields of a value, whether it is a struct with a schema or a map without one.
+
+use highwater_data::Value;
+
+use crate::place::name;
+use crate::record::Record;
+
+/// The fields of a change event that hold a row.
+pub(super) const ROWS: [&str; 2] = ["before", "after"];
+
+pub(super) fn member<'a>(value: &'a Value, field: &str) -> Option<&'a Value> {
+    match value {
+        Value::Map(map) => map.get(&name(field)),
+        Value::Struct(row) => row.get(field),
+        _ => None,
+    }
+}
+
+/// Returns the member at a dot-separated path.
+pub(super) fn at_path<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
+    path.split('.').try_fold(value, member)
+}
+
+/// Returns true if `test` holds for the name and value of some member.
+pub(super) fn any_member(value: &Value, mut test: impl FnMut(&str, &Value) -> bool) -> bool {
+    match value {
+        Value::Map(map) => {
+            map.iter().any(|(key, value)| matches!(key, Value::String(key) if test(key, value)))
+        }
+        Value::Struct(row) => row.entries().any(|(field, value)| test(&field.name, value)),
+        _ => false,
+    }
+}
+
+/// Recognises Debezium's envelope by its fields, because a trail has no schemas.
+pub(super) fn is_change_event(value: &Value) -> bool {
+    let has_object = |field| matches!(member(value, field), Some(Value::Map(_) | Value::Struct(_)));
+    matches!(member(value, "op"), Some(Value::String(_)))
+        && ["source", "after", "before"].into_iter().any(has_object)
+}
+
+/// Returns the rows of a change event.
+pub(super) fn rows(event: &Value) -> impl Iterator<Item = &Value> {
+    ROWS.into_iter().filter_map(|field| member(event, field)).filter(|row| !row.is_null())
+}
+
+/// Returns false for tombstones, heartbeats, DDL and marks, which most transforms rightly ignore.
+pub(super) fn has_data(record: &Record) -> bool {
+    let value = &record.value.value;
+    !value.is_null()
+        && !record.topic.starts_with("__debezium-heartbeat")
+        && (!is_change_event(value) || rows(value).next().is_some())
+}
+
+/// Returns the names that the topic of a trail's change event could have with one topic per table.
+pub(crate) fn table_topics(record: &Record) -> Vec<String> {
+    let text = |field| match member(member(&record.value.value, "source")?, field)? {
+        Value::String(text) => Some(&**text),
+        _ => None,
+    };
+    let [server, db, schema, table] = ["name", "db", "schema", "table"].map(text);
+    if server != Some(&*record.topic) || table.is_none() {
+        return Vec::new();
+    }
+    let forms = [[server, db, schema, table], [server, None, schema.or(db), table]];
+    forms.map(|parts| Vec::from_iter(parts.into_iter().flatten()).join(".")).into()
+}

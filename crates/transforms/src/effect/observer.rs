@@ -1,0 +1,173 @@
+//! Watches the records that reach one transform, and reports what has had no effect so far.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::hiding::column_of;
+use super::members::{at_path, has_data, is_change_event, member, rows};
+use super::profile::Profile;
+use crate::place::Place;
+use crate::record::Record;
+
+/// A fact that stays true once it was seen.
+#[derive(Debug, Default)]
+struct Seen(AtomicBool);
+
+impl Seen {
+    fn get(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+
+    /// Runs `test` only until it has held once.
+    fn note(&self, test: impl FnOnce() -> bool) {
+        if !self.get() && test() {
+            self.0.store(true, Ordering::Release);
+        }
+    }
+}
+
+/// A field that the transform's options name.
+#[derive(Debug)]
+struct NamedField {
+    name: String,
+    is_hidden: bool,
+    found: Seen,
+    /// A change event has the hidden field in its key, or its value, where no transform hides it.
+    exposed: Seen,
+    /// Whether a transform hides the field in the other part of the record.
+    is_hidden_elsewhere: bool,
+    /// A change event has both an envelope field and a column of this name.
+    ambiguous: Seen,
+}
+
+/// The observations about one transform.
+#[derive(Debug)]
+pub(crate) struct Observer {
+    place: Place,
+    has_paths: bool,
+    masks: bool,
+    fields: Vec<NamedField>,
+    /// The predicate has excluded a record with data.
+    excluded: Seen,
+    /// The predicate, if any, has let a record through.
+    matched: Seen,
+    /// The transform has received a record with data.
+    received: Seen,
+    changed: Seen,
+    has_events: Seen,
+    /// The first reason why a record was rejected for a field that could not be hidden.
+    pub(crate) leak: OnceLock<String>,
+}
+
+impl Observer {
+    pub(crate) fn new(profile: &Profile) -> Self {
+        let field = |name: &String, is_hidden| NamedField {
+            name: name.clone(),
+            is_hidden,
+            found: Seen::default(),
+            exposed: Seen::default(),
+            is_hidden_elsewhere: false,
+            ambiguous: Seen::default(),
+        };
+        let hidden = profile.hidden.iter().map(|name| field(name, true));
+        Self {
+            place: profile.place,
+            has_paths: profile.has_paths,
+            masks: profile.kind == "MaskField",
+            fields: hidden.chain(profile.read.iter().map(|name| field(name, false))).collect(),
+            excluded: Seen::default(),
+            matched: Seen::default(),
+            received: Seen::default(),
+            changed: Seen::default(),
+            has_events: Seen::default(),
+            leak: OnceLock::new(),
+        }
+    }
+
+    /// Notes that a transform of the same chain hides these fields.
+    pub(crate) fn hidden_by_chain(&mut self, place: Place, names: &[String]) {
+        for field in self.fields.iter_mut().filter(|_| place != self.place) {
+            let column = column_of(&field.name);
+            field.is_hidden_elsewhere |= names.iter().any(|name| column_of(name) == column);
+        }
+    }
+
+    /// Notes a record that the predicate has excluded.
+    pub(crate) fn exclude(&self, record: &Record) {
+        self.excluded.note(|| has_data(record));
+    }
+
+    /// Notes a record before the transform. Returns a copy for [`Self::compare`] if that needs one.
+    pub(crate) fn receive(&self, record: &Record) -> Option<Record> {
+        self.matched.note(|| true);
+        if self.fields.is_empty() {
+            return (!self.changed.get()).then(|| record.clone());
+        }
+        let (part, value) = (&self.place.of(record).value, &record.value.value);
+        let is_event = is_change_event(value);
+        self.has_events.note(|| is_event && self.place == Place::Value);
+        for field in &self.fields {
+            let column = column_of(&field.name);
+            let in_rows = || is_event && rows(value).any(|row| member(row, column).is_some());
+            let in_part = || match self.has_paths {
+                true => at_path(part, &field.name).is_some(),
+                false => member(part, &field.name).is_some(),
+            };
+            let hides_columns = field.is_hidden && self.place == Place::Value;
+            field.found.note(|| in_part() || hides_columns && in_rows());
+            field.ambiguous.note(|| hides_columns && !self.masks && in_part() && in_rows());
+            if field.is_hidden && is_event && !field.is_hidden_elsewhere {
+                field.exposed.note(|| match self.place {
+                    Place::Key => in_rows(),
+                    Place::Value => member(&record.key.value, column).is_some(),
+                });
+            }
+        }
+        self.received.note(|| has_data(record));
+        None
+    }
+
+    /// Notes whether the transform has changed a record.
+    pub(crate) fn compare(&self, before: &Record, after: Option<&Record>) {
+        self.changed.note(|| after != Some(before));
+        self.received.note(|| has_data(before));
+    }
+
+    /// Returns true if the predicate has excluded every record so far.
+    pub(crate) fn is_always_excluded(&self) -> bool {
+        self.excluded.get() && !self.matched.get()
+    }
+
+    /// Returns the warnings, as clauses that follow the transform's name.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.leak.get().cloned());
+        if !self.received.get() {
+            return warnings;
+        }
+        if self.fields.is_empty() && !self.changed.get() {
+            warnings.push("has not changed any record so far".to_owned());
+        }
+        let (other, class) =
+            if self.place == Place::Key { ("value", "$Value") } else { ("key", "$Key") };
+        for field @ NamedField { name, .. } in &self.fields {
+            if !field.found.get() {
+                let hint = match self.has_events.get() && !field.is_hidden {
+                    true => "; a change event has its columns below before and after",
+                    false => "",
+                };
+                warnings.push(format!("has not found field {name} in any record so far{hint}"));
+            }
+            if field.exposed.get() {
+                warnings.push(format!(
+                    "does not hide {name} in the record's {other}; add the transform's {class} form too"
+                ));
+            }
+            if field.ambiguous.get() {
+                warnings.push(format!(
+                    "removes the envelope's field {name}, not the column; name the column as after.{name}"
+                ));
+            }
+        }
+        warnings
+    }
+}

@@ -1,0 +1,99 @@
+//! The fields and the kind of record that a configured transform needs.
+
+use std::collections::BTreeMap;
+
+use crate::catalog::identify;
+use crate::place::Place;
+
+/// The kind of keys or values that a converter passes to a sink's transforms.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shape {
+    /// Text, bytes or numbers, which have no fields.
+    Scalar,
+    /// Maps without a schema.
+    Schemaless,
+    /// Values that may have fields and a schema.
+    Any,
+}
+
+/// The transforms that recognise a change event by the name of its schema.
+const NEED_SCHEMA: [&str; 5] = [
+    "EventRouter",
+    "ExtractChangedRecordState",
+    "ExtractNewRecordState",
+    "PartitionRouting",
+    "TimezoneConverter",
+];
+
+/// A transform's class, and the fields that its options name.
+#[derive(Debug)]
+pub(crate) struct Profile {
+    /// The class without its package and place.
+    pub(crate) kind: &'static str,
+    pub(crate) place: Place,
+    /// The fields whose values must not pass.
+    pub(crate) hidden: Vec<String>,
+    /// The other fields.
+    pub(super) read: Vec<String>,
+    /// Whether the names in `read` are dot-separated paths.
+    pub(super) has_paths: bool,
+}
+
+impl Profile {
+    /// Reads the options of a transform that has accepted them. Returns `None` for an unknown class.
+    pub(crate) fn new(class: &str, options: &BTreeMap<String, String>) -> Option<Self> {
+        let (kind, place) = identify(class)?;
+        let text = |key: &str| options.get(key).map_or("", |value| value.trim());
+        let list = |key| text(key).split(',').map(str::trim).filter(|name| !name.is_empty());
+        let pairs = |key| list(key).filter_map(|pair| Some(pair.split_once(':')?.0.trim()));
+        let (hidden, mut read): (Vec<&str>, Vec<&str>) = match kind {
+            "MaskField" => (list("fields").collect(), Vec::new()),
+            "ReplaceField" => {
+                (list("exclude").collect(), list("include").chain(pairs("renames")).collect())
+            }
+            "Cast" => (Vec::new(), pairs("spec").collect()),
+            "HeaderFrom" | "ValueToKey" => (Vec::new(), list("fields").collect()),
+            "ExtractField" | "TimestampConverter" => (Vec::new(), vec![text("field")]),
+            _ => Default::default(),
+        };
+        let has_paths = text("field.syntax.version").eq_ignore_ascii_case("V2");
+        read.retain(|name| !name.is_empty() && (!has_paths || !name.contains('`')));
+        let [hidden, read] =
+            [hidden, read].map(|names| names.into_iter().map(str::to_owned).collect());
+        Some(Self { kind, place, hidden, read, has_paths })
+    }
+
+    /// Returns the reason why the transform can never work on keys or values of this shape.
+    pub(crate) fn mismatch(&self, shape: Shape) -> Option<String> {
+        let Self { kind, place, .. } = self;
+        let converter = if *place == Place::Key { "key.converter" } else { "value.converter" };
+        if NEED_SCHEMA.contains(kind) && shape != Shape::Any {
+            let instead = match *kind {
+                "ExtractNewRecordState" => {
+                    "for plain rows from a trail, use ExtractField$Value with field=after"
+                }
+                _ => "otherwise remove the transform",
+            };
+            return Some(format!(
+                "is {kind}, which changes only change events that have a schema, but {converter} reads \
+                 none; use a converter with schemas in the source and the sink; {instead}"
+            ));
+        }
+        (!self.hidden.is_empty() && shape == Shape::Scalar).then(|| {
+            format!(
+                "is {kind}, which hides fields, but {converter} reads values without fields; use a \
+                 converter that parses the records, such as JsonConverter"
+            )
+        })
+    }
+
+    /// Returns the shape at `place` after this transform.
+    pub(crate) fn reshape(&self, place: Place, shape: Shape) -> Shape {
+        let adds_fields = match self.kind {
+            "HoistField" => self.place == place,
+            "ValueToKey" | "EventRouter" => place == Place::Key,
+            _ => false,
+        };
+        if adds_fields && shape == Shape::Scalar { Shape::Any } else { shape }
+    }
+}
