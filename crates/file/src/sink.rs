@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::{
     AllowedPaths, Claim, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, Fact, Importance,
-    KeyType, LogRecord, Problem, SinkConnector, SinkContext, SinkOffsets, SinkRecord, SinkTask,
-    Value, text,
+    KeyType, LogRecord, Problem, SinkConnector, SinkContext, SinkOffsets, SinkProgress, SinkRecord,
+    SinkTask, Value, text,
 };
 
 use crate::error;
@@ -169,6 +169,11 @@ impl SinkTask for FileSinkTask {
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError> {
         self.with_file(Writer::sync).await?;
         Ok(accepted.clone())
+    }
+
+    /// The file has a line once `put` has returned. Only the offsets wait for the sync.
+    fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
+        Some(SinkProgress { confirmed: accepted.clone(), ..SinkProgress::default() })
     }
 
     async fn stop(&mut self) {

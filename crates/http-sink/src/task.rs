@@ -9,8 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    ConnectorError, Fact, LogRecord, Problem, SinkContext, SinkOffsets, SinkRecord, SinkTask,
-    SinkTrouble, TopicPartition,
+    ConnectorError, Fact, LogRecord, Problem, SinkContext, SinkOffsets, SinkProgress, SinkRecord,
+    SinkTask, SinkTrouble, TopicPartition,
 };
 use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
 use tokio::time::{Instant, sleep};
@@ -138,6 +138,12 @@ impl SinkTask for HttpTask {
 
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError> {
         Ok(self.engine.as_ref().map(|it| it.state().queue.durable(accepted)).unwrap_or_default())
+    }
+
+    fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
+        let queue = &self.engine.as_ref()?.state().queue;
+        let (confirmed, unconfirmed) = (queue.durable(accepted), Some(queue.len()));
+        Some(SinkProgress { confirmed, unconfirmed, ..SinkProgress::default() })
     }
 
     fn trouble(&self) -> Option<SinkTrouble> {

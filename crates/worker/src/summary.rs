@@ -22,7 +22,7 @@ pub struct ConnectorSummary {
     pub last_record_ms: Option<i64>,
     /// The greatest lag of a task at its last delivery, in milliseconds.
     pub lag_ms: Option<i64>,
-    /// The records that a sink has yet to deliver.
+    /// The records that a sink's target has not confirmed.
     pub lag_records: Option<i64>,
     /// Bad records that were skipped since the tasks were created.
     pub skipped: u64,

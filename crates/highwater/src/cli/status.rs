@@ -117,6 +117,9 @@ fn problem(subject: &str, part: &Value) -> Option<String> {
     let mut lines = Vec::new();
     if error.is_object() {
         lines.push(("error", format!("{}: {}", safe(&error["code"]), safe(&error["what"]))));
+        // This error names only the symptom.
+        let is_still = error["code"] == "TASK_STANDS_STILL";
+        lines.extend(is_still.then(|| ("doing", safe(&part["sentence"]))));
         let since = plain(&part["since"]).parse::<jiff::Timestamp>().ok();
         lines.extend(since.map(|since| ("since", format!("{since:.0}"))));
         lines.push(("kept", safe(&error["kept"])));

@@ -99,16 +99,17 @@ impl<'a> Attempts<'a> {
 
     pub(super) async fn pause(&mut self, fault: &Fault) {
         let pause = self.backoff.after(fault);
-        self.say(format!("is being retried: {fault}"));
+        self.say(format!("is being retried: {fault}"), None);
         sleep(pause).await;
     }
 
     pub(super) async fn settle(&mut self, fault: &Fault) {
         let time = self.backoff.after(fault).max(self.engine.settings.settle);
         self.engine.client.counters.add(counters::SETTLES, 1);
-        self.say(format!(
-            "is waiting {time:.0?} for a write with an unknown outcome to settle: {fault}"
-        ));
+        self.say(
+            format!("is waiting {time:.0?} for a write with an unknown outcome to settle: {fault}"),
+            None,
+        );
         sleep(time).await;
     }
 
@@ -124,13 +125,17 @@ impl<'a> Attempts<'a> {
     pub(super) async fn settle_earlier_run(&self, until: Instant) {
         let left = until.saturating_duration_since(Instant::now());
         if !left.is_zero() {
-            self.say(format!("is waiting {left:.0?} for writes from an earlier run to settle"));
+            self.say(
+                format!("is waiting {left:.0?} for writes from an earlier run to settle"),
+                Some(until),
+            );
             sleep_until(until).await;
         }
     }
 
-    fn say(&self, why: String) {
+    fn say(&self, why: String, held_until: Option<Instant>) {
         tracing::info!("{} {why}", self.job.subject());
-        self.engine.waits(self.job, Wait { why, is_exhausted: self.backoff.is_exhausted() });
+        let is_exhausted = self.backoff.is_exhausted();
+        self.engine.waits(self.job, Wait { why, is_exhausted, held_until });
     }
 }

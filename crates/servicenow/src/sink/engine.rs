@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use highwater_connector::{ConnectorError, ErrorKind, Receipt, SinkContext, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::attempts::Attempts;
@@ -72,6 +73,8 @@ pub(super) struct Wait {
     pub(super) why: String,
     /// Whether `snow.retry.*` is used up.
     pub(super) is_exhausted: bool,
+    /// The end of a wait that no failure has caused.
+    pub(super) held_until: Option<Instant>,
 }
 
 impl Engine {

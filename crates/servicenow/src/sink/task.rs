@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConnectorError, ErrorKind, Fact, Problem, SinkContext, SinkOffsets, SinkRecord,
-    SinkTask, SinkTrouble, TopicPartition,
+    Config, ConnectorError, ErrorKind, Fact, Problem, SinkContext, SinkOffsets, SinkProgress,
+    SinkRecord, SinkTask, SinkTrouble, TopicPartition,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -164,6 +164,18 @@ impl SinkTask for WritingTask {
             engine.client.counters.add(counters::RECEIPTS, receipts.len());
         }
         Ok(durable)
+    }
+
+    fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
+        let State { lanes, at_work, .. } = &*self.engine.as_ref()?.state();
+        let now = Instant::now();
+        let is_held = |work: &Work| work.wait.as_ref().is_some_and(|it| it.held_until > Some(now));
+        Some(SinkProgress {
+            confirmed: lanes.durable(accepted),
+            unconfirmed: Some(lanes.waiting),
+            steps: 0,
+            is_holding: !at_work.is_empty() && at_work.values().all(is_held),
+        })
     }
 
     fn trouble(&self) -> Option<SinkTrouble> {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::{Finding, Severity, TopicPartition};
+use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition};
 use tokio::task::JoinSet;
 
 use crate::config::{WithoutEffect, client_overrides, masking};
@@ -106,6 +106,7 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
     findings.extend(of_moves(&herder, &name));
     let failed = findings.iter().any(|finding| finding.severity == Severity::Error);
     findings.extend(of_secrets(&herder, &name));
+    findings.extend(of_transforms(&herder, &name));
     findings.extend(herder.plan(&name).ok().and_then(|plan| of_keys(&plan.without_effect)));
     if let Ok(plan) = herder.plan(&name) {
         // The log's own check reports a log that is unavailable.
@@ -214,9 +215,32 @@ fn of_still(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
         // The log's own check reports a full log.
         let cause = &task.blocked.as_ref().filter(|it| it.cause.code == STANDS_STILL)?.cause;
         let what = format!("task {id}: {}: {}", cause.what, task.activity);
-        Some(Finding::new(Severity::Warning, STANDS_STILL, what, impact.still, &cause.remedy))
+        let severity =
+            if cause.kind == ErrorKind::Sink { Severity::Error } else { Severity::Warning };
+        Some(Finding::new(severity, STANDS_STILL, what, impact.still, &cause.remedy))
     });
     still.collect()
+}
+
+/// Reports transforms and predicates that have no effect (rule U5).
+fn of_transforms(herder: &Herder, name: &str) -> Option<Finding> {
+    let (_, tasks) = herder.runners.statuses(name).0?;
+    let mut warnings: BTreeSet<_> = tasks.values().flat_map(Status::transform_warnings).collect();
+    if tasks.is_empty() {
+        warnings.extend(herder.plan(name).ok()?.transform_warnings());
+    }
+    (!warnings.is_empty()).then(|| {
+        Finding::new(
+            Severity::Warning,
+            "TRANSFORM_WITHOUT_EFFECT",
+            Vec::from_iter(warnings).join("; "),
+            "records pass unchanged, including any value that the transform was meant to hide",
+            format!(
+                "correct or remove the transform; highwater connector show {} lists its keys",
+                highwater_connector::CONNECTOR_NAME
+            ),
+        )
+    })
 }
 
 fn of_moves(herder: &Herder, name: &str) -> Option<Finding> {
@@ -289,7 +313,7 @@ fn of_keys(without_effect: &[WithoutEffect]) -> Option<Finding> {
 mod tests {
     use std::time::Duration;
 
-    use highwater_connector::{ConnectorError, ErrorKind};
+    use highwater_connector::ConnectorError;
 
     use super::*;
 

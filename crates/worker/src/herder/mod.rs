@@ -15,6 +15,7 @@ mod runners;
 mod sink_offsets;
 mod source_check;
 mod state_listener;
+mod transform_check;
 mod validation;
 
 pub(crate) use connector_changes::Put;

@@ -75,6 +75,9 @@ impl Herder {
         debezium::choose(properties, stored.as_ref(), self.config.debezium_defaults);
         let plan = self.planned(name, properties, &[]).await?;
         size_limits::check_record_limits(properties, stored.as_ref())?;
+        if let Some(sink) = plan.sink() {
+            Box::pin(self.check_transforms(sink)).await?;
+        }
         let (was_chosen, is_chosen) =
             (stored.as_ref().map(debezium::is_chosen), debezium::is_chosen(properties));
         if was_chosen != Some(is_chosen) {

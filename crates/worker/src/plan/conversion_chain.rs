@@ -2,6 +2,7 @@
 //! transforms beside them. Knows no task: what is done about a failure is decided elsewhere.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_cdc::skip::SkipList;
@@ -9,7 +10,7 @@ use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, Header, LogRecord, Problem, SchemaAndValue};
 use highwater_data::{Converter, DataError, Role, unknown_options};
 use highwater_kafka::OutgoingRecord;
-use highwater_transforms::{Chain, Record, TransformError};
+use highwater_transforms::{Chain, Record, Shape, TransformError};
 
 use crate::config::{
     ConverterSetting, DefaultConverters, Stage, converter_key, converter_options, plugin_versions,
@@ -31,6 +32,7 @@ struct Placed {
     role: Role,
     class: String,
     converter: Converter,
+    shape: Shape,
 }
 
 /// A connector's converters and transforms. It has no `Debug`, because options can be secrets.
@@ -38,7 +40,7 @@ pub(crate) struct ConversionChain {
     key: Placed,
     value: Placed,
     header: Placed,
-    chain: Chain,
+    pub(crate) chain: Arc<Chain>,
     /// Takes what the configuration refers to out of what is said of a failure.
     redactor: Redactor,
     /// On a trail, the rows that a gap record replaces if they fail here.
@@ -70,12 +72,20 @@ impl ConversionChain {
                 key,
                 value,
                 header,
-                chain,
+                chain: Arc::new(chain),
                 redactor: redactor.clone(),
                 gaps: SkipList::default(),
             }),
             _ => Err(problems),
         }
+    }
+
+    /// Checks the transforms against the converters, which in a sink come first.
+    pub(crate) fn for_sink(mut self) -> Self {
+        if let Some(chain) = Arc::get_mut(&mut self.chain) {
+            chain.expect_shapes(self.key.shape, self.value.shape);
+        }
+        self
     }
 
     /// The first transform that may drop records or send them elsewhere.
@@ -157,17 +167,15 @@ impl Placed {
     ) -> Result<Self, Vec<Problem>> {
         let key = converter_key(role);
         let given = properties.get(key).map(|class| class.trim()).filter(|class| !class.is_empty());
-        let (class, made) = match given {
-            Some(class) => {
-                (class, Converter::new(class, &converter_options(role, properties), role))
-            }
-            None => {
-                (default.class.as_str(), Converter::new(&default.class, &default.options, role))
-            }
+        let (class, options) = match given {
+            Some(class) => (class, converter_options(role, properties)),
+            None => (default.class.as_str(), default.options.clone()),
         };
-        let converter = made.map_err(|problems| prefixed(key, problems))?;
+        let converter =
+            Converter::new(class, &options, role).map_err(|problems| prefixed(key, problems))?;
         let kind = if role == Role::Header { "header_converter" } else { "converter" };
-        Ok(Self { role, class: full_name(kind, class), converter })
+        let class = full_name(kind, class);
+        Ok(Self { role, shape: shape(&class, &options), class, converter })
     }
 
     async fn read(
@@ -240,6 +248,20 @@ impl Placed {
             Role::Value => "value",
             Role::Header => "header",
         }
+    }
+}
+
+/// Returns the kind of values that a converter reads.
+fn shape(class: &str, options: &Properties) -> Shape {
+    const SCALARS: [&str; 7] =
+        ["String", "ByteArray", "Short", "Integer", "Long", "Float", "Double"];
+    let name = class.rsplit('.').next().unwrap_or(class).trim_end_matches("Converter");
+    let is_plain =
+        options.get("schemas.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("false"));
+    match name {
+        "Json" if is_plain => Shape::Schemaless,
+        _ if SCALARS.contains(&name) => Shape::Scalar,
+        _ => Shape::Any,
     }
 }
 

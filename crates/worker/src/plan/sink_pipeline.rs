@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{Config, Problem, SinkConnector};
+use highwater_connector::{Config, Problem, SinkConnector, TopicPartition};
+use highwater_kafka::{Admin, KafkaError, Subscription};
 
 use super::conversion_chain::ConversionChain;
 use crate::config::{
@@ -49,7 +50,7 @@ impl SinkPipeline {
         let conversion = ConversionChain::new(&converted, &worker.converters, &redactor);
         let read = Self::read(name, task, connector.as_ref(), &properties, worker);
         let ((config, settings, sink), conversion) = match (read, conversion) {
-            (Ok(read), Ok(conversion)) => (read, Arc::new(conversion)),
+            (Ok(read), Ok(conversion)) => (read, Arc::new(conversion.for_sink())),
             (read, conversion) => {
                 let mut problems = read.err().unwrap_or_default();
                 problems.extend(conversion.err().unwrap_or_default());
@@ -66,6 +67,28 @@ impl SinkPipeline {
             .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
         let (name, connector, given) = (name.to_owned(), Arc::clone(connector), given.clone());
         Ok(Self { name, task, connector, config, settings, sink, conversion, given, redactor })
+    }
+
+    /// Returns the existing partitions of the topics that the sink reads.
+    ///
+    /// # Errors
+    /// If the log is unreachable.
+    pub(crate) async fn partitions(
+        &self,
+        admin: &Admin,
+    ) -> Result<Vec<TopicPartition>, KafkaError> {
+        let mut topics = admin.topics().await?;
+        topics.retain(|topic| match &self.sink.consumer.subscription {
+            Subscription::Topics(names) => names.contains(&topic.name),
+            Subscription::Pattern { pattern, except } => {
+                !topic.internal && !topic.name.starts_with(except) && pattern.is_match(&topic.name)
+            }
+        });
+        let partitions = topics.iter().flat_map(|topic| {
+            let indexes = (0..).take(usize::try_from(topic.partitions).unwrap_or(0));
+            indexes.map(|index| TopicPartition::new(topic.name.as_str(), index))
+        });
+        Ok(partitions.collect())
     }
 
     fn read(

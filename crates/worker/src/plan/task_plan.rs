@@ -1,10 +1,12 @@
 //! A connector's configuration, checked and divided among its tasks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_connector::{
     Claim, Problem, Routing, SinkConnector, SourceConnector, SourcePartition, Topics,
 };
+use highwater_transforms::Chain;
 
 use super::sink_pipeline::SinkPipeline;
 use super::source_pipeline::{self, Parsed, SourcePipeline};
@@ -52,6 +54,17 @@ impl TaskPlan {
             Self::Source(pipeline) => &pipeline.redactor,
             Self::Sink(pipeline) => &pipeline.redactor,
         }
+    }
+
+    /// Returns the transforms of the task, or of each of its readers.
+    pub(crate) fn transforms(&self) -> Vec<Arc<Chain>> {
+        let conversions = match self {
+            Self::Source(pipeline) => {
+                pipeline.readers().iter().filter_map(|it| it.conversion.as_ref()).collect()
+            }
+            Self::Sink(pipeline) => vec![&pipeline.conversion],
+        };
+        conversions.into_iter().map(|it| Arc::clone(&it.chain)).collect()
     }
 
     /// Id of the task.
@@ -102,7 +115,13 @@ impl Plan {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let keys = Some(client_overrides::listed(&self.without_effect)).filter(|it| !it.is_empty());
         let keys = keys.map(|keys| format!("these configuration keys have no effect: {keys}"));
-        self.warning.map(str::to_owned).into_iter().chain(keys).collect()
+        let own = self.warning.map(str::to_owned).into_iter().chain(keys);
+        own.chain(self.transform_warnings()).collect()
+    }
+
+    /// Returns the warnings about transforms that have no effect.
+    pub(crate) fn transform_warnings(&self) -> BTreeSet<String> {
+        self.tasks.iter().flat_map(TaskPlan::transforms).flat_map(|it| it.warnings()).collect()
     }
 
     /// One for each partition of a source; none of a sink.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, Hold, LogRecord, Position, Receipt, SinkContext, SinkOffsets, SinkRecord,
-    SinkTask, SinkTrouble, SourceItem, SourceTask, Start, TableDescription, TaskStore,
-    TopicPartition,
+    ConnectorError, Fact, Hold, LogRecord, Position, Receipt, SinkContext, SinkOffsets,
+    SinkProgress, SinkRecord, SinkTask, SinkTrouble, SourceItem, SourceTask, Start,
+    TableDescription, TaskStore, TopicPartition,
 };
 
 use super::redact::Redactor;
@@ -115,6 +115,10 @@ impl SinkTask for Redacting<Box<dyn SinkTask>> {
 
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError> {
         self.inner.pre_commit(accepted).await.map_err(|error| self.redactor.error(error))
+    }
+
+    fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
+        self.inner.progress(accepted)
     }
 
     fn trouble(&self) -> Option<SinkTrouble> {

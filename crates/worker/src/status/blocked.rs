@@ -1,5 +1,7 @@
 //! The conditions that block a running task (rule U4).
 
+use std::sync::atomic::Ordering;
+
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -16,6 +18,15 @@ const STILL: SignedDuration = SignedDuration::from_secs(30);
 
 /// A full log is the cause once a task has waited for it this long.
 const WAITED: SignedDuration = SignedDuration::from_secs(1);
+
+/// A sink is reported as waiting once its target has confirmed nothing for this long.
+const UNCONFIRMED: SignedDuration = SignedDuration::from_secs(5);
+
+/// The same for a target that has confirmed records before, and so may only be slow.
+const UNCONFIRMED_AFTER_PROGRESS: SignedDuration = SignedDuration::from_secs(15);
+
+/// The same while a write is being retried.
+const UNCONFIRMED_WHILE_FAILING: SignedDuration = SignedDuration::from_secs(1);
 
 /// A condition that blocks work and has not ended it.
 #[derive(Clone, Debug)]
@@ -35,7 +46,7 @@ impl Blocked {
         if let Some(full) = log_full.filter(|_| waits_for_log(status, meter, now)) {
             return Some(full.clone());
         }
-        if status.state != State::Running {
+        if !matches!(status.state, State::Running | State::Restarting | State::Unassigned) {
             return None;
         }
         let still = |since, kind, what: String, remedy: String| Self {
@@ -46,19 +57,23 @@ impl Blocked {
         let silent = status.stall.since().zip(status.stall.silence(now)).map(|(since, what)| {
             still(since, ErrorKind::Log, what, "check the log: highwater doctor".to_owned())
         });
-        let refused = || {
-            let since = lasting(meter.refused_since.get(), now)?;
-            let what = format!("the sink has accepted no records since {since:.0}");
-            let remedy =
-                format!("check the sink's system: highwater connector show {CONNECTOR_NAME}");
-            Some(still(since, ErrorKind::Sink, what, remedy))
+        let of_target = |since_ms, what: &str| {
+            let since = lasting(since_ms, now)?;
+            let remedy = format!(
+                "fix the target; the sink continues by itself: highwater connector show {CONNECTOR_NAME}"
+            );
+            Some(still(since, ErrorKind::Sink, format!("{what} since {since:.0}"), remedy))
         };
+        let wait = &meter.target_wait;
+        let stalled = || of_target(wait.stalled_since.get(), "the target has confirmed no records");
+        let stuck = || of_target(wait.stuck_since.get(), "the target has kept failing one record");
         let hanging = || {
-            let since = lasting(meter.turned.get(), now)?;
+            let since =
+                lasting(meter.turned.get(), now).filter(|_| status.state == State::Running)?;
             let what = format!("the task has been blocked in one operation since {since:.0}");
             Some(still(since, ErrorKind::Source, what, restart()))
         };
-        silent.or_else(refused).or_else(hanging)
+        silent.or_else(stalled).or_else(stuck).or_else(hanging)
     }
 
     /// Returns the clause for a status sentence.
@@ -78,15 +93,27 @@ impl Blocked {
     }
 }
 
+/// Returns the time since which a sink's target has confirmed none of the waiting records, once that
+/// is longer than an ordinary write takes.
+pub(crate) fn unconfirmed_since(meter: &TaskMetrics, now: Timestamp) -> Option<Timestamp> {
+    let since = Timestamp::from_millisecond(meter.target_wait.unconfirmed_since.get()?).ok()?;
+    let limit = if meter.target_wait.is_failing.load(Ordering::Relaxed) {
+        UNCONFIRMED_WHILE_FAILING
+    } else if meter.last_record.get().is_some() {
+        UNCONFIRMED_AFTER_PROGRESS
+    } else {
+        UNCONFIRMED
+    };
+    (now.duration_since(since) >= limit).then_some(since)
+}
+
 /// A source's writes time out while the log is full, so it also waits while it restarts or opens.
 fn waits_for_log(status: &Status, meter: &TaskMetrics, now: Timestamp) -> bool {
     let has_waited = |since| now.duration_since(since) >= WAITED;
     match status.state {
         State::Running => status.stall.since().is_some_and(has_waited),
         State::Restarting => status.error.as_ref().is_some_and(|it| it.kind == ErrorKind::Log),
-        State::Unassigned => {
-            has_waited(status.since) && !meter.is_sink.load(std::sync::atomic::Ordering::Relaxed)
-        }
+        State::Unassigned => has_waited(status.since) && !meter.is_sink.load(Ordering::Relaxed),
         _ => false,
     }
 }
@@ -118,9 +145,25 @@ mod tests {
         meter.turned.set(ago(31));
         assert!(what(State::Running).unwrap().contains("blocked in one operation"));
         meter.turned.set(ago(0));
-        meter.refused_since.set(ago(31));
-        assert!(what(State::Running).unwrap().contains("the sink has accepted no records"));
+        meter.target_wait.stuck_since.set(ago(31));
+        assert!(what(State::Running).unwrap().contains("has kept failing one record"));
+        meter.target_wait.stalled_since.set(ago(31));
+        for state in [State::Running, State::Restarting, State::Unassigned] {
+            assert!(what(state).unwrap().contains("the target has confirmed no records"));
+        }
         assert_eq!(what(State::Paused), None);
+    }
+
+    #[test]
+    fn a_failing_target_is_reported_sooner_than_a_slow_one() {
+        let (meter, now) = (TaskMetrics::default(), Timestamp::now());
+        assert_eq!(unconfirmed_since(&meter, now), None);
+        meter.target_wait.begin(now.as_millisecond() - 10_000);
+        assert!(unconfirmed_since(&meter, now).is_some());
+        meter.moved_on(1);
+        assert_eq!(unconfirmed_since(&meter, now), None);
+        meter.target_wait.is_failing.store(true, Ordering::Relaxed);
+        assert!(unconfirmed_since(&meter, now).is_some());
     }
 
     #[test]

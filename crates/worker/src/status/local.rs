@@ -1,9 +1,11 @@
 //! What a connector and each of its tasks are doing now: the state and, in one sentence, whether it
 //! moves (rule U4).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset};
+use highwater_transforms::Chain;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
@@ -11,6 +13,9 @@ use super::blocked::Blocked;
 use super::remote::RemoteStatus;
 use super::stall::StallDetector;
 use super::state::{State, status_json};
+
+/// The fact that holds a task's warnings, one on each line.
+const WARNINGS: &str = "warnings";
 
 /// What the source keeps for a connector.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -174,13 +179,18 @@ pub(crate) struct Status {
     /// The reason why the task does not move. It is set when the status is read, because a blocked task
     /// cannot report anything.
     pub(crate) blocked: Option<Blocked>,
+    /// The time since which a sink's target has confirmed none of the waiting records. It is set with
+    /// `blocked`.
+    pub(crate) unconfirmed_since: Option<Timestamp>,
+    /// The transforms of the task's latest run, which collect their own warnings.
+    pub(crate) transforms: Vec<Arc<Chain>>,
     /// The numbers of that sentence.
     pub(crate) facts: Vec<Fact>,
     /// What the source keeps for it; `None` before it was asked.
     pub(crate) held: Option<Held>,
     /// When it entered its state.
     pub(crate) since: Timestamp,
-    /// When the log acknowledged a record last, in this run of the server.
+    /// When the log acknowledged or the target confirmed a record last, in this run of the server.
     pub(crate) last_record: Option<Timestamp>,
     /// The newest stored offset, in this run of the server.
     pub(crate) position: Option<SourceOffset>,
@@ -205,6 +215,8 @@ impl Status {
             activity: "Not started yet".to_owned(),
             stall: StallDetector::default(),
             blocked: None,
+            unconfirmed_since: None,
+            transforms: Vec::new(),
             facts: Vec::new(),
             held: None,
             since: Timestamp::now(),
@@ -255,13 +267,33 @@ impl Status {
         let restarts = restarts.map(|Restarts { count, error }| {
             format!("restarted {count} times in a row, last after {}: {}", error.code, error.what)
         });
-        let parts =
-            [Some(self.activity.clone()), self.blocked.as_ref().map(Blocked::sentence), restarts];
+        let unconfirmed = |since| format!("the target has confirmed no records since {since:.0}");
+        let cause = self.blocked.as_ref().map(Blocked::sentence);
+        let cause = cause.or_else(|| self.unconfirmed_since.map(unconfirmed));
+        let parts = [Some(self.activity.clone()), cause, restarts];
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+
+    /// Returns the warnings about transforms that have no effect (rule U5).
+    pub(crate) fn transform_warnings(&self) -> BTreeSet<String> {
+        self.transforms.iter().flat_map(|chain| chain.warnings()).collect()
+    }
+
+    /// Returns the task's facts, with the warnings about its transforms added to its own.
+    fn all_facts(&self) -> Vec<Fact> {
+        let mut facts = self.facts.clone();
+        for warning in self.transform_warnings() {
+            match facts.iter_mut().find(|(name, _)| *name == WARNINGS) {
+                Some((_, lines)) => lines.extend(["\n", &warning]),
+                None => facts.push((WARNINGS, warning)),
+            }
+        }
+        facts
     }
 
     /// What Kafka Connect has no field for.
     fn ours(&self) -> Value {
+        let facts = self.all_facts();
         let mut ours = json!({ "activity": self.says(), "since": self.since.to_string() });
         let extra = [
             ("last_record", self.last_record.map(|time| json!(time.to_string()))),
@@ -269,8 +301,9 @@ impl Status {
             ("generation", self.generation.map(|generation| json!(generation.to_string()))),
             ("error", self.error.as_ref().map(error_json)),
             ("blocked", self.blocked.as_ref().map(Blocked::json)),
+            ("unconfirmed_since", self.unconfirmed_since.map(|time| json!(time.to_string()))),
             ("restarts", self.restarts.as_ref().map(|it| json!(it.count))),
-            ("facts", (!self.facts.is_empty()).then(|| facts_json(&self.facts))),
+            ("facts", (!facts.is_empty()).then(|| facts_json(&facts))),
             ("hold", self.held.as_ref().map(Held::json)),
         ];
         if let Value::Object(object) = &mut ours {

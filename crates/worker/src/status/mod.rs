@@ -9,7 +9,7 @@ mod stall;
 mod state;
 mod trace;
 
-pub(crate) use blocked::{Blocked, STANDS_STILL};
+pub(crate) use blocked::{Blocked, STANDS_STILL, unconfirmed_since};
 pub(crate) use impact::Impact;
 pub(crate) use local::{ConnectorStatus, Held, Restarts, Seen, Status, error_json};
 pub(crate) use remote::{NOT_RUNNING, RemoteStatus, StoredStatus, Whereabouts};

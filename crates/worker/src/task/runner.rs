@@ -14,6 +14,7 @@ use tracing::Instrument as _;
 use super::overlong::Overlong;
 use super::remedy;
 use super::shared::{Shared, StopSignal};
+use super::sink::lag_probe::{self, LagProbe};
 use super::sink::startup as sink_opening;
 use super::source::readers::Readers;
 use super::source::startup;
@@ -41,6 +42,9 @@ const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A source that fails with the same error code sooner than this after a restart has not recovered,
 /// even if it wrote records. Many sources write some at every start.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
+
+/// The longest time between two probes of a sink's lag.
+const MAX_PROBE_PAUSE: Duration = Duration::from_secs(30);
 
 /// What a task's runner is told and says. Cheap to clone.
 #[derive(Clone)]
@@ -87,10 +91,46 @@ pub(crate) fn spawn(
         meter: shared.meters.begin(name, task),
         paused: false,
     };
+    tokio::spawn(probe_lag(runner.wishes.clone(), Arc::clone(shared), Arc::clone(&runner.meter)));
     // Of the least level that can be left out, so that no line goes without the name.
     let span = tracing::error_span!(parent: None, "connector", connector = name, task);
     let ended = tokio::spawn(runner.run().instrument(span));
     (Line { wish, status: seen }, ended)
+}
+
+/// Keeps a sink's lag known between its runs. Ends with the runner.
+async fn probe_lag(
+    mut wishes: watch::Receiver<TaskWish>,
+    shared: Arc<Shared>,
+    meter: Arc<TaskMetrics>,
+) {
+    let (mut probe, mut pause) = (LagProbe::default(), lag_probe::INTERVAL);
+    loop {
+        let wish = wishes.borrow_and_update().clone();
+        let probing = async {
+            let (TaskWish::Run(TaskPlan::Sink(pipeline))
+            | TaskWish::Pause(TaskPlan::Sink(pipeline))) = &wish
+            else {
+                return std::future::pending().await;
+            };
+            tokio::time::sleep(pause).await;
+            let began = Instant::now();
+            Box::pin(probe.update(pipeline, &shared, &meter)).await;
+            if matches!(wish, TaskWish::Pause(_)) {
+                meter.target_wait.end();
+            }
+            // A sink with many partitions is probed less often.
+            pause = began.elapsed().saturating_mul(10).clamp(lag_probe::INTERVAL, MAX_PROBE_PAUSE);
+        };
+        tokio::select! {
+            () = probing => {}
+            changed = wishes.changed() => {
+                if changed.is_err() || matches!(*wishes.borrow(), TaskWish::Leave) {
+                    return;
+                }
+            }
+        }
+    }
 }
 
 struct Runner {
@@ -388,6 +428,7 @@ async fn live(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(
 async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {
     let Shared { cluster, offsets, active_topics, .. } = shared.as_ref();
     let Signals { opened, stopped, is_paused, shown } = signals;
+    shown.0.send_modify(|status| status.transforms = plan.transforms());
     // Nobody listens any more when the task shall stop already.
     match plan {
         TaskPlan::Source(pipeline) => {

@@ -137,7 +137,7 @@ fn seconds(millis: Option<i64>) -> Option<f64> {
 
 use Shows::{Commits, Counter, Gauge, SinkCounter, SourceCounter};
 
-const FAMILIES: [Family; 20] = [
+const FAMILIES: [Family; 21] = [
     Family(
         "highwater_source_records_total",
         SourceCounter(|meter| meter.records.get()),
@@ -156,35 +156,45 @@ const FAMILIES: [Family; 20] = [
     Family(
         "highwater_sink_records_total",
         SinkCounter(|meter| meter.records.get()),
-        "Records accepted by a sink, including those it reported as bad, by connector and task",
+        "Records confirmed by a sink's target, including those that the sink reported as bad, by connector and \
+         task",
     ),
     Family(
         "highwater_sink_bytes_total",
         SinkCounter(|meter| meter.bytes.get()),
-        "Bytes of keys, values and headers that a sink has accepted, by connector and task",
+        "Bytes of keys, values and headers confirmed by a sink's target, by connector and task",
     ),
     Family(
         "highwater_sink_batches_total",
         SinkCounter(|meter| meter.batches.get()),
-        "Batches accepted by a sink, by connector and task",
+        "Batches confirmed by a sink's target, by connector and task",
     ),
     Family(
         "highwater_sink_lag_records",
         Gauge(|meter| meter.lag_records.get().map(|records| records as f64)),
-        "Offsets between the last record that a sink accepted and the end of its partitions, by connector and \
-         task; absent while unknown",
+        "Records that a sink's target has not confirmed, including unread offsets, by connector and task; \
+         absent while unknown",
+    ),
+    Family(
+        "highwater_sink_stalled_seconds",
+        Gauge(|meter| {
+            let stalled = meter.target_wait.stalled_for(jiff::Timestamp::now().as_millisecond());
+            seconds(meter.is_sink.load(Ordering::Relaxed).then_some(stalled))
+        }),
+        "Time for which a sink's target has made no progress with waiting records, or has kept failing one \
+         record, by connector and task; 0 if no record is waiting",
     ),
     Family(
         "highwater_task_lag_seconds",
         Gauge(|meter| seconds(meter.lag.get())),
         "For a source: time from the source commit to the log's acknowledgement, for the newest record with a \
-         known commit time. For a sink: age of the oldest record read but not yet accepted, or 0 if none is \
-         waiting. By connector and task; absent while unknown",
+         known commit time. For a sink: age of the oldest record that the target has not confirmed, or 0 if \
+         there is none. By connector and task; absent while unknown",
     ),
     Family(
         "highwater_task_last_record_time_seconds",
         Gauge(|meter| seconds(meter.last_record.get())),
-        "Unix time at which the log last acknowledged a source record or a sink last accepted a record, by \
+        "Unix time at which the log last acknowledged a source record or a sink's target last confirmed one, by \
          connector and task; absent before the first record",
     ),
     Family(

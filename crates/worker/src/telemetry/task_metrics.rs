@@ -88,21 +88,58 @@ pub(crate) struct Move {
     pub(crate) at: Timestamp,
 }
 
-/// One task's metrics. Counters continue across restarts; gauges are unknown between runs.
+/// The times, in Unix milliseconds, since which a sink's records have waited for its target. They
+/// continue across restarts of the task.
+#[derive(Debug, Default)]
+pub(crate) struct TargetWait {
+    /// Records have waited since then, and the target has confirmed none.
+    pub(crate) unconfirmed_since: Level,
+    /// The same, except that other work of the target and waits that the sink chose restart it.
+    pub(crate) stalled_since: Level,
+    /// One record has been retried since then. The target may be confirming others.
+    pub(crate) stuck_since: Level,
+    /// Whether the sink is retrying a write.
+    pub(crate) is_failing: AtomicBool,
+}
+
+impl TargetWait {
+    /// Notes that records are waiting.
+    pub(crate) fn begin(&self, now: i64) {
+        for since in [&self.unconfirmed_since, &self.stalled_since] {
+            since.set(since.get().or(Some(now)));
+        }
+    }
+
+    /// Notes that the target has confirmed a record, or that none is waiting.
+    pub(crate) fn end(&self) {
+        self.unconfirmed_since.set(None);
+        self.stalled_since.set(None);
+    }
+
+    /// Returns the milliseconds for which the target has been stalled or has failed one record.
+    pub(crate) fn stalled_for(&self, now: i64) -> i64 {
+        let since = self.stalled_since.get().into_iter().chain(self.stuck_since.get()).min();
+        since.map_or(0, |since| (now - since).max(0))
+    }
+}
+
+/// One task's metrics. Counters continue across restarts; a source's gauges are unknown between runs.
 #[derive(Debug, Default)]
 pub(crate) struct TaskMetrics {
     /// Whether the task writes to a sink, and does not read a source.
     pub(crate) is_sink: AtomicBool,
-    /// Records that the log has acknowledged, or the sink accepted.
+    /// Records that the log has acknowledged, or the sink's target confirmed.
     pub(crate) records: Count,
-    /// Bytes of keys, values and headers of records sent to the log, or accepted by the sink.
+    /// Bytes of keys, values and headers of records sent to the log, or confirmed by the sink's target.
     pub(crate) bytes: Count,
-    /// Polls that brought records, or puts that were accepted.
+    /// Polls that brought records, or puts whose records were confirmed.
     pub(crate) batches: Count,
-    /// When a record was acknowledged or accepted last, in milliseconds since 1970.
+    /// When a record was acknowledged or confirmed last, in milliseconds since 1970.
     pub(crate) last_record: Level,
-    /// Records that a sink is behind the end of its partitions.
+    /// Records of a sink's partitions that its target has not confirmed.
     pub(crate) lag_records: Level,
+    /// The time at which a sink's poll loop last measured the lag, in Unix milliseconds.
+    pub(crate) measured: Level,
     /// Milliseconds that the task is behind.
     pub(crate) lag: Level,
     pub(crate) commits: Commits,
@@ -126,12 +163,11 @@ pub(crate) struct TaskMetrics {
     /// How often it did.
     #[cfg(test)]
     pub(crate) rounds: Count,
-    /// Since when a sink takes nothing that it is given.
-    pub(crate) refused_since: Level,
+    pub(crate) target_wait: TargetWait,
 }
 
 impl TaskMetrics {
-    /// Records were acknowledged, or accepted, just now.
+    /// Records were acknowledged, or confirmed, just now.
     pub(crate) fn moved_on(&self, records: usize) {
         if records > 0 {
             self.records.add(records);
@@ -152,13 +188,6 @@ impl TaskMetrics {
         self.rounds.one();
     }
 
-    /// The sink takes nothing.
-    pub(crate) fn refuses(&self) {
-        if self.refused_since.get().is_none() {
-            self.refused_since.set(Some(Timestamp::now().as_millisecond()));
-        }
-    }
-
     /// A commit ended after this long.
     pub(crate) fn committed<T, E>(&self, time: Duration, result: &Result<T, E>) {
         match result {
@@ -167,12 +196,14 @@ impl TaskMetrics {
         }
     }
 
-    /// A run ended: how far the task is behind, and whether it moves, is not known until it runs again.
+    /// Resets the gauges that only a run knows. The lag probe keeps a sink's lag up to date.
     pub(crate) fn run_ended(&self) {
-        self.lag_records.set(None);
-        self.lag.set(None);
+        if !self.is_sink.load(Ordering::Relaxed) {
+            self.lag.set(None);
+        }
         self.turned.set(None);
-        self.refused_since.set(None);
+        self.target_wait.stuck_since.set(None);
+        self.target_wait.is_failing.store(false, Ordering::Relaxed);
     }
 }
 

@@ -95,7 +95,12 @@ pub(crate) async fn reconfigure<'a>(
     };
     let watch = Watch::before_change(api, name, wait, is_restarted).await;
     let path = format!("/connectors/{}/config", segment(name));
-    Ok((api.call(method, &path, Some(body)).await?, watch))
+    let info = api.call(method, &path, Some(body)).await?;
+    if info["config"]["transforms"].is_string() {
+        // Only for its warnings, which the restarted tasks may not have yet.
+        drop(check(api, name, &info["config"], false).await);
+    }
+    Ok((info, watch))
 }
 
 pub(crate) async fn validate(api: &Api, file: &Path, connect: bool) -> Result<Report, CliError> {

@@ -23,9 +23,9 @@ const BEHIND_SECONDS: f64 = 10.0;
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
     Failed,
-    /// The log or the sink accepts nothing.
+    /// The log accepts nothing, or a sink's target has stalled.
     Blocked,
-    /// A task is starting, or is retried after an error.
+    /// A task is starting, is retried after an error, or waits for its target.
     Waiting,
     /// The lag is high and is not known to shrink.
     Behind,
@@ -117,6 +117,7 @@ fn trouble(part: &Value) -> Option<State> {
         _ if own["blocked"].is_object() || own["error"]["code"] == "LOG_NO_SPACE" => {
             Some(State::Blocked)
         }
+        _ if own["unconfirmed_since"].is_string() => Some(State::Waiting),
         // A task that keeps failing is RUNNING for a moment after each restart.
         "RUNNING" if own["restarts"].as_u64().unwrap_or(0) < 2 => None,
         _ => Some(State::Waiting),
@@ -128,14 +129,20 @@ fn of_part(state: State, part: &Value) -> Verdict {
     let cause = [&own["blocked"], &own["error"]].into_iter().find(|it| it.is_object());
     let cause = cause.unwrap_or(&Value::Null);
     let sentence = match (state, cause["what"].as_str()) {
+        // The activity has the reason, such as the target's last error, and ends with the cause.
+        (State::Blocked, Some(what)) if cause["code"] == "TASK_STANDS_STILL" => {
+            let reason = own["error"]["what"].as_str().map(|reason| format!("{what}: {reason}"));
+            capitalized(reason.as_deref().or(own["activity"].as_str()).unwrap_or(what))
+        }
         (State::Failed | State::Blocked, Some(what)) => capitalized(what),
         (State::Waiting, Some(what)) => format!("Retrying: {what}"),
         _ => capitalized(own["activity"].as_str().unwrap_or("The state is unknown")),
     };
+    let since = [&cause["since"], &own["unconfirmed_since"], &own["since"]];
     Verdict {
         state,
         sentence,
-        since: cause["since"].as_str().or(own["since"].as_str()).map(str::to_owned),
+        since: since.into_iter().find_map(Value::as_str).map(str::to_owned),
         error: cause.clone(),
     }
 }
@@ -201,6 +208,7 @@ mod tests {
             ("RUNNING", part("UNASSIGNED", json!({})), State::Waiting),
             ("RUNNING", part("RUNNING", json!({ "restarts": 1 })), State::Idle),
             ("RUNNING", part("RUNNING", json!({ "restarts": 2 })), State::Waiting),
+            ("RUNNING", part("RUNNING", json!({ "unconfirmed_since": "then" })), State::Waiting),
             ("PAUSED", part("PAUSED", json!({})), State::Paused),
             (
                 "RUNNING",

@@ -12,6 +12,8 @@ use highwater_transforms::Record;
 
 use super::batch::SinkBatch;
 use super::poll_loop::RunningSink;
+use super::progress::waiting_since;
+use super::unconfirmed::{Amount, Span};
 use crate::config::{Stage, Verdict, or_tolerated};
 use crate::plan::Failure;
 
@@ -21,6 +23,7 @@ const FULL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::
 impl RunningSink {
     pub(crate) fn receive(&mut self, records: Vec<(TopicPartition, ReadRecord)>) {
         if !records.is_empty() {
+            self.has_read = true;
             self.batch = SinkBatch::of(records.into_iter().map(log_record).collect());
         }
         self.pass();
@@ -118,7 +121,6 @@ impl RunningSink {
             Verdict::Stop if !is_first => Ok(false),
             Verdict::Again(pause) => {
                 self.context.meter.retries.one();
-                self.context.meter.refuses();
                 tracing::warn!(%error, attempt, "a record cannot be read yet");
                 self.batch.wait(pause);
                 self.trouble = Some(format!("Retrying a record: {}", error.what));
@@ -162,31 +164,24 @@ impl RunningSink {
         if count == 0 {
             return;
         }
-        let mut tracker = self.context.tracker();
-        let mut bytes = 0;
-        for record in self.batch.records().iter().take(count) {
-            tracker.accept(&record.original.from, record.original.offset);
-            bytes += size_of(&record.original);
+        let (mut tracker, now) = (self.context.tracker(), jiff::Timestamp::now().as_millisecond());
+        for (number, record) in (1..=count).zip(self.batch.records()) {
+            let LogRecord { from, offset, timestamp, .. } = &record.original;
+            tracker.accept(from, *offset);
+            let (bytes, batches) = (size_of(&record.original), usize::from(number == count));
+            let span = Span {
+                last_offset: *offset,
+                timestamp: waiting_since(*timestamp, now),
+                amount: Amount { records: 1, bytes, batches },
+            };
+            self.unconfirmed.accept(from, span, now);
         }
-        drop(tracker);
-        let meter = &self.context.meter;
-        meter.moved_on(count);
-        meter.bytes.add(bytes);
-        meter.batches.one();
-        meter.refused_since.set(None);
         self.batch.accepted(count);
-        self.status.send_if_modified(|status| {
-            status.last_record = Some(jiff::Timestamp::now());
-            false
-        });
     }
 
     /// The sink has taken less than it was given.
     fn full(&mut self, count: usize) {
         let attempt = if count == 0 { self.batch.refused().0 } else { 1 };
-        if count == 0 {
-            self.context.meter.refuses();
-        }
         self.batch.wait(FULL_BACKOFF.delay_at(attempt));
         self.trouble = (count == 0).then(|| match self.task.trouble() {
             Some(SinkTrouble::Stalled(cause)) => takes_nothing(&cause.what),
@@ -200,7 +195,6 @@ impl RunningSink {
         match tolerance.judge(Stage::TaskPut, &error, attempt, failing_for, rand::random()) {
             Verdict::Again(pause) => {
                 self.context.meter.retries.one();
-                self.context.meter.refuses();
                 tracing::warn!(%error, attempt, "retrying the same records with the sink");
                 self.batch.wait(pause);
                 self.trouble = Some(takes_nothing(&error.what));
@@ -224,7 +218,7 @@ fn takes_nothing(why: &str) -> String {
     format!("The sink is not accepting records; retrying: {why}")
 }
 
-fn log_record((from, record): (TopicPartition, ReadRecord)) -> LogRecord {
+pub(crate) fn log_record((from, record): (TopicPartition, ReadRecord)) -> LogRecord {
     let ReadRecord { offset, timestamp, key, value, headers, .. } = record;
     LogRecord { from, offset, timestamp, key, value, headers }
 }

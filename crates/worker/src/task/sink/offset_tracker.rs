@@ -99,6 +99,11 @@ impl SinkOffsetTracker {
         self.accounts.iter().map(|(at, account)| (at.clone(), account.accepted)).collect()
     }
 
+    /// Returns the offsets up to which the sink has reported its records as durable.
+    pub(crate) fn durable(&self) -> SinkOffsets {
+        self.accounts.iter().map(|(at, account)| (at.clone(), account.durable)).collect()
+    }
+
     /// Takes in what the sink calls durable, and gives back what it cannot know: partitions that are
     /// not open, and more than it accepted.
     pub(crate) fn settle(&mut self, durable: SinkOffsets) -> SinkOffsets {

@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
+use super::unconfirmed::Unconfirmed;
 use crate::config::{Stage, Verdict};
 use crate::plan::ConversionChain;
 use crate::status::Status;
@@ -53,6 +54,11 @@ pub(crate) struct RunningSink {
     pub(crate) stalled_since: Option<Instant>,
     /// Where the topics are noted that it reads.
     pub(crate) used: Option<UsedTopics>,
+    pub(super) unconfirmed: Unconfirmed,
+    /// The sink's last `SinkProgress::steps`.
+    pub(super) steps: u64,
+    /// Whether this run has received a record.
+    pub(super) has_read: bool,
 }
 
 impl RunningSink {
@@ -118,18 +124,10 @@ impl RunningSink {
     /// The sink's own trouble, once it ends the task.
     fn failure(&mut self) -> Option<ConnectorError> {
         let since = self.stalled_since.take();
-        let error = match self.task.trouble() {
-            Some(SinkTrouble::Failed(error)) => return Some(error),
-            Some(SinkTrouble::Stalled(error)) => error,
-            None => {
-                if since.is_some() {
-                    self.context.meter.refused_since.set(None);
-                }
-                return None;
-            }
+        let error = match self.task.trouble()? {
+            SinkTrouble::Failed(error) => return Some(error),
+            SinkTrouble::Stalled(error) => error,
         };
-        // A stalled sink is blocked even if its queue had room for all records.
-        self.context.meter.refuses();
         let stalled_for = self.stalled_since.insert(since.unwrap_or_else(Instant::now)).elapsed();
         if let Verdict::Again(_) =
             self.context.tolerance.judge(Stage::TaskPut, &error, 1, stalled_for, 0.0)
@@ -153,6 +151,7 @@ impl RunningSink {
                 self.put().await?;
             }
         }
+        self.confirm();
         if self.batch.is_empty() && !paused {
             self.consumer.resume();
         } else {
@@ -213,6 +212,8 @@ impl RunningSink {
     }
 
     async fn let_go(&mut self, partitions: Vec<TopicPartition>) {
+        self.confirm();
+        self.unconfirmed.close(&partitions);
         self.task.close(&partitions).await;
         self.context.tracker().close(&partitions);
     }
@@ -223,6 +224,7 @@ impl RunningSink {
         tracing::error!(%partition, from, to, "the offset is out of range; reading resumes at another offset");
         self.context.meter.moved(partition, from, to);
         self.context.tracker().rewind(partition, to);
+        self.unconfirmed.rewind(partition, to);
     }
 
     /// Reads on where the sink wants to.
@@ -234,6 +236,7 @@ impl RunningSink {
             }
             self.batch.forget(&partition);
             self.context.tracker().rewind(&partition, offset);
+            self.unconfirmed.rewind(&partition, offset);
             // Stored before the sink is given more: a crash would else begin behind what it has lost.
             self.context.request_commit();
         }
@@ -297,22 +300,6 @@ impl RunningSink {
         if !matches!(timeout(LAST_STORE_TIMEOUT, self.commit()).await, Ok(Ok(()))) {
             tracing::warn!(code = error.code, "a failed task could not store its last offsets");
         }
-    }
-
-    /// How far it is behind.
-    fn measure(&self) {
-        let meter = &self.context.meter;
-        let unread = self.consumer.lag();
-        let waiting = self.batch.waiting().count() as i64;
-        meter.lag_records.set(unread.map(|unread| unread + waiting));
-        let oldest = self.batch.waiting().map(|record| record.timestamp).min();
-        let now = jiff::Timestamp::now().as_millisecond();
-        meter.lag.set(match oldest {
-            Some(oldest) => Some((now - oldest).max(0)),
-            None if unread == Some(0) => Some(0),
-            // What it has not read yet is of an age that it does not know.
-            None => None,
-        });
     }
 
     fn report(&mut self) {

@@ -13,6 +13,7 @@ use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
 use super::poll_loop::RunningSink;
 use super::reporter::Reporter;
+use super::unconfirmed::Unconfirmed;
 use crate::plan::SinkPipeline;
 use crate::secrets::redacting_task;
 use crate::status::Status;
@@ -73,6 +74,9 @@ pub(crate) async fn open(
         trouble: None,
         stalled_since: None,
         used: None,
+        unconfirmed: Unconfirmed::default(),
+        steps: 0,
+        has_read: false,
     })
 }
 

@@ -1,0 +1,58 @@
+//! Checks a sink's transforms on create and update: against its converters, and on the newest records of
+//! its topics (rule U5).
+
+use std::time::Duration;
+
+use highwater_connector::Problem;
+use highwater_kafka::{KafkaError, OffsetSpec};
+use tokio::time::timeout;
+
+use super::Herder;
+use crate::plan::SinkPipeline;
+use crate::task::sink::log_record;
+
+/// The trial is best effort. The running task finds the same problems, only later.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+const PARTITIONS: usize = 32;
+const RECORDS_PER_PARTITION: i64 = 200;
+const FETCH_BYTES: u32 = 256 << 10;
+
+impl Herder {
+    /// Leaves the warnings of the trial in the pipeline's transforms.
+    ///
+    /// # Errors
+    /// If a transform can never work, or cannot hide a field of an existing record.
+    pub(super) async fn check_transforms(&self, sink: &SinkPipeline) -> Result<(), Vec<Problem>> {
+        let chain = &sink.conversion.chain;
+        let mut problems = chain.mismatches();
+        if problems.is_empty() && !chain.is_empty() {
+            drop(timeout(TIMEOUT, self.try_transforms(sink)).await);
+            problems = chain.leaks();
+        }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(sink.redactor.problems(problems, &sink.given))
+        }
+    }
+
+    async fn try_transforms(&self, sink: &SinkPipeline) -> Result<(), KafkaError> {
+        let (admin, reader) = (&self.shared.cluster.admin, &self.shared.cluster.reader);
+        let mut partitions = sink.partitions(admin).await?;
+        // Every topic gets a turn before the second partition of any.
+        partitions.sort_by_key(|at| at.partition);
+        for at in partitions.into_iter().take(PARTITIONS) {
+            let start = reader.list_offset(&at.topic, at.partition, OffsetSpec::Earliest).await?;
+            let end = reader.list_offset(&at.topic, at.partition, OffsetSpec::Latest).await?;
+            let Some((start, end)) = start.zip(end) else { continue };
+            let from = start.offset.max(end.offset - RECORDS_PER_PARTITION);
+            for record in reader.fetch(&at.topic, at.partition, from, FETCH_BYTES).await?.records {
+                if let Ok(record) = sink.conversion.read(&log_record((at.clone(), record))).await {
+                    drop(sink.conversion.transform(record));
+                }
+            }
+        }
+        Ok(())
+    }
+}

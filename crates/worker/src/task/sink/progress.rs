@@ -1,0 +1,72 @@
+//! Derives a running sink's rate, lag and stall times from what its target has confirmed (rule U7).
+
+use std::sync::atomic::Ordering;
+
+use highwater_connector::SinkProgress;
+use jiff::Timestamp;
+
+use super::poll_loop::RunningSink;
+
+impl RunningSink {
+    /// Counts the newly confirmed records, and updates the times since which the rest have waited.
+    /// Call it after a batch was offered, so that the records still in the batch are refused ones.
+    pub(super) fn confirm(&mut self) {
+        let (accepted, durable) = {
+            let tracker = self.context.tracker();
+            (tracker.accepted(), tracker.durable())
+        };
+        let progress = self.task.progress(&accepted);
+        let progress =
+            progress.unwrap_or(SinkProgress { confirmed: durable, ..SinkProgress::default() });
+        let now = Timestamp::now();
+        let amount = self.unconfirmed.confirm(&progress, now.as_millisecond());
+        let meter = &self.context.meter;
+        meter.moved_on(amount.records);
+        meter.bytes.add(amount.bytes);
+        meter.batches.add(amount.batches);
+        if amount.records > 0 {
+            self.status.send_if_modified(|status| {
+                status.last_record = Some(now);
+                false
+            });
+        }
+        let has_stepped = std::mem::replace(&mut self.steps, progress.steps) != progress.steps;
+        let is_waiting = self.unconfirmed.len() > 0 || !self.batch.is_empty();
+        // Until a new run has read its backlog, the times of the previous run stay.
+        let is_done = !is_waiting && (self.has_read || self.consumer.lag() == Some(0));
+        let is_paused = *self.paused.borrow();
+        let wait = &meter.target_wait;
+        if amount.records > 0 || is_done || is_paused {
+            wait.end();
+        } else if has_stepped || progress.is_holding {
+            wait.stalled_since.set(None);
+        }
+        if is_waiting && !is_paused {
+            wait.begin(now.as_millisecond());
+        }
+        let is_failing = self.stalled_since.is_some();
+        wait.is_failing.store(is_failing, Ordering::Relaxed);
+        wait.stuck_since.set(self.unconfirmed.stuck_since().filter(|_| is_failing));
+    }
+
+    /// Updates the lag. While the task has no assignment, `lag_probe` does that instead.
+    pub(super) fn measure(&self) {
+        let Some(unread) = self.consumer.lag() else { return };
+        let (meter, now) = (&self.context.meter, Timestamp::now().as_millisecond());
+        let waiting = self.batch.waiting().count() + self.unconfirmed.len();
+        meter.measured.set(Some(now));
+        meter.lag_records.set(Some(unread.saturating_add(waiting as i64)));
+        let read = self.batch.waiting().map(|record| waiting_since(record.timestamp, now));
+        meter.lag.set(match read.chain(self.unconfirmed.oldest()).min() {
+            Some(oldest) => Some((now - oldest).max(0)),
+            None if unread == 0 => Some(0),
+            // The age of unread records is not known.
+            None => None,
+        });
+    }
+}
+
+/// Returns a record's timestamp, or `now` if it has none or it is in the future.
+pub(super) fn waiting_since(timestamp: i64, now: i64) -> i64 {
+    if (0..now).contains(&timestamp) { timestamp } else { now }
+}
