@@ -9,6 +9,7 @@ mod roles;
 pub(crate) mod sessions;
 pub(crate) mod tickets;
 pub(crate) mod user_store;
+mod visibility;
 
 pub(crate) use access::{Asking, HttpAccess};
 pub(crate) use http::{FORWARD_USERS, HttpSecurity, OpenHttpSecurity};
@@ -16,3 +17,4 @@ pub(crate) use kafka::{KafkaSecurity, OpenKafkaSecurity};
 pub(crate) use origin_check::Refusal;
 pub(crate) use roles::sees_row_data;
 pub(crate) use user_store::UserStore;
+pub(crate) use visibility::{Listing, sees_all_parts};

@@ -54,12 +54,17 @@ pub(crate) fn sees_row_data(pass: &Pass) -> bool {
 }
 
 /// What a name stands for that only the body says: a grant for all of them is needed.
-const ANY: &str = "*";
+pub(super) const ANY: &str = "*";
+
+/// Splits a path into its decoded segments. A final slash is ignored.
+pub(super) fn segments(path: &str) -> Vec<String> {
+    let path = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
+    path.split('/').skip(1).map(decoded).collect()
+}
 
 /// Decides on a request. `upgrade`: it wants a WebSocket.
 pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
-    let path = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
-    let segments: Vec<String> = path.split('/').skip(1).map(decoded).collect();
+    let segments = segments(path);
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     let looks = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
     let (operation, target) = match segments.as_slice() {

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::render;
 use super::visit::{Page, Visit};
 use crate::output::items;
-use crate::security::sees_row_data;
+use crate::security::{sees_all_parts, sees_row_data};
 
 /// A refresh can show content of this age. Loading the page always renders it.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -35,7 +35,8 @@ pub(super) async fn show(visit: Visit) -> Page {
     let SharedOverview([masked, whole]) = &visit.console.overview;
     let has_row_data = sees_row_data(&visit.pass);
     let shared = if has_row_data { whole } else { masked };
-    let shared = Some(shared).filter(|_| sees_server(&visit) && visit.field("q").is_empty());
+    let sees_all = || sees_server(&visit) && sees_all_parts(&visit.pass);
+    let shared = Some(shared).filter(|_| sees_all() && visit.field("q").is_empty());
     let recent = shared.and_then(|it| it.lock().clone());
     let content = match recent.filter(|(at, _)| visit.is_refresh && at.elapsed() < MAX_AGE) {
         Some((_, content)) => content,
@@ -43,7 +44,8 @@ pub(super) async fn show(visit: Visit) -> Page {
             let at = Instant::now();
             let mut data = visit.get(route(&visit)).await?;
             // The visitor's role may have changed meanwhile.
-            let shared = shared.filter(|_| sees_row_data(&visit.pass) == has_row_data);
+            let shared =
+                shared.filter(|_| sees_all() && sees_row_data(&visit.pass) == has_row_data);
             // An empty overview prints the address that this visitor uses.
             let shared = shared.filter(|_| !items(&data["connectors"]).is_empty());
             data["query"] = visit.fields.clone().into();

@@ -4,6 +4,7 @@
 mod body;
 mod browsers;
 pub(crate) mod listener;
+mod lists;
 pub(super) mod row_data;
 mod stall;
 
@@ -218,7 +219,11 @@ impl Guard {
         // Its part of the memory is held until the answer is there.
         let Gathered { bytes, share: _share } = self.bodies.gather(body).await.map_err(refused)?;
         let pass = head.extensions.get::<highwater_access::Pass>().cloned();
-        let response = next.run(Request::from_parts(head, bytes.into())).await;
+        let listing = crate::security::Listing::of(&head.method, head.uri.path());
+        let mut response = next.run(Request::from_parts(head, bytes.into())).await;
+        if let Some((listing, pass)) = listing.zip(pass.as_ref()) {
+            response = lists::filter_response(response, &listing, pass).await;
+        }
         Ok(row_data::filter_response(response, pass.as_ref()).await)
     }
 }

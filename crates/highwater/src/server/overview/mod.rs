@@ -61,20 +61,25 @@ async fn keep_sampling(overview: Weak<Overview>) {
     }
 }
 
-async fn server(State(overview): State<Arc<Overview>>) -> Json<Value> {
+async fn server(
+    State(overview): State<Arc<Overview>>,
+    Extension(pass): Extension<Pass>,
+) -> Json<Value> {
     let log = overview.log.json().await;
-    report(&overview, log, |_| true)
+    report(&overview, log, &pass)
 }
 
-/// Reports only the connectors and streams that the user may describe.
+/// Omits the log, which needs a grant on the cluster.
 async fn granted(
     State(overview): State<Arc<Overview>>,
     Extension(pass): Extension<Pass>,
 ) -> Json<Value> {
-    report(&overview, Value::Null, |resource| pass.allows(Operation::Describe, resource))
+    report(&overview, Value::Null, &pass)
 }
 
-fn report(overview: &Overview, log: Value, is_shown: impl Fn(Resource<'_>) -> bool) -> Json<Value> {
+/// Reports the connectors and streams that the user may describe.
+fn report(overview: &Overview, log: Value, pass: &Pass) -> Json<Value> {
+    let is_shown = |resource: Resource<'_>| pass.allows(Operation::Describe, resource);
     let now = Timestamp::now();
     let mut summaries = overview.worker.summaries();
     summaries.retain(|it| is_shown(Resource::Connector(&it.name)));

@@ -1,0 +1,204 @@
+//! Removes from a response what the route of the single resource would refuse (rule A1). No I/O.
+//!
+//! `roles` admits a request by its path. A list needs only a grant on the cluster, and a connector's
+//! description includes its configuration, so their contents need a second check.
+
+use axum::http::Method;
+use highwater_access::{Operation, Pass, Resource, is_internal};
+use serde_json::{Value, json};
+
+use super::roles::{ANY, segments};
+
+/// A response that has parts with their own permissions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Listing {
+    Connectors,
+    /// The description or the tasks of this connector.
+    Connector(String),
+    StreamConfigurations,
+    StreamStatuses,
+    Health,
+    Doctor,
+    Metrics,
+}
+
+/// Returns true if the user may describe every connector and stream.
+pub(crate) fn sees_all_parts(pass: &Pass) -> bool {
+    [Resource::Connector(ANY), Resource::Stream(ANY)].into_iter().all(|it| describes(pass, it))
+}
+
+/// The names and sizes of the server's own topics belong to the cluster.
+fn describes(pass: &Pass, resource: Resource<'_>) -> bool {
+    matches!(resource, Resource::Topic(name) if is_internal(name))
+        || pass.allows(Operation::Describe, resource)
+}
+
+impl Listing {
+    /// Returns `None` if the permission for the path covers the whole response.
+    pub(crate) fn of(method: &Method, path: &str) -> Option<Self> {
+        if method != Method::GET {
+            return None;
+        }
+        let segments = segments(path);
+        Some(match Vec::from_iter(segments.iter().map(String::as_str)).as_slice() {
+            ["connectors"] => Self::Connectors,
+            ["connectors", name] | ["connectors", name, "tasks"] => {
+                Self::Connector((*name).to_owned())
+            }
+            ["services", "v2", "stream"] => Self::StreamConfigurations,
+            ["highwater", "v1", "streams"] => Self::StreamStatuses,
+            ["highwater", "v1", "doctor"] => Self::Doctor,
+            ["health"] => Self::Health,
+            ["metrics"] => Self::Metrics,
+            _ => return None,
+        })
+    }
+
+    /// Returns true if the user may see everything that the response can contain.
+    pub(crate) fn is_open_to(&self, pass: &Pass) -> bool {
+        let configures = |resource| pass.allows(Operation::DescribeConfigs, resource);
+        match self {
+            Self::Connector(name) => configures(Resource::Connector(name)),
+            Self::Connectors => sees_all_parts(pass) && configures(Resource::Connector(ANY)),
+            Self::StreamConfigurations => sees_all_parts(pass) && configures(Resource::Stream(ANY)),
+            _ => sees_all_parts(pass) && describes(pass, Resource::Topic(ANY)),
+        }
+    }
+
+    /// Returns the part of a response body that the user may see.
+    ///
+    /// # Errors
+    /// If a body that should be JSON is not.
+    pub(crate) fn filter(&self, body: &str, pass: &Pass) -> serde_json::Result<String> {
+        if *self == Self::Metrics {
+            return Ok(body
+                .split_inclusive('\n')
+                .filter(|line| shows_series(line, pass))
+                .collect());
+        }
+        let mut document: Value = serde_json::from_str(body)?;
+        let sees_stream = |item: &Value| describes(pass, Resource::Stream(text(&item["name"])));
+        match self {
+            Self::Connectors => filter_connectors(&mut document, pass),
+            Self::Connector(name) => hide_configs(&mut document, name, pass),
+            Self::StreamStatuses => retain(&mut document, "/streams", sees_stream),
+            Self::StreamConfigurations => {
+                let items = retain_mut(&mut document, "/response/items", sees_stream);
+                items.for_each(|item| hide_stream_details(item, pass));
+            }
+            Self::Health => {
+                for list in ["failed", "still", "others/failed", "others/gone"] {
+                    retain(&mut document, &format!("/highwater/{list}"), |task| {
+                        describes(pass, Resource::Connector(text(&task["connector"])))
+                    });
+                }
+            }
+            Self::Doctor => filter_findings(&mut document, pass),
+            Self::Metrics => {}
+        }
+        Ok(document.to_string())
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Filters the array at a JSON pointer, and returns the remaining items.
+fn retain_mut<'a>(
+    document: &'a mut Value,
+    pointer: &str,
+    keep: impl Fn(&Value) -> bool,
+) -> std::slice::IterMut<'a, Value> {
+    let Some(Value::Array(items)) = document.pointer_mut(pointer) else {
+        return Default::default();
+    };
+    items.retain(keep);
+    items.iter_mut()
+}
+
+fn retain(document: &mut Value, pointer: &str, keep: impl Fn(&Value) -> bool) {
+    _ = retain_mut(document, pointer, keep);
+}
+
+fn filter_connectors(document: &mut Value, pass: &Pass) {
+    retain(document, "", |name| describes(pass, Resource::Connector(text(name))));
+    let Value::Object(expanded) = document else { return };
+    expanded.retain(|name, _| describes(pass, Resource::Connector(name)));
+    for (name, entry) in expanded {
+        entry.get_mut("info").into_iter().for_each(|info| hide_configs(info, name, pass));
+    }
+}
+
+/// Empties the `config` of a description or of each task. Kafka Connect's clients require the field.
+fn hide_configs(document: &mut Value, connector: &str, pass: &Pass) {
+    if let Value::Array(tasks) = document {
+        tasks.iter_mut().for_each(|task| hide_configs(task, connector, pass));
+    } else if let Some(config) = document.get_mut("config")
+        && !pass.allows(Operation::DescribeConfigs, Resource::Connector(connector))
+    {
+        *config = json!({});
+    }
+}
+
+/// Keeps only the details that the stream's status shows too. The error of an unreadable stream is one.
+fn hide_stream_details(item: &mut Value, pass: &Pass) {
+    let is_open = item["status"] == "unreadable"
+        || pass.allows(Operation::DescribeConfigs, Resource::Stream(text(&item["name"])));
+    if let Some(Value::Object(details)) = item.get_mut("details").filter(|_| !is_open) {
+        details.retain(|key, _| ["$schema", "source", "qualityOfService"].contains(&key.as_str()));
+    }
+}
+
+fn filter_findings(report: &mut Value, pass: &Pass) {
+    let is_shown = |finding: &Value| {
+        let resource = match text(&finding["subject"]).split_once(' ') {
+            Some(("connector", name)) => Resource::Connector(name),
+            // A connector's file can declare any name, and its findings quote its keys.
+            Some(("file", _)) => Resource::Connector(ANY),
+            Some(("stream", name)) => Resource::Stream(name),
+            Some(("topic", name)) => Resource::Topic(name),
+            Some(("partition", name)) => {
+                Resource::Topic(name.rsplit_once('-').map_or(name, |it| it.0))
+            }
+            _ => return true,
+        };
+        describes(pass, resource)
+    };
+    let left = retain_mut(report, "/findings", is_shown);
+    let severities: Vec<_> = left.map(|finding| finding["severity"].clone()).collect();
+    for severity in ["error", "warning", "note"] {
+        if let Some(count) = report.get_mut(format!("{severity}s")) {
+            *count = severities.iter().filter(|it| *it == severity).count().into();
+        }
+    }
+}
+
+/// Decides on one line of Prometheus' text format by its labels.
+fn shows_series(line: &str, pass: &Pass) -> bool {
+    let labels = line.split_once('{').filter(|_| !line.starts_with('#'));
+    let mut rest = labels.map_or("", |(_, labels)| labels);
+    while let Some((label, quoted)) = rest.split_once("=\"") {
+        let (value, after) = unquote(quoted);
+        let resource = match label.trim_start_matches(',') {
+            "connector" => Some(Resource::Connector(&value)),
+            "stream" => Some(Resource::Stream(&value)),
+            "topic" => Some(Resource::Topic(&value)),
+            _ => None,
+        };
+        if resource.is_some_and(|resource| !describes(pass, resource)) {
+            return false;
+        }
+        rest = after;
+    }
+    true
+}
+
+/// Returns a label's value, and the text after its closing quote.
+fn unquote(text: &str) -> (String, &str) {
+    let (mut value, mut characters) = (String::new(), text.chars());
+    while let Some(character) = characters.next().filter(|it| *it != '"') {
+        value.extend(if character == '\\' { characters.next() } else { Some(character) });
+    }
+    (value, characters.as_str())
+}

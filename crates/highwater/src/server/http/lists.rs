@@ -1,0 +1,24 @@
+//! Filters the responses that list resources by the grants of their user.
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use highwater_access::Pass;
+
+use crate::security::Listing;
+
+/// Errors are filtered too, because an unhealthy `/health` lists tasks.
+pub(super) async fn filter_response(
+    response: Response,
+    listing: &Listing,
+    pass: &Pass,
+) -> Response {
+    if response.status().is_client_error() || listing.is_open_to(pass) {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    let bytes = axum::body::to_bytes(body, usize::MAX).await.ok();
+    let filtered = bytes.and_then(|it| listing.filter(&String::from_utf8_lossy(&it), pass).ok());
+    let Some(filtered) = filtered else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
+    head.headers.remove(header::CONTENT_LENGTH);
+    Response::from_parts(head, filtered.into())
+}
