@@ -14,6 +14,7 @@ import threading
 import time
 from pathlib import Path
 from typing import ClassVar
+from unittest import mock
 
 from http_sink import SECRET, HttpSinkTest, Receiver, Request, Response
 from standardwebhooks import Webhook, WebhookVerificationError
@@ -240,6 +241,18 @@ class Delivery(HttpSinkTest):
         self.resume({"http.batch.max.records": "10"})
         self.committed(2)
         self.assertEqual(re.findall(r"'note': '(\w+)'", output.read_text()), ["first", "second"])
+
+    def test_the_documented_commands_work(self) -> None:
+        page = PAGE.read_text().replace(":8000", f":{self.sample_port}")
+        (self.folder / "hook.json").write_text(re.findall(r"```json\n(.*?)```", page, re.S)[0])
+        flags = re.findall(r"`highwater server (.*?)`", page)[0].split()
+        self.addCleanup(self.serve)
+        self.enterContext(mock.patch.dict(os.environ, WEBHOOK_SECRET=SECRET))
+        for settings, more in [(re.findall(r"```toml\n\[worker\]\n(.*?)```", page, re.S)[0], []), ("\n", flags)]:
+            with mock.patch.object(self.server.home, "flags", return_value=self.server.home.flags() + more):
+                self.serve(re.sub(r"^(?=\w)", "worker.", settings, flags=re.M))
+            create = re.findall(r"`(highwater connector create .*?)`", page)[0]
+            self.shell(f"cd {self.folder} && {create} && highwater connector delete hook")
 
 
 class Tls(HttpSinkTest):

@@ -40,6 +40,10 @@ pub(crate) struct ServerFlags {
     /// worker.allowed_urls.
     #[arg(long, value_name = "URL")]
     pub(crate) allow_url: Vec<String>,
+    /// Environment variable that connector configurations may reference as ${env:NAME}. Repeatable.
+    /// Replaces worker.allowed_env.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) allow_env: Vec<String>,
     /// Users file, as written by `highwater user`. When set, clients must authenticate.
     #[arg(long, env = "HIGHWATER_USERS_FILE")]
     pub(crate) users_file: Option<PathBuf>,
@@ -112,6 +116,7 @@ impl ServerFlags {
             ("kafka.advertise", self.kafka_advertise.clone()),
             ("http.advertise", self.http_advertise.clone()),
             ("http.allowed_origins", Some(self.allow_origin.join(",")).filter(|it| !it.is_empty())),
+            ("worker.allowed_env", Some(self.allow_env.join(",")).filter(|it| !it.is_empty())),
             ("worker.allowed_urls", Some(self.allow_url.join(",")).filter(|it| !it.is_empty())),
             ("insecure_listen", self.insecure_listen.then(|| "true".to_owned())),
             ("worker.debezium_defaults", self.debezium_defaults.then(|| "true".to_owned())),
