@@ -97,8 +97,8 @@ fn compared((column, text): (&ColumnLayout, &String), how: &str, binds: &mut Bin
     let bind = binds.add(&**text);
     let value = match Form::of(column) {
         Form::Integer | Form::Decimal => format!("TO_NUMBER({bind})"),
-        Form::Date => format!("TO_DATE({bind}, 'S{DATE_MASK}')"),
-        Form::Timestamp => format!("TO_TIMESTAMP({bind}, 'S{TIMESTAMP_MASK}')"),
+        Form::Date => format!("TO_DATE({bind}, '{DATE_MASK}')"),
+        Form::Timestamp => format!("TO_TIMESTAMP({bind}, '{TIMESTAMP_MASK}')"),
         Form::Raw => format!("HEXTORAW({bind})"),
         // Against a CHAR this compares with its blanks, which the text has.
         _ => bind,
@@ -110,8 +110,8 @@ fn compared((column, text): (&ColumnLayout, &String), how: &str, binds: &mut Bin
 fn frontier(column: &ColumnLayout) -> String {
     let name = quoted(&column.name);
     match Form::of(column) {
-        Form::Date => format!("TO_CHAR({name}, 'S{DATE_MASK}')"),
-        Form::Timestamp => format!("TO_CHAR({name}, 'S{TIMESTAMP_MASK}')"),
+        Form::Date => format!("TO_CHAR({name}, '{DATE_MASK}')"),
+        Form::Timestamp => format!("TO_CHAR({name}, '{TIMESTAMP_MASK}')"),
         Form::Raw => format!("RAWTOHEX({name})"),
         _ => name,
     }

@@ -30,7 +30,13 @@ pub(super) fn call(
         (_, [Null, ..]) => Null,
         ("TRIM", [Text(text)]) => Text(text.trim().to_owned()),
         ("TO_NUMBER", [Text(digits)]) => Number(digits.clone()),
-        ("TO_CHAR", [Text(text), Text(mask)]) if mask.starts_with('S') => Text(format!(" {text}")),
+        ("TO_CHAR", [Text(text), Text(mask)]) if mask.contains("YYYY") => {
+            Text(match (mask.starts_with('S'), text.strip_prefix('-')) {
+                (true, None) => format!(" {text}"),
+                (false, Some(unsigned)) => unsigned.to_owned(),
+                _ => text.clone(),
+            })
+        }
         ("TO_CHAR" | "TO_CLOB" | "XMLSERIALIZE" | "CAST", [text @ Text(_), ..])
         | ("SYS_EXTRACT_UTC", [text]) => text.clone(),
         ("TO_DATE" | "TO_TIMESTAMP", [Text(text), Text(_)]) => Text(text.trim_start().to_owned()),

@@ -50,6 +50,8 @@ fn each_type_has_debeziums_format() {
     let legacy = [DOUBLE[0], ("legacy.decimal.handling.strategy", "true")];
     let date = "TO_DATE('1970-01-02 00:00:01', 'YYYY-MM-DD HH24:MI:SS')";
     let nanos = "TO_TIMESTAMP('1969-12-31 23:59:59.12345678')";
+    let ancient = "TO_DATE('-0001-01-01 00:00:00', 'SYYYY-MM-DD HH24:MI:SS')";
+    let older = "TO_TIMESTAMP('-0044-03-15 12:00:00.5')";
     let zoned = "TO_TIMESTAMP_TZ('2024-05-06 07:08:09.5 -02:00')";
     let local = "TO_TIMESTAMP_TZ('2024-05-06 07:08:09')";
     let (months, days) = ("TO_YMINTERVAL('-01-02')", "TO_DSINTERVAL('-01 00:00:01.5')");
@@ -64,6 +66,9 @@ fn each_type_has_debeziums_format() {
         (DOUBLE, "NUMBER,4,0", "'7'", "double", json!(7.0)),
         (&legacy, "NUMBER,4,0", "'7'", "int16", json!(7)),
         (&[], "DATE", date, "Timestamp", json!(86_401_000)),
+        (&[], "DATE", ancient, "Timestamp", json!(-62_167_219_200_000_i64)),
+        (TEXT, "DATE", ancient, "IsoTimestamp", json!("0000-01-01T00:00:00Z")),
+        (TEXT, "TIMESTAMP(6)", older, "IsoTimestamp", json!("-0043-03-15T12:00:00.5Z")),
         (&[], "TIMESTAMP(9)", nanos, "NanoTimestamp", json!(-876_543_220)),
         (TEXT, "TIMESTAMP(9)", nanos, "IsoTimestamp", json!("1969-12-31T23:59:59.12345678Z")),
         (

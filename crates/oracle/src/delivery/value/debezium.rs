@@ -4,6 +4,7 @@ use highwater_cdc::encode::{DecimalMode, IntervalMode, TimeMode, ValueModes};
 use highwater_cdc::schema::LogicalType;
 
 use super::form::Form;
+use super::temporal::BC;
 use crate::ColumnLayout;
 use crate::schema::ColumnType;
 
@@ -88,7 +89,10 @@ impl Rewrite {
                 Some(format!("{:.0}", text.parse::<f64>().ok()?)).filter(|it| it == text)
             }
             Self::Iso(digits) => {
-                let (day, time) = text.split_once(' ')?;
+                let unsigned = text.strip_suffix(BC);
+                let (day, time) = unsigned.unwrap_or(text).split_once(' ')?;
+                let day =
+                    if unsigned.is_some() { iso_day_before_christ(day)? } else { day.to_owned() };
                 let (time, offset) = time.split_at(time.find(['+', '-']).unwrap_or(time.len()));
                 let offset = if matches!(offset, "" | "+00:00" | "-00:00") { "Z" } else { offset };
                 let (time, fraction) = at_point(time);
@@ -107,6 +111,13 @@ impl Rewrite {
             }
         }
     }
+}
+
+/// ISO 8601 counts 1 BC as the year 0, and 2 BC as the year -1.
+fn iso_day_before_christ(day: &str) -> Option<String> {
+    let (year, rest) = day.split_once('-')?;
+    let year = year.parse::<u32>().ok()?.checked_sub(1)?;
+    Some(format!("{}{year:04}-{rest}", if year == 0 { "" } else { "-" }))
 }
 
 fn at_point(text: &str) -> (&str, &str) {

@@ -134,8 +134,9 @@ impl Form {
         }
         let out = &mut scratch.text;
         // Some releases give a mask, which must then be the session's.
-        let is =
-            |mask: &Option<Cow<'_, str>>, expected| mask.as_deref().is_none_or(|it| it == expected);
+        let is = |mask: &Option<Cow<'_, str>>, expected| {
+            mask.as_deref().is_none_or(|mask| temporal::is_mask(mask, expected))
+        };
         let text = match (self, literal) {
             (Self::Unread, _) => return Err(Misfit::Unread),
             (_, L::Null) => return Ok(Cell::Null),
@@ -150,12 +151,12 @@ impl Form {
             (Self::Clob, L::EmptyClob) => Some(""),
             // The literal is a stand-in for a value that is written in pieces.
             (Self::Xml, _) | (Self::Text, L::EmptyClob) => return Ok(Cell::Unavailable),
-            (Self::Date, L::Date { mask, .. }) if mask != DATE_MASK => {
+            (Self::Date, L::Date { mask, .. }) if !temporal::is_mask(mask, DATE_MASK) => {
                 return Err(Misfit::Mask(mask.chars().take(64).collect()));
             }
-            (Self::Date, L::Date { value, .. }) => temporal::date(value),
+            (Self::Date, L::Date { value, .. }) => temporal::date(value, out),
             (Self::Timestamp, L::Timestamp { value, mask }) => {
-                temporal::timestamp(value).filter(|_| is(mask, TIMESTAMP_MASK))
+                temporal::timestamp(value, out).filter(|_| is(mask, TIMESTAMP_MASK))
             }
             (Self::ZonedTimestamp, L::TimestampTz { value, mask }) => {
                 temporal::zoned(value, out).filter(|_| is(mask, TIMESTAMP_TZ_MASK))

@@ -1,36 +1,66 @@
 //! Dates, timestamps and intervals: their text is checked and written in one spelling a value, never
 //! converted. A DATE keeps its wall clock, as it has no zone.
 
-/// `NLS_DATE_FORMAT` of every session. Another one loses the time of day, or the century.
-pub const DATE_MASK: &str = "YYYY-MM-DD HH24:MI:SS";
+/// `NLS_DATE_FORMAT` of every session. Other masks lose the era, the century or the time of day.
+pub const DATE_MASK: &str = "SYYYY-MM-DD HH24:MI:SS";
 /// `NLS_TIMESTAMP_FORMAT` of every session.
-pub const TIMESTAMP_MASK: &str = "YYYY-MM-DD HH24:MI:SS.FF9";
+pub const TIMESTAMP_MASK: &str = "SYYYY-MM-DD HH24:MI:SS.FF9";
 /// `NLS_TIMESTAMP_TZ_FORMAT` of every session.
-pub const TIMESTAMP_TZ_MASK: &str = "YYYY-MM-DD HH24:MI:SS.FF9 TZH:TZM";
+pub const TIMESTAMP_TZ_MASK: &str = "SYYYY-MM-DD HH24:MI:SS.FF9 TZH:TZM";
 
-/// Checks a DATE: `2024-05-06 07:08:09`. Like the functions below, returns `None` for other text.
-pub(crate) fn date(text: &str) -> Option<&str> {
-    is_moment(text.as_bytes()).then_some(text)
+/// Follows a value before the year 1, as in PostgreSQL's text.
+pub(super) const BC: &str = " BC";
+
+/// Returns true for the session's mask, and for the same without the sign, which journals of version 0.2.0 hold.
+pub(crate) fn is_mask(mask: &str, expected: &str) -> bool {
+    mask == expected || expected.strip_prefix('S') == Some(mask)
+}
+
+/// Returns a DATE: `2024-05-06 07:08:09` or `0044-03-15 12:00:00 BC`. Like the functions below, returns `None` for
+/// other text.
+pub(crate) fn date<'a>(text: &'a str, out: &'a mut String) -> Option<&'a str> {
+    let (text, era) = era(text);
+    is_moment(text.as_bytes()).then(|| with_era(text, era, out))
 }
 
 /// Returns a TIMESTAMP without trailing zeros: `2024-05-06 07:08:09.5`.
-pub(crate) fn timestamp(text: &str) -> Option<&str> {
-    let (seconds, rest) = text.split_at_checked(SECONDS.len())?;
-    let (between, fraction) = fraction(rest)?;
-    let is_timestamp = between.is_empty() && is_moment(seconds.as_bytes());
-    text.get(..seconds.len() + fraction.len()).filter(|_| is_timestamp)
+pub(crate) fn timestamp<'a>(text: &'a str, out: &'a mut String) -> Option<&'a str> {
+    let (text, era) = era(text);
+    Some(with_era(wall_clock(text)?, era, out))
 }
 
 /// Returns a TIMESTAMP WITH TIME ZONE with its stored offset: `2024-05-06 07:08:09.5+02:00`.
 pub(crate) fn zoned<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
+    let (text, era) = era(text);
     let (local, offset) = text.rsplit_once(' ')?;
     (fits(offset, "+00:00") || fits(offset, "-00:00")).then_some(())?;
-    Some(joined(&[timestamp(local)?, offset], out))
+    Some(joined(&[wall_clock(local)?, offset, era], out))
 }
 
 /// Returns a TIMESTAMP WITH LOCAL TIME ZONE, which the sessions see in UTC: `2024-05-06 05:08:09+00:00`.
 pub(crate) fn local<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
-    Some(joined(&[timestamp(text)?, "+00:00"], out))
+    let (text, era) = era(text);
+    Some(joined(&[wall_clock(text)?, "+00:00", era], out))
+}
+
+/// Splits a value into its unsigned text and the suffix for its era. `SYYYY` prints a minus sign or a space.
+fn era(text: &str) -> (&str, &'static str) {
+    match text.strip_prefix('-') {
+        Some(unsigned) => (unsigned, BC),
+        None => (text.strip_prefix([' ', '+']).unwrap_or(text), ""),
+    }
+}
+
+fn with_era<'a>(text: &'a str, era: &str, out: &'a mut String) -> &'a str {
+    if era.is_empty() { text } else { joined(&[text, era], out) }
+}
+
+/// Checks a date with its time of day, and removes the trailing zeros of its fraction.
+fn wall_clock(text: &str) -> Option<&str> {
+    let (seconds, rest) = text.split_at_checked(SECONDS.len())?;
+    let (between, fraction) = fraction(rest)?;
+    let is_timestamp = between.is_empty() && is_moment(seconds.as_bytes());
+    text.get(..seconds.len() + fraction.len()).filter(|_| is_timestamp)
 }
 
 /// Returns an INTERVAL YEAR TO MONTH as SQL writes it: `-1-11`.
@@ -115,21 +145,19 @@ mod tests {
 
     type Write = for<'a> fn(&'a str, &'a mut String) -> Option<&'a str>;
 
-    fn date<'a>(text: &'a str, _: &'a mut String) -> Option<&'a str> {
-        super::date(text)
-    }
-
-    fn timestamp<'a>(text: &'a str, _: &'a mut String) -> Option<&'a str> {
-        super::timestamp(text)
-    }
-
     fn written(write: Write, text: &str) -> Option<String> {
         write(text, &mut String::new()).map(str::to_owned)
     }
 
     #[test]
     fn each_kind_has_its_text() {
-        let cases: [(Write, &str, &str); 16] = [
+        let cases: [(Write, &str, &str); 22] = [
+            (date, " 2024-05-06 07:08:09", "2024-05-06 07:08:09"),
+            (date, "-0044-03-15 12:00:00", "0044-03-15 12:00:00 BC"),
+            (timestamp, " 0044-03-15 12:00:00.500000000", "0044-03-15 12:00:00.5"),
+            (timestamp, "-4712-01-01 00:00:00.500000000", "4712-01-01 00:00:00.5 BC"),
+            (zoned, "-0001-12-31 23:00:00.000000000 -02:00", "0001-12-31 23:00:00-02:00 BC"),
+            (local, "-0001-12-31 23:00:00.000000000", "0001-12-31 23:00:00+00:00 BC"),
             (date, "2024-05-06 07:08:09", "2024-05-06 07:08:09"),
             (date, "0000-00-00 00:00:00", "0000-00-00 00:00:00"),
             (timestamp, "2024-05-06 07:08:09.123456000", "2024-05-06 07:08:09.123456"),
@@ -182,7 +210,7 @@ mod tests {
 
         #[test]
         fn no_text_makes_it_panic(text in "[-+0-9.: ]{0,30}|.{0,24}") {
-            let _ = (super::date(&text), super::timestamp(&text));
+            let _ = (written(date, &text), written(timestamp, &text));
             for write in [zoned, local, year_to_month, day_to_second] {
                 let _ = written(write, &text);
             }
