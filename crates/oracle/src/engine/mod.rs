@@ -28,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use highwater_cdc::filter::work_table_notice;
 use highwater_connector::SourceRecord;
 use thiserror::Error;
 
@@ -235,7 +236,12 @@ impl<O: Outlet> Engine<O> {
             is_lost: self.lost.is_some(),
             has_tables: !self.miner.objects().is_empty(),
             snapshot: self.snapshots.progress.explain(),
-            warnings: self.warnings.values().cloned().collect(),
+            warnings: self
+                .warnings
+                .values()
+                .cloned()
+                .chain(work_table_notice(self.miner.objects().work_tables()))
+                .collect(),
         }
     }
 

@@ -40,12 +40,19 @@ pub struct CapturedObjects {
     /// When the dictionary was asked: from there on no row has an object that was gone by then.
     asked: Scn,
     dropped: DroppedObjects,
+    work_tables: BTreeSet<String>,
 }
 
 impl CapturedObjects {
     /// None yet, see [`CapturedObjects::refresh`].
     pub const fn new(filter: TableFilter) -> Self {
-        Self { filter, tables: BTreeMap::new(), asked: Scn(0), dropped: DroppedObjects::new() }
+        Self {
+            filter,
+            tables: BTreeMap::new(),
+            asked: Scn(0),
+            dropped: DroppedObjects::new(),
+            work_tables: BTreeSet::new(),
+        }
     }
 
     /// Objects of captured tables may have come and gone before the dictionary was asked, which was
@@ -123,6 +130,8 @@ impl CapturedObjects {
         let before = self.names();
         let listed: BTreeMap<ObjectId, TableName> =
             listed.into_iter().map(|object| (object.id, object.table)).collect();
+        let left_out = listed.values().filter(|table| self.filter.leaves_out_work_table(table));
+        self.work_tables = left_out.map(ToString::to_string).collect();
         let is_stale = |id: &ObjectId, table: &TableName| rule!("objects.gone", cause.is_some_and(|cause| cause == table || listed.get(id) == Some(cause)) => !listed.contains_key(id));
         self.tables.retain(|id, table| rule!("objects.stale", !is_stale(id, table) => true));
         let captured = |(id, table): &(ObjectId, TableName)| {
@@ -140,6 +149,11 @@ impl CapturedObjects {
 
     fn names(&self) -> BTreeSet<Arc<TableName>> {
         self.tables.values().cloned().collect()
+    }
+
+    /// Returns the names of the work tables that the patterns match, and that are not captured.
+    pub(crate) const fn work_tables(&self) -> &BTreeSet<String> {
+        &self.work_tables
     }
 
     /// Whether no table is captured.

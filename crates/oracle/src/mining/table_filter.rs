@@ -1,7 +1,7 @@
 //! Which tables and columns are captured, by patterns.
 
 use highwater_cdc::columns::{ColumnRules, Mask};
-use highwater_cdc::filter::{NameFilter, Patterns};
+use highwater_cdc::filter::{Engine, NameFilter, Patterns, WorkTable};
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_connector::{Config, Problem};
 
@@ -40,22 +40,38 @@ impl TableFilter {
 
     /// Whether a table is captured. Tables that Oracle creates in a user's schema are not.
     pub fn captures(&self, table: &TableName) -> bool {
+        self.selects(table) && !self.is_work_table(table)
+    }
+
+    /// Returns true if a table is left out only because it is the work table of an online rebuild.
+    pub(crate) fn leaves_out_work_table(&self, table: &TableName) -> bool {
+        self.is_work_table(table) && self.selects(table)
+    }
+
+    /// A work table holds copies of values that column rules hide in the original (rule R10).
+    fn is_work_table(&self, table: &TableName) -> bool {
+        let is_requested_log = self.includes_view_logs && table.table.starts_with("MLOG$_");
+        WorkTable::recognize(Engine::Oracle, &table.owner, &table.table).is_some()
+            && !is_requested_log
+            && !self.names.include.spells_out(&table.to_string(), &table.table)
+    }
+
+    fn selects(&self, table: &TableName) -> bool {
         let name = table.to_string();
         let is_named = |pdb: &String| self.pdbs.iter().any(|named| named.eq_ignore_ascii_case(pdb));
         let is_within = self.pdbs.is_empty() || table.pdb.as_ref().is_none_or(is_named);
         is_within
-            && !self.is_internal(&table.table)
+            && !Self::is_internal(&table.table)
             && !self.names.include.is_empty()
             && self.names.accepts(&name)
     }
 
-    /// Returns true for the recycle bin, the Compression Advisor's work tables and materialized view logs
-    /// (Debezium's `SystemTablesPredicate` and DBZ-9661).
-    fn is_internal(&self, table: &str) -> bool {
+    /// Returns true for the recycle bin and the Compression Advisor's tables (Debezium's
+    /// `SystemTablesPredicate` and DBZ-9661).
+    fn is_internal(table: &str) -> bool {
         match table.split_once('$') {
             Some(("BIN", _)) => true,
             Some(("CMP3" | "CMP4", number)) => number.parse::<u64>().is_ok(),
-            Some(("MLOG", rest)) => rest.starts_with('_') && !self.includes_view_logs,
             _ => false,
         }
     }
@@ -175,6 +191,11 @@ mod tests {
         let captures =
             |pattern, name| filter(&[pattern], &[], false).captures(&table(None, "HR", name));
         assert!(!captures(".*", "MLOG$_EMP") && !captures(".*", "CMP3$7712"));
+        for name in ["RUPD$_EMP", "SYS_JOURNAL_7712"] {
+            assert!(!captures(".*", name));
+            assert!(filter(&[".*"], &[], false).leaves_out_work_table(&table(None, "HR", name)));
+        }
+        assert!(captures(r"HR\.RUPD\$_EMP", "RUPD$_EMP") && captures(".*", "SYS_JOURNAL"));
         assert!(captures(".*", "CMP3$X") && captures(r"HR\.MLOG\$_EMP", "MLOG$_EMP"));
     }
 
