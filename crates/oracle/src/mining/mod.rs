@@ -28,6 +28,7 @@ mod step_reader;
 pub mod table_filter;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transaction_scan;
 
 pub use failure::MiningError;
 pub use miner::{Miner, MiningFrom, OpenKeys};

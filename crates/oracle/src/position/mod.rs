@@ -19,6 +19,7 @@ mod progress;
 mod resume;
 mod skip;
 mod stored;
+pub(crate) mod takeover;
 mod threads;
 mod transaction_positions;
 

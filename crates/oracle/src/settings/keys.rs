@@ -193,6 +193,10 @@ fn buffer_keys() -> Vec<ConfigKey> {
         "cdc.txjournal.threshold.events": Int { min: 1, max: i64::MAX }, Some("100000"), Low;
         /// Maximum size of a record in the journal topic, in bytes, 16384 to 8388608.
         "cdc.txjournal.chunk.max.bytes": Int { min: 16_384, max: 8 << 20 }, Some("524288"), Low;
+        /// At the first start from another connector's offset, move the position back to the start of
+        /// every transaction that was open at it. Without this, a transaction in the old connector's
+        /// journal arrives without its earlier changes.
+        "cdc.takeover.check.transactions": KeyType::Boolean, Some("true"), Low;
     }
     .into()
 }

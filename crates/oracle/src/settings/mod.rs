@@ -87,6 +87,8 @@ pub struct Settings {
     pub batch: BatchLimits,
     /// How long a stop waits for the engine.
     pub shutdown_timeout: Duration,
+    /// Whether a takeover reads open transactions from their start.
+    pub(crate) checks_takeover: bool,
 }
 
 impl Settings {
@@ -137,6 +139,7 @@ impl Settings {
                 bytes: config.int("cdc.eos.batch.max.bytes").unsigned_abs(),
             },
             shutdown_timeout: config.millis("cdc.shutdown.timeout.ms"),
+            checks_takeover: config.flag("cdc.takeover.check.transactions"),
         })
     }
 }

@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, Position, SourceItem, SourceTask, Start, TaskStore,
+    ConnectorError, Fact, Position, SourceItem, SourceOffset, SourceTask, Start, TaskStore,
 };
 use tokio::time::timeout;
 
-use crate::OracleError;
 use crate::engine::{EngineProgress, Stopped};
-use crate::session_factory::Sessions;
+use crate::position::takeover;
+use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
+use crate::{OracleError, Session};
 use action_query::ActionQuery;
 use thread::EngineThread;
 
@@ -55,6 +56,28 @@ impl OracleTask {
         }
     }
 
+    /// Returns the offset that replaces another connector's, if that one would lose changes.
+    async fn offset_for_takeover(
+        &self,
+        start: &Start,
+    ) -> Result<Option<SourceOffset>, OracleError> {
+        let is_checked = self.settings.checks_takeover && start.tables.is_empty();
+        let Some(offset) = start.offset.as_ref().filter(|_| is_checked) else { return Ok(None) };
+        let position = crate::position::Position::read(offset)?;
+        if !position.may_rely_on_foreign_journal() {
+            return Ok(None);
+        }
+        let (settings, sessions) = (Arc::clone(&self.settings), Arc::clone(&self.sessions));
+        let rewind = move || {
+            let rewind =
+                |session: &mut dyn Session| takeover::rewind(session, &settings.mining, &position);
+            session_factory::ask(&*sessions, &settings, rewind).map(|(_, rewound)| rewound)
+        };
+        let Some(rewound) = session_factory::aside(rewind).await? else { return Ok(None) };
+        tracing::info!(scn = %rewound.lanes.lowest().scn, "moved the position back to the start of the transactions that were open at the takeover");
+        Ok(Some(rewound.write()))
+    }
+
     fn progress(&self) -> Option<EngineProgress> {
         self.engine.as_ref()?.progress.borrow().clone()
     }
@@ -64,9 +87,14 @@ impl OracleTask {
 impl SourceTask for OracleTask {
     async fn start(
         &mut self,
-        start: Start,
+        mut start: Start,
         store: Arc<dyn TaskStore>,
     ) -> Result<(), ConnectorError> {
+        if let Some(offset) = self.offset_for_takeover(&start).await? {
+            // Once a table is described, a start no longer counts as a takeover.
+            store.store(&offset).await?;
+            start.offset = Some(offset);
+        }
         let is_first = start.offset.is_none();
         let (settings, sessions) = (Arc::clone(&self.settings), Arc::clone(&self.sessions));
         let spawned = EngineThread::spawn(settings, sessions, start, Arc::clone(&store)).map_err(

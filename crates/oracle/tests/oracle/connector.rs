@@ -2,6 +2,7 @@
 
 mod debezium;
 mod orders;
+mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -144,7 +145,9 @@ fn changes(records: &[SourceRecord]) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_position_is_stored_before_any_redo_is_read() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
-    let bench = Bench::new(Simulated::of(&simulation));
+    // The bench keeps no table descriptions, so each restart would count as a takeover.
+    let bench =
+        Bench::with(Simulated::of(&simulation), &[("cdc.takeover.check.transactions", "false")]);
     let mut task = bench.start(None).await.unwrap();
     let first = bench.store.0.lock().unwrap().clone();
     assert_eq!(first.len(), 1, "{first:?}");
