@@ -99,7 +99,7 @@ export class Assembler {
     this.#held.pos = pos;
   }
 
-  /** A heartbeat has a position only between transactions, so a transaction that is still open will never end. */
+  /** Handles a heartbeat. It has a position only between transactions, so any open transaction is incomplete. */
   #heartbeat(record: JsonObject): void {
     this.status.heartbeat = record;
     if (typeof record.pos !== "string") return;

@@ -1,7 +1,7 @@
 import { isObject, type Json, type JsonObject, member, parseExact, stringifyExact, textOf } from "./json.js";
 
 abstract class Placeholder {
-  /** Without this, node-postgres would store the object's JSON as if it were the column's value. */
+  /** Throws, so that node-postgres does not store the object's JSON as if it were the column's value. */
   toPostgres(): never {
     throw new TypeError(`${JSON.stringify(this)} is not a column value; check for Missing, Masked and Cut first`);
   }

@@ -5,12 +5,12 @@ import { connectionLost, HighwaterError } from "./errors.js";
 import { type Options, type Settings, streamUrl, withDefaults } from "./options.js";
 import { type Checkpoint, CheckpointTaken, type Scope, type Store, scopeName } from "./store.js";
 
-/** Stored from a start at `now` until the first commit, so that no process starts at a later `now` and skips changes. */
+/** The checkpoint from a start at `now` until the first commit. It keeps a restart from skipping to a later `now`. */
 const NOW = "now";
 const FIRST_WAIT_SECONDS = 0.1;
 /** A connection that lasts this long resets the backoff. */
 const STABLE_MS = 10_000;
-/** A log that ends before the position may catch up. A ticket may be from before a server restart. */
+/** Errors that get a few retries: a lagging log may catch up, and a ticket may predate a server restart. */
 const BRIEFLY_RETRIED = ["ahead_of_log", "TICKET_INVALID"];
 const BRIEF_RETRIES = 3;
 
@@ -100,7 +100,7 @@ export abstract class BaseConsumer implements AsyncIterable<Batch> {
     }
   }
 
-  /** Only the store knows whether the application's transaction committed. */
+  /** Reloads the checkpoint, because only the store knows whether the application's transaction committed. */
   async #readCheckpoint(): Promise<void> {
     const stored = await this.#store.load(this.#scope);
     if (stored === this.#delivered) {

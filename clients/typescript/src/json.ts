@@ -57,7 +57,7 @@ export function parseExact(json: string): Json {
   );
 }
 
-/** A regular expression would overflow its stack on a string with millions of escapes. */
+/** Returns the index after the closing quote. A regular expression would overflow its stack on millions of escapes. */
 function endOfString(json: string, start: number): number {
   let index = start;
   while (index < json.length && json[index] !== '"') index += json[index] === "\\" ? 2 : 1;

@@ -7,7 +7,7 @@ export interface Options {
   stream: string;
   /** The consumer's name: 1 to 64 letters, digits and `-_.`. */
   consumer: string;
-  /** Where to start if there is no checkpoint: `earliest` (default), `now`, an ISO 8601 time, or a `pos`. */
+  /** The start position if there is no checkpoint: `earliest` (default), `now`, an ISO 8601 time, or a `pos`. */
   begin?: string;
   /** Ends batches only between source transactions. */
   wholeTransactions?: boolean;
@@ -17,7 +17,7 @@ export interface Options {
   ticket?: () => Promise<string>;
   /** The interval between heartbeats. The default is 10. */
   heartbeat?: number;
-  /** How long the server may be silent before the connection counts as lost. The default is 60. */
+  /** The time without data from the server after which the connection counts as lost. The default is 60. */
   silence?: number;
   /** The longest wait between connection attempts. The default is 10. */
   maxBackoff?: number;

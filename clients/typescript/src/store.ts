@@ -6,7 +6,7 @@ export interface Scope {
   consumer: string;
 }
 
-/** A move from the stored position to the next one. Only one writer can make it. */
+/** A compare-and-set of the stored position from `previous` to `pos`. Only one writer can apply it. */
 export interface Checkpoint {
   scope: Scope;
   previous: string;
