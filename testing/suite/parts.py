@@ -13,6 +13,7 @@ TESTING = REPOSITORY / "testing"
 PYTHON = sys.executable
 # The prefix of the SQL Server demo's scripts, relative to testing/demo.
 SQLSERVER = "../sqlserver/sqlserver_"
+INTERFACE_CHECKS = ("surface", "python_client", "typescript_client")
 
 
 def commands(name: str, *steps: Sequence[str], full: bool = False, alone: bool = False) -> Part:
@@ -103,7 +104,8 @@ BUILT = [
     Part("demo-sqlserver", partial(demos.passes, prefix=SQLSERVER)),
     Part("demo-servicenow", partial(demos.passes_and_notices_damage, prefix="servicenow_")),
     commands("tutorial", script("docs/tutorial.py")),
-    commands("released", *(script(f"released/{name}.py") for name in ("stored", "resume", "surface", "python_client"))),
+    commands("released/data", *(script(f"released/{name}.py") for name in ("stored", "resume", "sinks"))),
+    commands("released/interfaces", *(script(f"released/{name}.py") for name in INTERFACE_CHECKS)),
     commands("dist", [str(REPOSITORY / "packaging" / "test.sh")]),
     commands("install", unit_tests("packaging", "test_install.py")),
     commands("docker", unit_tests("packaging", "test_docker.py")),

@@ -87,7 +87,7 @@ def parts_of(program: dict[str, Any]) -> Iterator[Part]:
         yield Part(f"{name}/{shard.name}", work, full=shard.full)
         command += [f"--skip={pattern}" for pattern in shard.filters]
     # These tests need MySQL, and the parts for its releases run them.
-    command += ["--skip=mysql_only::"] if name == "cargo/mysql" else []
+    command += ["--skip=mysql_only::", "--skip=gtid_mode::"] if name == "cargo/mysql" else []
     if kind == "test" or has_tests(program["executable"]):
         yield Part(name, partial(Result.test, command=command, cwd=folder))
     for release in POSTGRES_RELEASES if name == "cargo/postgres" else ():
