@@ -100,6 +100,24 @@ class Setup(SharedServerTest):
         self.create()
         self.recover("PG_KEY_UNUSABLE")
 
+    def test_generated_key(self) -> None:
+        self.sql("CREATE TABLE g (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED)")
+        self.publish("t, g")
+        self.topic += ".public.t"
+        self.create({**PER_TABLE, "message.key.columns": "public.g:twice"})
+        if self.cluster.version >= 18:
+            self.recover("PG_KEY_UNUSABLE")
+        else:
+            self.recover("PG_KEY_UNUSABLE", patch={"message.key.columns": "public.g:id"})
+
+    def test_excluded_partition_under_its_root(self) -> None:
+        self.sql("""
+            CREATE TABLE parent (id int PRIMARY KEY) PARTITION BY LIST (id);
+            CREATE TABLE one PARTITION OF parent FOR VALUES IN (1);
+            CREATE TABLE rest PARTITION OF parent DEFAULT""")
+        self.create({"publish.via.partition.root": "true", "table.exclude.list": "public.one"})
+        self.recover("PG_CONFIG", patch={"table.exclude.list": "public.one,public.parent"})
+
     def test_key_form(self) -> None:
         self.sql("CREATE TABLE odd (id pg_lsn PRIMARY KEY); INSERT INTO odd VALUES ('0/1')")
         self.topic += ".public.t"

@@ -1,13 +1,21 @@
 //! Which tables are captured: include and exclude lists, as in Debezium.
 
 use highwater_cdc::debezium::Options;
-use highwater_cdc::filter::NameFilter;
+use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_connector::patterns;
 
 use crate::table_name::TableName;
 
 /// Schemas that are never captured.
 const SYSTEM_SCHEMAS: [&str; 3] = ["pg_catalog", "information_schema", "pg_toast"];
+
+/// The reason that a table is not captured although the lists select it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum LeftOut {
+    WorkTable,
+    /// It inherits from this excluded table, or was its partition.
+    ChildOf(TableName),
+}
 
 /// The four lists. An item is a regular expression that has to match the whole name, whatever
 /// its case.
@@ -48,8 +56,8 @@ impl Filter {
         self.extra.as_ref().is_some_and(|extra| extra.eq_ignore_ascii_case(&name.plain()))
     }
 
-    /// Whether a table is captured.
-    pub(crate) fn matches(&self, name: &TableName) -> bool {
+    /// Returns true if the lists select a table by its own name.
+    pub(crate) fn selects(&self, name: &TableName) -> bool {
         let schema = name.schema.as_str();
         let system = SYSTEM_SCHEMAS.contains(&schema)
             || schema.starts_with("pg_temp")
@@ -58,9 +66,43 @@ impl Filter {
             || self.is_extra(name)
     }
 
-    /// Returns true if a table is captured by its own name, or as a partition of a captured table.
+    /// Returns true if an exclude list names a table or its schema.
+    pub(crate) fn excludes(&self, name: &TableName) -> bool {
+        (self.schemas.exclude.matches(&name.schema) || self.tables.exclude.matches(&name.plain()))
+            && !self.is_extra(name)
+    }
+
+    /// Returns true if the configuration asks for a table by its exact name.
+    fn spells_out(&self, name: &TableName) -> bool {
+        self.is_extra(name)
+            || self.tables.include.spells_out(&name.plain(), &name.table) && self.selects(name)
+    }
+
+    /// Returns true for the work table of an online rebuild, unless it is asked for. `exists` reports
+    /// whether the table with an OID exists.
+    pub(crate) fn is_work_table(&self, name: &TableName, exists: impl Fn(u32) -> bool) -> bool {
+        let is_certain =
+            |work: WorkTable<'_>| work.original.is_none_or(|oid| oid.parse().is_ok_and(&exists));
+        WorkTable::recognize(Engine::Postgres, &name.schema, &name.table).is_some_and(is_certain)
+            && !self.spells_out(name)
+    }
+
+    /// Returns the first of a table's `parents` whose exclusion reaches it.
+    pub(crate) fn excluded_parent<'a>(
+        &self,
+        name: &TableName,
+        parents: impl IntoIterator<Item = &'a TableName>,
+    ) -> Option<&'a TableName> {
+        let is_excluded =
+            |parent: &&TableName| self.excludes(parent) || self.is_work_table(parent, |_| false);
+        parents.into_iter().find(is_excluded).filter(|_| !self.spells_out(name))
+    }
+
+    /// Returns true if a table is selected, by its own name or as a partition, and neither it nor a
+    /// partitioned table above it is excluded.
     pub(crate) fn captures(&self, name: &TableName, ancestors: &[TableName]) -> bool {
-        self.matches(name) || ancestors.iter().any(|ancestor| self.matches(ancestor))
+        let lineage = || [name].into_iter().chain(ancestors);
+        lineage().any(|it| self.selects(it)) && self.excluded_parent(name, lineage()).is_none()
     }
 
     /// Returns true if an include list selects the captured schemas or tables.
@@ -102,7 +144,7 @@ mod tests {
     fn captured(include: &str, exclude: &str, name: &str) -> bool {
         let (schema, table) = name.split_once('.').unwrap();
         let filter = Filter::new("", "", include, exclude).unwrap();
-        filter.matches(&TableName::new(schema, table))
+        filter.captures(&TableName::new(schema, table), &[])
     }
 
     #[test]
@@ -118,10 +160,29 @@ mod tests {
     }
 
     #[test]
+    fn an_exclusion_at_any_level_wins() {
+        let [leaf, middle, root] = [("a", "leaf"), ("b", "middle"), ("c", "root")]
+            .map(|(schema, table)| TableName::new(schema, table));
+        let ancestors = [middle, root];
+        for (schemas, tables) in [("", "a.leaf"), ("", "b.middle"), ("", "c.root"), ("c", "")] {
+            assert!(!Filter::new("", schemas, "", tables).unwrap().captures(&leaf, &ancestors));
+        }
+        assert!(Filter::new("", "c", "a.leaf", "").unwrap().captures(&leaf, &ancestors));
+        assert!(Filter::new("c", "", "", "").unwrap().captures(&leaf, &ancestors));
+    }
+
+    #[test]
+    fn only_its_exact_name_captures_a_work_table() {
+        for (include, expected) in [("", false), (".*", false), (r"repack\.log_16384", true)] {
+            assert_eq!(captured(include, "", "repack.log_16384"), expected, "{include}");
+        }
+    }
+
+    #[test]
     fn schemas_have_lists_of_their_own() {
         let filter = Filter::new("app,shop", "", "", "").unwrap();
-        assert!(filter.matches(&TableName::new("shop", "t")));
-        assert!(!filter.matches(&TableName::new("public", "t")));
+        assert!(filter.selects(&TableName::new("shop", "t")));
+        assert!(!filter.selects(&TableName::new("public", "t")));
     }
 
     #[test]

@@ -135,7 +135,7 @@ fn include(input: &[u8]) {
     let Ok(filter) = Filter::new(list, "", list, "") else { return };
     let (schema, table) = name.split_once('.').unwrap_or(("public", name));
     let name = TableName::new(schema, table);
-    let _ = (filter.matches(&name), filter.unmatched(&[name]));
+    let _ = (filter.captures(&name, &[]), filter.unmatched(&[name]));
 }
 
 fn history(input: &[u8]) {

@@ -9,6 +9,7 @@
 //! The modules, along the flow of data:
 //!
 //! - `settings`, `filter`: the configuration, under Debezium's names.
+//! - `lineage`: the parent tables whose rules reach a table.
 //! - `client`, `catalog`: the replication connection, and queries on an ordinary one.
 //! - `inventory`: the tables and the publication as of one moment.
 //! - `checks`: decides without I/O whether a start is safe. `startup` acts on the decision.
@@ -50,6 +51,7 @@ mod filter;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod inventory;
+mod lineage;
 mod lsn;
 mod monitor;
 mod move_plan;

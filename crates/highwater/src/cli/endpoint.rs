@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use highwater_cdc::filter::NameFilter;
+use highwater_cdc::filter::{self, NameFilter, WorkTable};
 use highwater_database::{Address, DatabaseUrl, mysql, postgres};
 use highwater_verify::{Cause, Database, Engine, Error, Listed, TableName};
 use serde_json::Value;
@@ -165,6 +165,7 @@ pub(super) fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CliE
 }
 
 /// Returns the tables that a source connector's lists select, with the partitions of those tables.
+/// As in the connector, an exclusion reaches partitions, and a work table needs its exact name.
 pub(super) fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, CliError> {
     let [databases, schemas, names] =
         ["database", "schema", "table"].map(|it| name_filter(config, it));
@@ -174,7 +175,20 @@ pub(super) fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>,
             && schemas.accepts(&name.schema)
             && names.accepts(&name.to_string())
     };
-    let is_selected = |table: &&Listed| accepts(&table.name) || table.ancestors.iter().any(accepts);
+    let excludes = |name: &TableName| {
+        schemas.exclude.matches(&name.schema) || names.exclude.matches(&name.to_string())
+    };
+    // Only MySQL's configurations list databases.
+    let engine =
+        if databases.include.is_empty() { filter::Engine::Postgres } else { filter::Engine::MySql };
+    let is_selected = |table: &&Listed| {
+        let (name, mut lineage) = (&table.name, table.ancestors.iter().chain([&table.name]));
+        let work = WorkTable::recognize(engine, &name.schema, &name.table);
+        let is_left_out =
+            work.is_some_and(|it| it.original.is_none()) || lineage.clone().any(excludes);
+        let is_named = accepts(name) && names.include.spells_out(&name.to_string(), &name.table);
+        is_named || !is_left_out && lineage.any(accepts)
+    };
     Ok(tables.iter().filter(is_selected).cloned().collect())
 }
 

@@ -1,6 +1,6 @@
 //! Reads the [`Inventory`], and probes the tables whose files changed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use highwater_connector::{ConnectorError, Retry};
 use tokio_postgres::Row;
@@ -41,7 +41,12 @@ impl Catalog {
             .await?;
         let tables = rows.iter().map(table).collect::<Result<_, _>>()?;
         let mut inventory = Inventory::new(tables, publication, &settings.filter);
-        let is_needed = |it: &&Table| needs_all || it.is_captured || it.published.is_some();
+        let parents = inventory.tables.values().flat_map(|it| it.inherits.iter().copied());
+        let related: HashSet<u32> =
+            inventory.below_captured().map(|it| it.oid).chain(parents).collect();
+        let is_needed = |it: &&Table| {
+            needs_all || it.published.is_some() || it.partitioned || related.contains(&it.oid)
+        };
         let oids: Vec<u32> = inventory.tables.values().filter(is_needed).map(|it| it.oid).collect();
         self.add_details(&mut inventory, &oids, settings.modes.is_some()).await?;
         inventory.types = self.types().await?;
@@ -160,9 +165,10 @@ const TABLES: &str = "
            coalesce((SELECT max(d.xmin::text::int8) FROM pg_depend d WHERE d.classid = 1259
                      AND d.objid = c.oid AND d.refclassid = 2615), 0)::oid,
            c.relfilenode, c.reltoastrelid, c.xmin::text::oid, born.xmin::text::oid,
-           t.xmin = born.xmin AND t.cmin = born.cmin AND age(n.xmin) > age(born.xmin) AND EXISTS (
-               SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
-               AND a.xmin = born.xmin AND a.cmin = born.cmin)
+           t.xmin = born.xmin AND t.cmin = born.cmin AND age(n.xmin) > age(born.xmin),
+           EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
+                   AND a.xmin = born.xmin AND a.cmin = born.cmin),
+           ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition)
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_type t ON t.oid = c.reltype
     JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     LEFT JOIN pg_inherits h ON h.inhrelid = c.oid AND c.relispartition
@@ -220,6 +226,7 @@ const TYPES: &str = "
 
 fn table(row: &Row) -> Result<Table, ConnectorError> {
     let letter = row.get::<_, &str>(5).bytes().next().unwrap_or(0);
+    let has_original_column: bool = row.get(18);
     Ok(Table {
         oid: row.get(0),
         name: TableName::new(row.get::<_, String>(1), row.get::<_, String>(2)),
@@ -233,12 +240,18 @@ fn table(row: &Row) -> Result<Table, ConnectorError> {
         parent: row.get::<_, Option<u32>>(10).zip(row.get(11)),
         schema_version: row.get(12),
         storage: Storage { file: row.get(13), toast: row.get(14), version: row.get(15) },
-        creation: Creation { xid: row.get(16), is_in_place: row.get(17) },
+        creation: Creation {
+            xid: row.get(16),
+            is_in_place: row.get(17) && has_original_column,
+            has_original_column,
+        },
+        inherits: row.get(19),
         identity_columns: Vec::new(),
         key: Vec::new(),
         has_deferrable_key: false,
         columns: Vec::new(),
         is_captured: false,
+        left_out: None,
         published: None,
     })
 }

@@ -1,9 +1,11 @@
 //! Looks up the facts about a table that a Relation message leaves out.
 
+use highwater_cdc::filter::{Engine, WorkTable};
 use highwater_connector::ConnectorError;
 use tokio_postgres::Row;
 
 use super::{Catalog, KEYS};
+use crate::lineage::Lineage;
 use crate::pgoutput::Relation;
 use crate::schema::column_type::{ColumnFacts, type_id};
 use crate::schema::relation::RelationFacts;
@@ -11,15 +13,48 @@ use crate::schema::table_schema::TableFacts;
 use crate::table_name::TableName;
 
 impl Catalog {
-    /// Returns the column facts that Debezium's forms need, with the table's `key`.
+    /// Returns the facts that shape a table's records. Debezium's forms need the columns and the `key`.
     pub(super) async fn table_facts(
         &self,
         oid: u32,
-        key: Vec<String>,
+        key: &[String],
+        has_modes: bool,
     ) -> Result<TableFacts, ConnectorError> {
-        let columns =
-            self.rows("looking up the columns of a table", FORMED_COLUMNS, &[&oid]).await?;
-        Ok(TableFacts { columns: columns.iter().map(formed).collect(), key })
+        let doing = "looking up the columns and parents of a table";
+        let mut lineage = Lineage { oids: vec![oid], ..Lineage::default() };
+        for row in self.rows(doing, PARENTS, &[&oid]).await? {
+            if row.get(2) {
+                lineage.oids.push(row.get(3));
+                lineage.ancestors.push(name(&row));
+            } else {
+                lineage.inherited.insert(row.get(3), name(&row));
+            }
+        }
+        let generated = self.rows(doing, GENERATED, &[&oid]).await?;
+        let generated = generated.iter().map(|row| row.get(0)).collect();
+        let mut facts = TableFacts { lineage, generated, ..TableFacts::default() };
+        if has_modes {
+            facts.columns =
+                self.rows(doing, FORMED_COLUMNS, &[&oid]).await?.iter().map(formed).collect();
+            facts.key = key.to_vec();
+        }
+        Ok(facts)
+    }
+
+    /// Returns the partitions of a table, at all levels.
+    pub(super) async fn partitions(&self, oid: u32) -> Result<Vec<TableName>, ConnectorError> {
+        let rows = self.rows("looking up the partitions of a table", PARTITIONS, &[&oid]).await?;
+        Ok(rows.iter().map(name).collect())
+    }
+
+    /// Returns the OID in the name of a possible work table, if that table exists.
+    async fn rebuilt_table(&self, relation: &Relation) -> Result<Option<u32>, ConnectorError> {
+        let work = WorkTable::recognize(Engine::Postgres, &relation.schema, &relation.table);
+        let Some(oid) = work.and_then(|it| it.original?.parse::<u32>().ok()) else {
+            return Ok(None);
+        };
+        let sql = "SELECT FROM pg_class WHERE oid = $1 AND relkind IN ('r', 'p') AND oid >= 16384";
+        Ok(self.rows("looking up a rebuilt table", sql, &[&oid]).await?.first().map(|_| oid))
     }
 
     /// Returns what today's catalog says about a table of the stream.
@@ -33,26 +68,25 @@ impl Catalog {
             relation.columns.iter().map(|column| (column.type_oid, column.type_modifier)).unzip();
         let types = self.rows(doing, TYPE_NAMES, &[&oids, &modifiers]).await?;
         let type_names = types.iter().map(|row| ((row.get(0), row.get(1)), row.get(2))).collect();
-        let Some(row) = self.rows(doing, RELATION, &[&relation.oid]).await?.pop() else {
-            return Ok(RelationFacts { type_names, ..RelationFacts::default() });
-        };
+        let rebuilt_table = self.rebuilt_table(relation).await?;
         let index = self.rows(doing, KEYS, &[&&[relation.oid][..], &has_modes]).await?.pop();
         let key: Vec<String> = index.as_ref().map(|row| row.get(2)).unwrap_or_default();
-        let above = row.get::<_, Vec<String>>(1).into_iter().zip(row.get::<_, Vec<String>>(2));
+        let table = self.table_facts(relation.oid, &key, has_modes).await?;
+        // This comes last, so that it shows a drop or a detach that emptied the lineage.
+        let Some(row) = self.rows(doing, RELATION, &[&relation.oid]).await?.pop() else {
+            return Ok(RelationFacts { type_names, rebuilt_table, ..RelationFacts::default() });
+        };
         Ok(RelationFacts {
             exists: true,
             is_partitioned: row.get(0),
-            ancestors: above.map(|(schema, table)| TableName::new(schema, table)).collect(),
+            rebuilt_table,
             column_numbers: row
-                .get::<_, Vec<String>>(3)
+                .get::<_, Vec<String>>(1)
                 .into_iter()
-                .zip(row.get::<_, Vec<i16>>(4))
+                .zip(row.get::<_, Vec<i16>>(2))
                 .collect(),
-            all_columns_changed_by: row.get(5),
-            table: match has_modes {
-                true => self.table_facts(relation.oid, key.clone()).await?,
-                false => TableFacts::default(),
-            },
+            all_columns_changed_by: row.get(3),
+            table,
             key,
             key_version: index.map(|row| row.get(1)),
             type_names,
@@ -65,21 +99,38 @@ const TYPE_NAMES: &str = "
     WHERE EXISTS (SELECT FROM pg_type WHERE oid = o)";
 
 const RELATION: &str = "
-    SELECT c.relkind = 'p', coalesce(above.schemas, '{}'), coalesce(above.names, '{}'),
-           coalesce(own.names, '{}'), coalesce(own.numbers, '{}'), own.changed_by
+    SELECT c.relkind = 'p', coalesce(own.names, '{}'), coalesce(own.numbers, '{}'), own.changed_by
     FROM pg_class c JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
-    CROSS JOIN LATERAL (
-        WITH RECURSIVE up(oid) AS (
-            SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition
-            UNION SELECT h.inhparent FROM pg_inherits h JOIN up ON h.inhrelid = up.oid)
-        SELECT array_agg(n.nspname::text) AS schemas, array_agg(p.relname::text) AS names
-        FROM up JOIN pg_class p ON p.oid = up.oid JOIN pg_namespace n ON n.oid = p.relnamespace) above
     CROSS JOIN LATERAL (
         SELECT array_agg(a.attname::text) AS names, array_agg(a.attnum) AS numbers,
                CASE WHEN NOT bool_or(a.xmin = born.xmin AND a.cmin = born.cmin)
                     THEN min(a.xmin::text::int8)::oid END AS changed_by
         FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) own
     WHERE c.oid = $1";
+
+/// The tables above a table, nearest first. They are either all partitioned or all inherited from.
+const PARENTS: &str = "
+    WITH RECURSIVE up(oid, depth) AS (
+        SELECT inhparent, 1 FROM pg_inherits WHERE inhrelid = $1
+        UNION SELECT h.inhparent, depth + 1 FROM pg_inherits h JOIN up ON h.inhrelid = up.oid)
+    SELECT n.nspname::text, p.relname::text, p.relkind = 'p', p.oid
+    FROM up JOIN pg_class p ON p.oid = up.oid JOIN pg_namespace n ON n.oid = p.relnamespace
+    ORDER BY depth, p.oid";
+
+const PARTITIONS: &str = "
+    WITH RECURSIVE down(oid) AS (
+        SELECT inhrelid FROM pg_inherits WHERE inhparent = $1
+        UNION SELECT h.inhrelid FROM pg_inherits h JOIN down ON h.inhparent = down.oid)
+    SELECT n.nspname::text, p.relname::text
+    FROM down JOIN pg_class p ON p.oid = down.oid JOIN pg_namespace n ON n.oid = p.relnamespace";
+
+const GENERATED: &str = "
+    SELECT attname::text FROM pg_attribute
+    WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped AND attgenerated <> ''";
+
+fn name(row: &Row) -> TableName {
+    TableName::new(row.get::<_, String>(0), row.get::<_, String>(1))
+}
 
 /// Columns with the type under their domain, as JDBC describes them to Debezium.
 const FORMED_COLUMNS: &str = "

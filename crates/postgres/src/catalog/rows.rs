@@ -24,6 +24,8 @@ use crate::table_name::{TableName, literal, quoted};
 pub(crate) struct Target {
     pub(crate) oid: u32,
     pub(crate) name: TableName,
+    /// The partitioned tables above it, nearest first.
+    pub(crate) ancestors: Vec<TableName>,
     pub(crate) is_partitioned: bool,
     /// The numbers in the publication's column list.
     pub(crate) column_list: Option<Vec<i16>>,
@@ -139,10 +141,11 @@ impl Catalog {
         // Part of a key does not identify a row.
         let is_published = key.iter().all(|name| columns.iter().any(|it| it.name == *name));
         columns.iter_mut().for_each(|it| it.key = is_published && key.contains(&it.name));
-        let facts = match has_modes {
-            true => self.table_facts(*oid, key).await?,
-            false => TableFacts::default(),
-        };
+        let mut facts = self.table_facts(*oid, &key, has_modes).await?;
+        facts.lacks_key = !is_published;
+        if table.is_partitioned {
+            facts.lineage.related.extend(self.partitions(*oid).await?);
+        }
         let order = index.filter(|row| is_published && row.get(5)).map(|row| key_order(&row));
         Ok(Layout { columns, facts, order })
     }
@@ -183,8 +186,10 @@ impl Catalog {
 
     /// Lets the rest of the transaction resolve names as the user's other sessions do, for a
     /// condition that an operator wrote.
-    pub(crate) async fn use_search_path(&self, table: &TableName) -> Result<(), ConnectorError> {
-        let sql = format!("SET LOCAL search_path = pg_catalog, {}, public", quoted(&table.schema));
+    pub(crate) async fn use_search_path(&self, table: &Target) -> Result<(), ConnectorError> {
+        let names = [&table.name].into_iter().chain(&table.ancestors);
+        let schemas: Vec<String> = names.map(|name| quoted(&name.schema)).collect();
+        let sql = format!("SET LOCAL search_path = pg_catalog, {}, public", schemas.join(", "));
         self.statement("setting the search path", &sql).await
     }
 
@@ -195,7 +200,7 @@ impl Catalog {
         condition: &str,
     ) -> Result<(), ConnectorError> {
         self.open_current(table).await?;
-        self.use_search_path(&table.name).await?;
+        self.use_search_path(table).await?;
         self.once(
             &table.doing(),
             &format!("SELECT FROM {} WHERE ({condition}) LIMIT 0", table.sql()),

@@ -3,11 +3,12 @@
 
 mod publication;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use sha2::{Digest as _, Sha256};
 
-use crate::filter::Filter;
+use crate::filter::{Filter, LeftOut};
+use crate::lineage::Families;
 use crate::pgoutput::ReplicaIdentity;
 use crate::table_name::TableName;
 use crate::xid::Visibility;
@@ -28,6 +29,12 @@ pub(crate) struct Attribute {
     pub(crate) is_virtual: bool,
 }
 
+impl Attribute {
+    pub(crate) const fn is_generated(&self) -> bool {
+        self.is_stored_generated || self.is_virtual
+    }
+}
+
 /// The files of a table. Every rewrite and every `TRUNCATE` gives it a new `file`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Storage {
@@ -44,6 +51,8 @@ pub(crate) struct Creation {
     pub(crate) xid: u32,
     /// Whether it still has the name, the schema and the parent that it was created with.
     pub(crate) is_in_place: bool,
+    /// Whether a column is still defined as it was created. Detaching a table changes all columns.
+    pub(crate) has_original_column: bool,
 }
 
 /// An ordinary or partitioned table.
@@ -60,7 +69,7 @@ pub(crate) struct Table {
     /// The columns of its record key.
     pub(crate) key: Vec<String>,
     pub(crate) has_deferrable_key: bool,
-    /// Empty unless the table is captured or published.
+    /// Empty unless the table is published, a parent, captured, or below a captured table.
     pub(crate) columns: Vec<Attribute>,
     /// The highest column number that was ever assigned.
     pub(crate) last_column: i16,
@@ -72,12 +81,16 @@ pub(crate) struct Table {
     pub(crate) hides_rows: bool,
     /// The partitioned table that it belongs to, and the transaction that attached it.
     pub(crate) parent: Option<(u32, u32)>,
+    /// The tables that it inherits from directly, if it is no partition.
+    pub(crate) inherits: Vec<u32>,
     /// The transaction that put it into its schema.
     pub(crate) schema_version: u32,
     pub(crate) storage: Storage,
     pub(crate) creation: Creation,
     /// Whether the filter captures it, by its own name or an ancestor's. [`Inventory::new`] sets it.
     pub(crate) is_captured: bool,
+    /// Set by [`Inventory::new`] if the lists select it and it is not captured anyway.
+    pub(crate) left_out: Option<LeftOut>,
     /// Set by [`Inventory::new`] if the publication covers it.
     pub(crate) published: Option<Published>,
 }
@@ -97,6 +110,8 @@ pub(crate) struct Inventory {
     pub(crate) tables: BTreeMap<u32, Table>,
     pub(crate) publication: Option<Publication>,
     pub(crate) types: HashMap<u32, TypeParts>,
+    /// Empty until [`Self::set_families`].
+    pub(crate) families: Families,
     pub(crate) visibility: Visibility,
     /// `server_version_num`, such as 150018.
     pub(crate) version: i32,
@@ -112,16 +127,80 @@ impl Inventory {
     ) -> Self {
         let tables = tables.into_iter().map(|table| (table.oid, table)).collect();
         let mut inventory = Self { tables, publication, ..Self::default() };
-        let derive = |table: &Table| {
-            let lineage: Vec<&Table> = inventory.lineage(table).collect();
-            let is_captured = lineage.iter().any(|it| filter.matches(&it.name));
-            (is_captured, inventory.publication.as_ref().and_then(|it| it.covers(&lineage)))
+        let cover = |table: &Table| {
+            inventory.publication.as_ref()?.covers(&inventory.lineage(table).collect::<Vec<_>>())
         };
-        let derived: Vec<_> = inventory.tables.values().map(derive).collect();
-        for (table, derived) in inventory.tables.values_mut().zip(derived) {
-            (table.is_captured, table.published) = derived;
+        let covered: Vec<_> = inventory.tables.values().map(cover).collect();
+        for (table, published) in inventory.tables.values_mut().zip(covered) {
+            table.published = published;
         }
+        inventory.select(filter);
         inventory
+    }
+
+    /// Takes the remembered parents of tables into account. That never captures a further table.
+    pub(crate) fn set_families(&mut self, families: Families, filter: &Filter) {
+        if std::mem::replace(&mut self.families, families) != self.families {
+            self.select(filter);
+        }
+    }
+
+    fn select(&mut self, filter: &Filter) {
+        let is_selected = |table: &&Table| {
+            filter.captures(&table.name, &self.ancestors(table))
+                && self.left_out(table, filter).is_none()
+        };
+        let selected: HashSet<u32> =
+            self.tables.values().filter(is_selected).map(|it| it.oid).collect();
+        let reason = |table: &Table| {
+            if selected.contains(&table.oid) { None } else { self.left_out(table, filter) }
+        };
+        let reasons: Vec<_> = self.tables.values().map(reason).collect();
+        for (table, reason) in self.tables.values_mut().zip(reasons) {
+            // Under a root's name, the rows of one partition cannot be left out.
+            table.is_captured = selected.contains(&table.oid)
+                || table.published.as_ref().is_some_and(|it| selected.contains(&it.as_oid));
+            table.left_out = reason.filter(|_| !table.is_captured);
+        }
+    }
+
+    fn left_out(&self, table: &Table, filter: &Filter) -> Option<LeftOut> {
+        self.lineage(table).find(|it| filter.selects(&it.name))?;
+        if filter.is_work_table(&table.name, |oid| self.tables.contains_key(&oid)) {
+            return Some(LeftOut::WorkTable);
+        }
+        // A table that joins another partitioned table leaves its former parent's exclusion behind.
+        let top = self.lineage(table).last().filter(|top| !filter.excludes(&top.name))?;
+        let inherited = self.inherited(table).into_iter().map(|it| &it.name);
+        let parents = inherited.chain(self.families.parents_of(top.oid));
+        filter.excluded_parent(&table.name, parents).cloned().map(LeftOut::ChildOf)
+    }
+
+    /// Returns the names of the partitioned tables above a table, nearest first.
+    pub(crate) fn ancestors(&self, table: &Table) -> Vec<TableName> {
+        self.lineage(table).skip(1).map(|it| it.name.clone()).collect()
+    }
+
+    /// Returns the tables that a table inherits from, directly or not.
+    fn inherited(&self, table: &Table) -> Vec<&Table> {
+        let (mut found, mut seen, mut open) = (Vec::new(), HashSet::new(), table.inherits.clone());
+        while let Some(oid) = open.pop() {
+            if let Some(parent) = self.tables.get(&oid).filter(|_| seen.insert(oid)) {
+                open.extend(&parent.inherits);
+                found.push(parent);
+            }
+        }
+        found
+    }
+
+    /// Returns all tables above a table, by partitioning or by inheritance.
+    pub(crate) fn parents<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Table> {
+        self.lineage(table).skip(1).chain(self.inherited(table))
+    }
+
+    /// Returns the captured tables and their excluded partitions, which are published with them.
+    pub(crate) fn below_captured(&self) -> impl Iterator<Item = &Table> {
+        self.tables.values().filter(|table| self.lineage(table).any(|it| it.is_captured))
     }
 
     /// Returns a table and the partitioned tables above it, nearest first.
@@ -195,10 +274,12 @@ impl Table {
             is_owned: true,
             hides_rows: false,
             parent: None,
+            inherits: Vec::new(),
             schema_version: 1,
             storage: Storage { file: oid, ..Storage::default() },
             creation: Creation::default(),
             is_captured: false,
+            left_out: None,
             published: None,
         }
     }

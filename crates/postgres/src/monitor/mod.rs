@@ -172,7 +172,11 @@ async fn check(settings: &Settings, shared: &Mutex<Shared>) -> Result<(), Connec
         shared.lock().trouble = Some(trouble);
         return Ok(());
     }
-    let found = survey::widen(settings, &catalog, found).await?;
+    let found = survey::widen(settings, &catalog, found, &files).await?;
+    if let Err(trouble) = preflight::lineage::check(settings, &found.0) {
+        shared.lock().trouble = Some(trouble);
+        return Ok(());
+    }
     let mut findings = preflight::server_warnings(settings, &catalog.capacity().await?);
     findings.extend(preflight::warnings(settings, &found.0));
     let survey = survey::survey(&catalog, found, &files).await?;

@@ -57,8 +57,10 @@ pub(crate) async fn publish(
 pub(crate) async fn widen(
     settings: &Settings,
     catalog: &Catalog,
-    (inventory, point): (Inventory, QueryPoint),
+    (mut inventory, point): (Inventory, QueryPoint),
+    files: &Files,
 ) -> Result<(Inventory, QueryPoint), ConnectorError> {
+    files.recall(&mut inventory, settings);
     let Ok(Plan::Add(oids)) = plan::plan(settings, &inventory, false) else {
         return Ok((inventory, point));
     };
@@ -82,7 +84,9 @@ pub(crate) async fn widen(
         }
     }
     catalog.statement("resetting the lock timeout", "RESET lock_timeout").await?;
-    catalog.inventory(settings, None).await
+    let (mut inventory, point) = catalog.inventory(settings, None).await?;
+    files.recall(&mut inventory, settings);
+    Ok((inventory, point))
 }
 
 /// Returns the captured tables that are new or have a new file, and are empty.

@@ -98,6 +98,10 @@ impl Delivery {
         let before_next = Lsn(stamp.lsn.0.saturating_sub(1)).sortable();
         let at =
             if renames.is_some() { (&*before_next, self.index) } else { (&*stamp.position, 0) };
+        let facts = &TableFacts {
+            lineage: self.tracker.with_former_parents(&facts.lineage),
+            ..facts.clone()
+        };
         let resolved = self.output.resolve(name, observed, facts, at);
         let table = self.output.table(name.clone(), &resolved.description, None, facts)?;
         if !resolved.fresh {

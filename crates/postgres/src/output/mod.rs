@@ -83,7 +83,7 @@ pub(crate) struct Output {
     pub(crate) settings: Arc<Settings>,
     records: RecordFactory,
     routing: Routing,
-    topics: TopicRegistry,
+    pub(crate) topics: TopicRegistry,
     schema_topic: Arc<str>,
     database: String,
     /// The stand-in for a table in the source block of a message.
@@ -150,6 +150,7 @@ impl Output {
                 column.key = facts.key.contains(&column.name);
                 observed.keys_certain = false;
             }
+            column.key &= !facts.lacks_key;
         }
         self.history.resolve(&name.to_string(), observed, at)
     }
@@ -161,6 +162,19 @@ impl Output {
         position: Arc<dyn Position>,
     ) -> SourceRecord {
         description_record(&self.schema_topic, description, position)
+    }
+
+    /// Gives the tables of earlier runs their topics back. `is_kept` reports whether a table was
+    /// captured in the last run and still is.
+    pub(crate) fn restore_topics(&mut self, is_kept: impl Fn(&TableName) -> bool) {
+        let Routing::Tables(prefix) = &self.routing else { return };
+        for name in self.history.tables().filter_map(|name| name.parse::<TableName>().ok()) {
+            let (table, wanted) = (name.to_string(), format!("{prefix}.{}", name.plain()));
+            match is_kept(&name) {
+                true => self.topics.restore(&table, &wanted),
+                false => self.topics.remember(&table, &wanted),
+            }
+        }
     }
 
     /// Returns the topic of a table's records.

@@ -16,6 +16,7 @@ use highwater_connector::{
 };
 
 use super::relations::{Known, Uncovered};
+use crate::checks::preflight::lineage::check_new_partition;
 use crate::error::{code, unreadable};
 use crate::lsn::Lsn;
 use crate::offset::{Partial, Reached};
@@ -26,12 +27,13 @@ use crate::pgoutput::{self, Cell, Message, PgTime, Relation, ReplicaIdentity};
 use crate::schema::column_type::domain_json_type;
 use crate::schema::ddl;
 use crate::schema::key_order::{Key, KeyOrder};
-use crate::schema::relation::{RelationFacts, flags_key, observed};
+use crate::schema::relation::{RelationFacts, flags_key, lacks_generated_key, observed};
 use crate::schema::table_schema::Table;
 use crate::settings::{RECORD_LIMIT, Skipped};
 use crate::snapshot::changes::ChangeLog;
 use crate::snapshot::signal;
 use crate::table_name::list;
+use crate::tracking::state::TableState;
 use crate::xid::{Commit, precedes};
 
 /// The lane of every PostgreSQL source (rule P5).
@@ -192,8 +194,11 @@ impl EventBuilder {
     /// Takes the shape of a table, with what the catalog adds.
     pub(crate) fn relation(&mut self, relation: Relation, facts: RelationFacts) {
         let (oid, mut known) = (relation.oid, Known::new(relation, facts));
-        known.has_narrow_partition =
-            self.relations.get(&oid).is_some_and(|it| it.has_narrow_partition);
+        if let Some(old) = self.relations.remove(&oid) {
+            known.has_narrow_partition = old.has_narrow_partition;
+            let is_same = old.relation == known.relation;
+            known.restricted_partitions = old.restricted_partitions.filter(|_| is_same);
+        }
         self.relations.insert(oid, known);
         self.described = Some(oid);
     }
@@ -516,6 +521,22 @@ impl EventBuilder {
             known.facts.is_partitioned || tracker.table(oid).is_some_and(|it| it.is_partitioned);
         let partition =
             described.filter(|it| *it != oid && is_root).and_then(|it| self.relations.get(&it));
+        let mut lineage = tracker.lineage(&known.relation, &known.facts);
+        let mut restricted = known.restricted_partitions.clone().unwrap_or_default();
+        if is_root && known.restricted_partitions.is_none() {
+            let stored = tracker.under_root(&known.name).map(|it| &it.name);
+            restricted = tracker.restricting(stored, &known.relation);
+        }
+        if let Some(partition) = partition.filter(|_| is_captured) {
+            let own = tracker.lineage(&partition.relation, &partition.facts);
+            let siblings = tracker.under_root(&known.name).filter(|it| !it.is_partitioned);
+            let siblings = siblings.map(|it| (&it.name, it.ancestor_names()));
+            let filter = &self.delivery.output.settings.filter;
+            check_new_partition(filter, &known.name, (&partition.name, &own.ancestors), siblings)?;
+            let names = [&partition.name].into_iter().chain(&own.ancestors).chain(&own.related);
+            restricted.extend(tracker.restricting(names, &known.relation));
+        }
+        lineage.related.extend(restricted.iter().cloned());
         for table in partition.into_iter().chain([known]) {
             self.wants_survey |= tracker.note_rows(
                 (table.relation.oid, &table.name),
@@ -533,6 +554,10 @@ impl EventBuilder {
         if is_narrow && !known.has_narrow_partition {
             (known.has_narrow_partition, known.table) = (true, None);
         }
+        if known.lineage != lineage {
+            (known.lineage, known.table) = (lineage, None);
+        }
+        known.restricted_partitions = Some(restricted);
         (known.is_captured, known.first) = (Some(is_captured), first);
         Ok(())
     }
@@ -550,6 +575,8 @@ impl EventBuilder {
         };
         let Delivery { output, tracker, at: (floor, _), .. } = &mut self.delivery;
         let Known { relation, name, facts, .. } = &*known;
+        // A table that cannot have its topic must leave no description, which a restart would trust.
+        output.topic(name)?;
         // Under FULL the key comes from today's catalog. A transaction from before a new key keeps the old.
         let stored_key =
             tracker.table(oid).filter(|it| it.first_seen.is_none()).map(|it| it.key_names());
@@ -567,6 +594,11 @@ impl EventBuilder {
             if is_usable && key_pending.is_none() { Some(&facts.key) } else { old_key.as_ref() };
         let mut table_facts = facts.table.clone();
         table_facts.key = key.filter(|_| !flags_key(relation)).cloned().unwrap_or(table_facts.key);
+        table_facts.lineage = known.lineage.clone();
+        table_facts.lacks_key = match facts.exists {
+            true => lacks_generated_key(relation, facts),
+            false => tracker.table(oid).is_some_and(TableState::lacks_key),
+        };
         let observed = observed(relation, facts, key.map(Vec::as_slice), &self.domains);
         let resolved = output.resolve(name, observed, &table_facts, (&open.position, open.index));
         let description = resolved.description;

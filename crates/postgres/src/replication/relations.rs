@@ -1,7 +1,9 @@
 //! The relations that the stream has described, and how their changes relate to first snapshots.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::lineage::Lineage;
 use crate::lsn::Lsn;
 use crate::pgoutput::Relation;
 use crate::schema::key_order::{Key, KeyOrder};
@@ -25,6 +27,10 @@ pub(super) struct Known {
     /// The transaction from which today's key applies, while an older one is still used.
     pub(super) key_pending: Option<u32>,
     pub(super) has_narrow_partition: bool,
+    /// The tables whose column rules reach it, as of its last attribution.
+    pub(super) lineage: Lineage,
+    /// The partitions that are published under its name and have column rules of their own.
+    pub(super) restricted_partitions: Option<BTreeSet<TableName>>,
 }
 
 /// The rows of a table whose changes in one transaction are not in its first snapshot.
@@ -49,6 +55,8 @@ impl Known {
             table,
             key_pending,
             has_narrow_partition: false,
+            lineage: Lineage::default(),
+            restricted_partitions: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The streaming phase. It passes messages to the event builder, and between transactions applies
 //! surveys, takes requests and advances snapshots.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -309,6 +309,13 @@ impl Stream {
         let delivery = &mut self.engine.delivery;
         let comparison = delivery.tracker.compare(survey)?;
         let before: Vec<u32> = delivery.tracker.tables().map(|(oid, _)| oid).collect();
+        let families = delivery.tracker.families().clone();
+        let outputs: HashSet<_> = survey.inventory.outputs().map(|it| &it.name).collect();
+        let names =
+            delivery.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
+        for (_, table) in names.filter(|(_, it)| !outputs.contains(&it.name)) {
+            delivery.output.topics.release(&table.name.to_string());
+        }
         for (name, notice) in delivery.tracker.apply(survey, comparison) {
             self.incremental.reset(&name);
             self.notices.push_back(notice);
@@ -318,6 +325,7 @@ impl Stream {
         delivery.flush(items);
         // The set of tables decides how events are numbered, so a restart must find the same one.
         delivery.must_store |= !delivery.tracker.tables().map(|(oid, _)| oid).eq(before)
+            || *delivery.tracker.families() != families
             || delivery.tracker.jobs().next().is_some() && has_changes;
         if has_changes {
             self.engine.forget_attributions();
@@ -403,6 +411,7 @@ impl Stream {
             .iter()
             .chain(&self.stale)
             .cloned()
+            .chain(self.engine.delivery.output.topics.warnings().take(NOTICES))
             .chain(self.heartbeat.as_ref().and_then(Heartbeat::warning))
     }
 

@@ -18,6 +18,9 @@ pub(crate) fn inferred(
     let actions = actions(&before.columns, &after.columns, is_renamed);
     let statements: Vec<String> =
         actions.into_iter().map(|action| format!("ALTER TABLE {} {action}", table.sql())).collect();
+    if statements.is_empty() && before.key_columns().count() > after.key_columns().count() {
+        return format!("-- {} no longer has a record key", table.sql());
+    }
     if statements.is_empty() {
         // Only the order of columns differs: the table was recreated.
         return format!("-- the columns of {} have another order", table.sql());

@@ -8,15 +8,14 @@ use highwater_connector::Column;
 use super::column_type::{json_type, type_id};
 use super::table_schema::TableFacts;
 use crate::pgoutput::{Relation, RelationColumn, ReplicaIdentity};
-use crate::table_name::TableName;
 
 /// The catalog's facts about a table of the stream. They may be newer than the change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RelationFacts {
     pub(crate) exists: bool,
     pub(crate) is_partitioned: bool,
-    /// The partitioned tables above it.
-    pub(crate) ancestors: Vec<TableName>,
+    /// The existing table whose OID is in its name, as in that of a work table.
+    pub(crate) rebuilt_table: Option<u32>,
     pub(crate) column_numbers: HashMap<String, i16>,
     /// The oldest column version, if no column is as it was created. Detaching changes all columns.
     pub(crate) all_columns_changed_by: Option<u32>,
@@ -24,7 +23,6 @@ pub(crate) struct RelationFacts {
     pub(crate) key: Vec<String>,
     /// The transaction that last changed the key's index.
     pub(crate) key_version: Option<u32>,
-    /// Empty unless Debezium's forms are configured.
     pub(crate) table: TableFacts,
     /// The names of its columns' types, by OID and modifier.
     pub(crate) type_names: HashMap<(u32, i32), String>,
@@ -33,6 +31,17 @@ pub(crate) struct RelationFacts {
 /// Returns true if the message's flags name the key. FULL flags every column and NOTHING flags none.
 pub(crate) const fn flags_key(relation: &Relation) -> bool {
     matches!(relation.identity, ReplicaIdentity::Default | ReplicaIdentity::Index)
+}
+
+/// Returns true if the stream leaves out a generated column of the table's key.
+pub(crate) fn lacks_generated_key(relation: &Relation, facts: &RelationFacts) -> bool {
+    let is_left_out = |name: &String| {
+        facts.table.generated.contains(name) && relation.columns.iter().all(|it| it.name != *name)
+    };
+    // Other flags belong to an earlier key.
+    let is_current = !flags_key(relation)
+        || relation.columns.iter().all(|it| !it.key || facts.key.contains(&it.name));
+    is_current && facts.key.iter().any(is_left_out)
 }
 
 /// Returns the columns of a Relation message. `key` applies if the message does not flag one.

@@ -3,23 +3,30 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
 use highwater_connector::{Column, ConnectorError, ErrorKind, TableDescription};
 
 use super::column_default::default_text;
 use super::column_type::{ColumnFacts, MONEY, source_text_type};
 use crate::error::code;
+use crate::lineage::{Lineage, rule_names};
 use crate::pgoutput::{Relation, ReplicaIdentity};
 use crate::settings::{Settings, TypeModes};
 use crate::table_name::TableName;
 
-/// What Debezium's value modes need from the catalog.
+/// The catalog's facts that shape a table's records. Only Debezium's forms need `columns` and `key`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TableFacts {
     /// The table's columns by name.
     pub(crate) columns: HashMap<String, ColumnFacts>,
     /// The columns of the primary key in its order, or of the first unique index by name.
     pub(crate) key: Vec<String>,
+    /// Whether a column of the key is not published. Part of a key does not identify a row.
+    pub(crate) lacks_key: bool,
+    /// The names of the generated columns, published or not.
+    pub(crate) generated: Vec<String>,
+    pub(crate) lineage: Lineage,
 }
 
 /// One version of a captured table.
@@ -53,24 +60,24 @@ impl Table {
         relation: Option<&Relation>,
         (settings, facts): (&Settings, &TableFacts),
     ) -> Result<Self, ConnectorError> {
-        let (modes, rules, plain) =
-            (settings.modes.as_ref(), &settings.options.columns, name.plain());
+        let (modes, rules) = (settings.modes.as_ref(), &settings.options.columns);
+        let names = rule_names(&name, &facts.lineage.ancestors);
+        let related = restricting(rules, &facts.lineage, &description.columns);
         let column = |described: &Column| {
             let mut column = match modes {
                 Some(_) => typed(&name, described, facts, settings.types),
                 None => ColumnSchema::new(&described.name, source_text_type(described), true),
             };
-            rules.apply(&plain, &mut column, column_facts(described, facts).length());
+            rules.apply_any(&names, &related, &mut column, column_facts(described, facts).length());
             column
         };
         let described = &description.columns;
         let flagged = || (0..described.len()).filter(|at| described[*at].key).collect();
-        let row_key: Vec<usize> = modes
+        let mut row_key: Vec<usize> = modes
             .and_then(|_| catalog_key(described, &facts.key, relation))
             .unwrap_or_else(flagged);
-        let key = rules
-            .key(&plain, described.iter().map(|it| it.name.as_str()))
-            .unwrap_or(row_key.clone());
+        row_key.retain(|_| !facts.lacks_key);
+        let key = chosen_key(rules, &names, described, facts).unwrap_or(row_key.clone());
         let schema = TableSchema::new(
             [database, &name.schema, &name.table],
             topic,
@@ -83,7 +90,8 @@ impl Table {
             return Err(unsupported_key(&name, &described[at], facts));
         }
         // Snapshots store the last row key in the log, so it cannot be hidden either.
-        let is_hidden = |it: &&ColumnSchema| rules.hides(&plain, it);
+        let is_hidden =
+            |it: &&ColumnSchema| names.iter().chain(&related).any(|name| rules.hides(name, it));
         let keys = key.iter().chain(&row_key).map(|at| &schema.columns()[*at]);
         if let Some(column) = keys.filter(|it| !is_uncovered(it)).find(is_hidden) {
             return Err(hidden_key(&name, column));
@@ -120,6 +128,27 @@ impl Table {
     pub(crate) fn is_identity(&self, index: usize) -> bool {
         self.identity.get(index) == Some(&true)
     }
+}
+
+/// Returns the inherited and related tables that have a rule for one of these columns.
+fn restricting(rules: &ColumnRules, lineage: &Lineage, columns: &[Column]) -> Vec<String> {
+    let names = lineage.inherited.values().chain(&lineage.related).map(TableName::plain);
+    names.filter(|name| rules.restricts(name, columns.iter().map(|it| it.name.as_str()))).collect()
+}
+
+/// Returns the key that `message.key.columns` chooses for the nearest of a table's `names`, unless it
+/// has a generated column that is not published. The checks report that.
+fn chosen_key(
+    rules: &ColumnRules,
+    names: &[String],
+    columns: &[Column],
+    facts: &TableFacts,
+) -> Option<Vec<usize>> {
+    let published = || columns.iter().map(|it| it.name.as_str());
+    let generated = facts.generated.iter().map(String::as_str);
+    let left_out = generated.filter(|name| !published().any(|it| it == *name));
+    let key = names.iter().find_map(|name| rules.key(name, published().chain(left_out.clone())))?;
+    key.iter().all(|at| *at < columns.len()).then_some(key)
 }
 
 fn column_facts(column: &Column, facts: &TableFacts) -> ColumnFacts {

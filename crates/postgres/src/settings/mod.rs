@@ -19,6 +19,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::error::code;
 use crate::filter::Filter;
+use crate::lineage::rule_names;
 use crate::table_name::TableName;
 pub use debezium::UNIMPLEMENTED_KEYS;
 pub(crate) use debezium::{DEFAULTS, TypeModes, options, problems};
@@ -222,11 +223,17 @@ impl Settings {
     }
 
     /// Returns the SQL condition on the rows of a snapshot that nobody requested.
-    pub(crate) fn snapshot_condition(&self, name: &TableName) -> Option<&str> {
+    pub(crate) fn snapshot_condition(
+        &self,
+        name: &TableName,
+        ancestors: &[TableName],
+    ) -> Option<&str> {
+        let names = rule_names(name, ancestors);
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
         // As in Debezium, earlier signals are not delivered.
         self.is_signal_table(name)
             .then_some("false")
-            .or(self.options.snapshot.condition(&name.plain()))
+            .or(self.options.snapshot.condition_of_any(&names))
     }
 
     /// Returns true if each table has its own topic.

@@ -87,7 +87,7 @@ pub(super) async fn read(
     let mut point = catalog.open_current(source).await?;
     let layout = catalog.layout(output, settings.modes.is_some()).await?;
     if query.condition.is_some() {
-        catalog.use_search_path(&source.name).await?;
+        catalog.use_search_path(source).await?;
     }
     let (mut condition, mut end) = (query.condition(), End::Table);
     match (&query.rows, &layout.order) {

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use highwater_cdc::task::vanished::{self, Vanished};
+use highwater_cdc::task::reread::{Removal, TableRead};
+use highwater_cdc::task::vanished::{Search, Vanished};
 use highwater_cdc::{Op, SnapshotMark};
-use highwater_connector::{
-    ConnectorError, Fact, Generation, RecordPath, Retry, SourceItem, TaskStore,
-};
+use highwater_connector::{ConnectorError, Fact, Generation, Retry, SourceItem, TaskStore};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -32,6 +31,7 @@ use crate::output::row::Image;
 use crate::schema::table_schema::{Table, TableFacts};
 use crate::settings::Settings;
 use crate::table_name::TableName;
+use crate::tracking::Tracker;
 use crate::tracking::state::{Ending, Job, Scope};
 
 /// The pause before a chunk is read again because of a transaction that it could not see.
@@ -97,6 +97,27 @@ fn identity(job: &Job) -> Job {
     let mut identity = job.clone();
     identity.restart();
     Job { begun: job.begun, ..identity }
+}
+
+/// Returns the configured condition on a job's rows. A request overrides it.
+fn condition<'a>(tracker: &'a Tracker, name: &TableName, job: &Job) -> Option<&'a str> {
+    tracker.snapshot_condition(name).filter(|_| job.request.is_none())
+}
+
+/// Returns the records with which a job removes the rows that the table no longer has.
+fn removal(delivery: &Delivery, name: &TableName, job: &Job) -> Removal {
+    let settings = &delivery.output.settings;
+    let is_per_table = settings.is_per_table();
+    let read = TableRead {
+        is_per_table,
+        skipped: settings.skipped,
+        path: settings.options.path,
+        is_partial: !job.scope.replaces()
+            || is_per_table && condition(&delivery.tracker, name, job).is_some(),
+        // Release 0.2.0 did not store the flag, and always wrote the first mark.
+        is_repeat: is_per_table || job.is_repeat.unwrap_or(job.begun.is_none()),
+    };
+    read.removal()
 }
 
 impl Incremental {
@@ -169,17 +190,10 @@ impl Incremental {
             }
             Step::Sweep(table, began) => {
                 let (sender, keys) = mpsc::channel(4);
-                let (store, topic) = (Arc::clone(turn.store), Arc::clone(table.schema.topic()));
-                Step::Deleting(
-                    table,
-                    keys,
-                    Background::spawn(vanished::find(
-                        store,
-                        topic,
-                        (began.0.sortable(), began.1),
-                        sender,
-                    )),
-                )
+                let topics = &turn.delivery.output.topics;
+                let search = Search::new(&table.schema, topics, (began.0.sortable(), began.1));
+                let work = Background::spawn(search.run(Arc::clone(turn.store), sender));
+                Step::Deleting(table, keys, work)
             }
             Step::Deleting(table, keys, work) => delete(&active, table, (keys, work), turn)?,
         };
@@ -273,7 +287,9 @@ impl Incremental {
             source: super::target(tracker, source.0, source.1),
             condition: match &job.scope {
                 Scope::Where(condition) => Some(condition.clone()),
-                _ => self.condition(&active.name, &job).filter(|_| !job.is_read).map(str::to_owned),
+                _ => condition(tracker, &active.name, &job)
+                    .filter(|_| !job.is_read)
+                    .map(str::to_owned),
             },
             rows: match () {
                 () if active.is_unordered => Rows::All,
@@ -286,11 +302,6 @@ impl Incremental {
         };
         let read = chunk::read(Arc::clone(&self.settings), self.connection.take(), query);
         Ok(Step::Reading(Background::spawn(read)))
-    }
-
-    /// Returns the configured condition on a job's rows. A request overrides it.
-    fn condition(&self, name: &TableName, job: &Job) -> Option<&str> {
-        self.settings.snapshot_condition(name).filter(|_| job.request.is_none())
     }
 
     /// Delivers a chunk if the stream has reached it and it can be brought up to date.
@@ -323,6 +334,11 @@ impl Incremental {
             SnapshotMark::Incremental
         };
         let stamp = Stamp::new(turn.passed, chunk.point.time_us, mark);
+        if active.identity.is_repeat.is_none() && active.identity.begun.is_none() {
+            let is_repeat = Some(turn.delivery.output.history.knows(&active.name.to_string()));
+            turn.delivery.tracker.change_job(&active.name, |job| job.is_repeat = is_repeat);
+            active.identity.is_repeat = is_repeat;
+        }
         let table = describe(&chunk, &stamp, turn)?;
         match chunk.query.rows {
             Rows::Probe => begin(active, &table, &stamp, turn)?,
@@ -343,7 +359,8 @@ impl Incremental {
         version: (Table, Stamp),
         turn: &mut Turn<'_>,
     ) -> Step {
-        if active.identity.scope.replaces() && self.settings.is_per_table() {
+        let is_archive = self.settings.skipped.delete;
+        if active.identity.scope.replaces() && self.settings.is_per_table() && !is_archive {
             self.truncate_keyless(&version.0, &version.1, turn);
         }
         active.copied = 0;
@@ -409,7 +426,8 @@ impl Incremental {
         let delivery = &mut *turn.delivery;
         let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
         let description = delivery.output.history.newest(&active.name.to_string());
-        let Some(mut description) = description.filter(|_| job.scope.replaces()) else {
+        let removal = removal(delivery, &active.name, job);
+        let Some(mut description) = description.filter(|_| removal != Removal::Nothing) else {
             return Ok(complete(active, turn));
         };
         // No row is written, so the key only has to tell whether the table has one.
@@ -425,12 +443,7 @@ impl Incremental {
             delivery.begin(&table, &stamp, turn.items)?;
         }
         delivery.end(&table, &stamp, turn.items)?;
-        // A request must not remove the rows whose deletes are skipped on purpose.
-        let keeps_deleted = job.reason.is_none() && self.settings.skipped.delete;
-        // After transforms, or if rows were left out, a key that was not delivered may still exist.
-        let is_partial = self.settings.options.path == RecordPath::Transformed
-            || self.condition(&active.name, job).is_some();
-        if !delivery.output.is_per_table() || keeps_deleted || is_partial {
+        if removal == Removal::Marks {
             return Ok(complete(active, turn));
         }
         let began = job
@@ -529,7 +542,7 @@ fn begin(
     stamp: &Stamp,
     turn: &mut Turn<'_>,
 ) -> Result<(), ConnectorError> {
-    if active.identity.scope.replaces() {
+    if removal(turn.delivery, &active.name, &active.identity) == Removal::Marks {
         turn.delivery.begin(table, stamp, turn.items)?;
     }
     let (begun, index) =

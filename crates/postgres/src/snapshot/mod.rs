@@ -28,6 +28,7 @@ fn target(tracker: &Tracker, oid: u32, state: &TableState) -> Target {
     Target {
         oid,
         name: state.name.clone(),
+        ancestors: state.ancestor_names(),
         is_partitioned: state.is_partitioned,
         column_list: state.column_list.clone(),
         has_generated: tracker.header().publication.generated,

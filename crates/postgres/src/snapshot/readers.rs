@@ -71,10 +71,10 @@ async fn open(
     exported: &str,
 ) -> Result<String, ConnectorError> {
     catalog.open_exported(target, exported).await?;
-    let Some(condition) = settings.snapshot_condition(&target.name) else {
+    let Some(condition) = settings.snapshot_condition(&target.name, &target.ancestors) else {
         return Ok("true".to_owned());
     };
-    catalog.use_search_path(&target.name).await?;
+    catalog.use_search_path(target).await?;
     Ok(format!("({condition})"))
 }
 

@@ -94,7 +94,14 @@ async fn resolve(
             return Err(invalid(what, "request the whole table, without a condition"));
         }
         let (oid, name, is_partitioned) = (table.oid, table.name.clone(), table.partitioned);
-        let target = Target { oid, name, is_partitioned, column_list: None, has_generated: false };
+        let target = Target {
+            oid,
+            name,
+            ancestors: inventory.ancestors(table),
+            is_partitioned,
+            column_list: None,
+            has_generated: false,
+        };
         catalog.try_condition(&target, condition).await.map_err(|error| match error.retry {
             highwater_connector::Retry::Never => invalid(
                 format!("the condition was rejected: {}", error.what),

@@ -5,6 +5,7 @@ use highwater_cdc::filter::Patterns;
 use highwater_connector::OwnRecord;
 
 use crate::condition::check_quoting;
+use crate::lineage::rule_names;
 use crate::output::delivery::Delivery;
 use crate::pgoutput::{Cell, Tuple};
 use crate::table_name::TableName;
@@ -42,8 +43,10 @@ fn apply(delivery: &mut Delivery, id: &str, action: Action) -> Result<(), String
         }
         Action::Stop(tables) => {
             let names = delivery.tracker.jobs().map(|(name, _)| name.clone());
-            let names: Vec<_> =
-                names.filter(|it| tables.is_empty() || tables.matches(&it.plain())).collect();
+            let is_named = |name: &TableName| {
+                is_matched(&tables, &rule_names(name, &delivery.tracker.ancestors_of(name)))
+            };
+            let names: Vec<_> = names.filter(|it| tables.is_empty() || is_named(it)).collect();
             for name in &names {
                 while delivery.tracker.job(name).is_some() {
                     delivery.tracker.end_job(name, Ending::Cancelled, None);
@@ -63,6 +66,10 @@ fn apply(delivery: &mut Delivery, id: &str, action: Action) -> Result<(), String
     Ok(())
 }
 
+fn is_matched(tables: &Patterns, names: &[String]) -> bool {
+    names.iter().any(|name| tables.matches(name))
+}
+
 fn queue(
     delivery: &mut Delivery,
     id: &str,
@@ -73,22 +80,31 @@ fn queue(
         .iter()
         .try_for_each(|(_, it)| check_quoting(it))
         .map_err(|fault| format!("a filter {fault}"))?;
-    let outputs =
-        delivery.tracker.tables().filter(|(_, it)| it.is_output()).map(|(_, it)| it.name.clone());
-    let mut found: Vec<TableName> = outputs.filter(|name| tables.matches(&name.plain())).collect();
+    // A partitioned table stands for its partitions.
+    let outputs = delivery.tracker.tables().filter(|(_, it)| it.is_output());
+    let mut found: Vec<(TableName, Vec<String>)> = outputs
+        .map(|(_, it)| (it.name.clone(), rule_names(&it.name, &it.ancestor_names())))
+        .filter(|(_, names)| is_matched(tables, names))
+        .collect();
     // A table may be newer than the last survey. Its job waits for the next.
-    let is_new = |name: &TableName| !found.contains(name) && tables.matches(&name.plain());
+    let is_new = |name: &TableName| {
+        let plain = name.plain();
+        tables.matches(&plain) && !found.iter().any(|(_, names)| names.contains(&plain))
+    };
     let filter = &delivery.output.settings.filter;
     let is_name = |name: &&String| !name.contains(['*', '+', '?', '|', '[', '(', '\\']);
     let new = names.iter().filter(is_name).filter_map(|name| name.parse().ok());
-    let new: Vec<TableName> = new.filter(|name| is_new(name) && filter.matches(name)).collect();
-    found.extend(new);
+    let new: Vec<TableName> =
+        new.filter(|name| is_new(name) && filter.captures(name, &[])).collect();
+    found.extend(new.into_iter().map(|name| (name.clone(), vec![name.plain()])));
     if found.is_empty() {
         return Err(format!("no captured table matches {}", names.join(", ")));
     }
-    for name in &found {
+    for (name, names) in &found {
         tracing::info!(request = id, "a snapshot of {name} was requested");
-        let condition = conditions.iter().find(|(tables, _)| tables.matches(&name.plain()));
+        let condition = names
+            .iter()
+            .find_map(|name| conditions.iter().find(|(tables, _)| tables.matches(name)));
         let scope = condition.map_or(Scope::Whole, |(_, it)| Scope::Where(it.clone()));
         delivery
             .tracker

@@ -108,7 +108,15 @@ pub(crate) async fn open(
     let replaces = is_first && stored.is_some_and(|it| it.state != State::Intent);
     let offset = starter.act(action, slot.as_ref(), replaces).await?;
     output.set_generation(starter.generation);
-    let mut delivery = Delivery::new(output, stored::tracker(settings, store, offset).await?);
+    let mut tracker = stored::tracker(settings, store, offset).await?;
+    tracker.recall(&mut inventory);
+    // Without those tables' events the rest of a transaction is numbered differently (rule P4).
+    if tracker.offset.partial.is_some() && tracker.has_lost_tables(&inventory) {
+        tracker.offset.partial = None;
+        output.set_generation(store.start_generation(&tracker.offset.write()).await?);
+    }
+    restore_topics(&mut output, &tracker, &inventory)?;
+    let mut delivery = Delivery::new(output, tracker);
     let joining = starter.resume(&mut delivery, &mut inventory, &plan, is_first).await?;
     starter.finish(delivery, inventory, &joining).await.map(Some)
 }
@@ -245,9 +253,8 @@ impl Starter<'_> {
         }
         let published: HashSet<u32> = plan.added(inventory).iter().map(|table| table.oid).collect();
         if !published.is_empty() {
-            (*inventory, _) =
-                survey::widen(settings, catalog, (std::mem::take(inventory), Default::default()))
-                    .await?;
+            let found = (std::mem::take(inventory), Default::default());
+            (*inventory, _) = survey::widen(settings, catalog, found, &tracker.files()).await?;
         }
         if settings.snapshot == SnapshotMode::Always && tracker.offset.state == State::Streaming {
             let is_queued = |name| tracker.job(name).is_some_and(|job| job.scope.replaces());
@@ -258,10 +265,7 @@ impl Starter<'_> {
         // Snapshot rows must not interrupt a transaction that is delivered in part.
         let can_join = settings.snapshot.reads_data() && tracker.offset.partial.is_none();
         let mut joining = tracker.joining(inventory, &published);
-        // A topic that has records needs tombstones, which only a job writes.
-        let has_old_keys =
-            |name: &TableName| output.is_per_table() && output.history.knows(&name.to_string());
-        joining.retain(|name| can_join && !has_old_keys(name));
+        joining.retain(|name| can_join && !needs_job(settings, &output.history, name));
         Ok(joining)
     }
 
@@ -289,6 +293,8 @@ impl Starter<'_> {
             let point;
             (inventory, point) = catalog.inventory(settings, Some(name)).await?;
             time_us = point.time_us;
+            tracker.recall(&mut inventory);
+            preflight::lineage::check(settings, &inventory)?;
             let empty = survey::empty_tables(&catalog, &inventory, &tracker.files()).await?;
             if !tracker.has_baseline() {
                 tracker.migrate(&inventory, &empty, |name| output.history.knows(&name.to_string()));
@@ -327,6 +333,32 @@ impl Starter<'_> {
     }
 }
 
+/// Keeps new tables out of the topics that earlier runs used.
+fn restore_topics(
+    output: &mut Output,
+    tracker: &Tracker,
+    inventory: &Inventory,
+) -> Result<(), ConnectorError> {
+    let stored: HashSet<_> = tracker.tables().filter_map(|(_, it)| it.output.as_ref()).collect();
+    let outputs: HashSet<_> = inventory.outputs().map(|table| &table.name).collect();
+    output.restore_topics(|name| {
+        outputs.contains(name) && (stored.contains(name) || !tracker.has_baseline())
+    });
+    // A table that returns is rejected before the state has it, or the next start would accept it.
+    for table in inventory.outputs() {
+        if output.history.knows(&table.name.to_string()) {
+            output.topic(&table.name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if a table that was delivered before cannot be read like a new one. Only a job writes
+/// tombstones, or leaves out the marks that would void the rows whose deletes are skipped.
+fn needs_job(settings: &Settings, history: &SchemaHistory, name: &TableName) -> bool {
+    (settings.is_per_table() || settings.skipped.delete) && history.knows(&name.to_string())
+}
+
 /// When a slot is replaced, consumers hold tables that may be gone, and on table topics keys that may
 /// be. Only a job writes tombstones.
 fn sweep_replaced(
@@ -341,8 +373,7 @@ fn sweep_replaced(
     let existing: HashSet<&TableName> = inventory.tables.values().map(|it| &it.name).collect();
     let described = history.tables().filter_map(|name| name.parse::<TableName>().ok());
     described.filter(|name| !existing.contains(name)).for_each(|name| tracker.note_missing(name));
-    let is_swept = |name: &&TableName| settings.is_per_table() && history.knows(&name.to_string());
-    for name in first::pending(tracker).iter().filter(is_swept) {
+    for name in first::pending(tracker).iter().filter(|name| needs_job(settings, history, name)) {
         tracker.change_snapshots(name, |it| it.first = None);
         let reason = Some(format!("changes of {name} were lost with the previous slot"));
         tracker.queue_job(name, Job { reason, ..Job::default() });

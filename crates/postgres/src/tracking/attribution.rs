@@ -3,11 +3,12 @@
 //! pgoutput sends no ancestry, and today's catalog may be newer than the change. The stored state
 //! therefore counts as much as the catalog.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::Tracker;
 use super::state::TableState;
 use crate::error::code;
+use crate::lineage::{Family, Lineage};
 use crate::pgoutput::Relation;
 use crate::schema::relation::RelationFacts;
 use crate::table_name::TableName;
@@ -25,7 +26,10 @@ impl Tracker {
         facts: &RelationFacts,
     ) -> bool {
         let filter = &self.settings.filter;
-        if filter.captures(name, &facts.ancestors) {
+        if self.is_withheld(name, relation, facts) {
+            return false;
+        }
+        if filter.captures(name, &facts.table.lineage.ancestors) {
             return true;
         }
         let state = self.tables.get(&relation.oid);
@@ -48,6 +52,103 @@ impl Tracker {
             "{name} may have been a partition of {parent} when it was changed, so its changes are delivered"
         );
         true
+    }
+
+    /// Returns true for a work table, and if an exclusion names the table or a parent that it has, had
+    /// or may have had (rule R10).
+    fn is_withheld(&self, name: &TableName, relation: &Relation, facts: &RelationFacts) -> bool {
+        let (filter, lineage) = (&self.settings.filter, &facts.table.lineage);
+        let exists = |oid| facts.rebuilt_table == Some(oid) || self.tables.contains_key(&oid);
+        if filter.excludes(name) || filter.is_work_table(name, exists) {
+            return true;
+        }
+        // A table that joins another partitioned table leaves its former parent's exclusion behind.
+        let state = self.tables.get(&relation.oid).filter(|_| !facts.exists);
+        let stored = state.map(TableState::ancestor_names).unwrap_or_default();
+        let top = lineage.oids.last().copied().unwrap_or(relation.oid);
+        let tops = lineage.inherited.keys().copied().chain([top]).filter(|_| stored.is_empty());
+        let former = tops.flat_map(|oid| self.families.parents_of(oid));
+        let parents = lineage.ancestors.iter().chain(lineage.inherited.values()).chain(&stored);
+        if filter.excluded_parent(name, parents.chain(former)).is_some() {
+            return true;
+        }
+        let published = self.possible_families(relation, facts).filter(|(_, it)| it.is_published);
+        let namesakes = self.namesakes(relation, facts);
+        let possible = published.map(|(parent, _)| parent).chain(&namesakes);
+        let Some(parent) = filter.excluded_parent(name, possible) else { return false };
+        tracing::warn!(
+            code = code::TABLE_CHANGED,
+            "{name} may have been a partition of the excluded table {parent} when it was changed, so its \
+             changes are not delivered"
+        );
+        true
+    }
+
+    /// Returns the families that fit a table that was dropped or detached before any comparison saw it.
+    fn possible_families(
+        &self,
+        relation: &Relation,
+        facts: &RelationFacts,
+    ) -> impl Iterator<Item = (&TableName, &Family)> {
+        let lineage = &facts.table.lineage;
+        let is_recent = |xid| self.horizon.is_some_and(|horizon| !precedes(xid, horizon.xmin));
+        let is_unknown = (!facts.exists || facts.all_columns_changed_by.is_some_and(is_recent))
+            && lineage.ancestors.is_empty()
+            && lineage.inherited.is_empty()
+            && self.tables.get(&relation.oid).is_none_or(|it| it.first_seen.is_some());
+        let columns: HashSet<&String> = relation.columns.iter().map(|it| &it.name).collect();
+        self.families.0.iter().filter(move |(_, family)| is_unknown && family.fits(&columns))
+    }
+
+    /// Returns the names that a dropped table's name extends, as `orders_2026` extends `orders`. If no
+    /// comparison saw the table, its parent may have come and gone unseen too.
+    fn namesakes(&self, relation: &Relation, facts: &RelationFacts) -> Vec<TableName> {
+        if facts.exists || self.tables.get(&relation.oid).is_some_and(|it| it.first_seen.is_none())
+        {
+            return Vec::new();
+        }
+        let ends = relation.table.match_indices(|c: char| c == '_' || c.is_ascii_digit());
+        let names = ends.map(|(at, _)| TableName::new(&*relation.schema, &relation.table[..at]));
+        let is_ordinary = |name: &TableName| {
+            self.tables.values().any(|it| it.name == *name && !it.is_partitioned)
+        };
+        names.filter(|name| !is_ordinary(name)).collect()
+    }
+
+    /// Returns the tables whose column rules reach a relation of the stream.
+    pub(crate) fn lineage(&self, relation: &Relation, facts: &RelationFacts) -> Lineage {
+        let mut lineage = facts.table.lineage.clone();
+        if lineage.oids.is_empty() {
+            lineage.oids.push(relation.oid);
+        }
+        // The change may precede a detach or a drop.
+        if let Some(state) = self.tables.get(&relation.oid).filter(|_| lineage.ancestors.is_empty())
+        {
+            lineage.ancestors = state.ancestor_names();
+        }
+        lineage
+            .related
+            .extend(self.possible_families(relation, facts).map(|(name, _)| name.clone()));
+        lineage.related.extend(self.namesakes(relation, facts));
+        self.with_former_parents(&lineage)
+    }
+
+    /// Returns the tables whose rows carry the name `root`.
+    pub(crate) fn under_root(&self, root: &TableName) -> impl Iterator<Item = &TableState> {
+        self.tables
+            .values()
+            .filter(move |it| it.is_under_root() && it.output.as_ref() == Some(root))
+    }
+
+    /// Returns those of the `tables` that have an exclusion or a mask for a column of a relation.
+    pub(crate) fn restricting<'a>(
+        &self,
+        tables: impl Iterator<Item = &'a TableName>,
+        relation: &Relation,
+    ) -> BTreeSet<TableName> {
+        let rules = &self.settings.options.columns;
+        let columns = || relation.columns.iter().map(|it| it.name.as_str());
+        tables.filter(|name| rules.restricts(&name.plain(), columns())).cloned().collect()
     }
 
     /// A partition has the columns of its parent, apart from some that were added or dropped since.

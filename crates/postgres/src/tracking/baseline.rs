@@ -101,13 +101,22 @@ impl Tracker {
         }
         self.header_mut().fingerprint.clear();
         let filter = &self.settings.filter;
-        let is_excluded = |it: &TableState| {
-            it.first_seen.is_none() && !filter.captures(&it.name, &it.ancestor_names())
-        };
+        let is_excluded = |it: &TableState| it.first_seen.is_none() && !it.is_captured_by(filter);
         let excluded: Vec<u32> =
             self.tables().filter(|(_, it)| is_excluded(it)).map(|(oid, _)| oid).collect();
         excluded.into_iter().for_each(|oid| self.set_table(oid, None));
         self.forget_unused_names();
+    }
+
+    /// Returns true if the last run delivered a table that the same configuration now leaves out.
+    /// Release 0.2.0 delivered work tables and the partitions of excluded tables.
+    pub(crate) fn has_lost_tables(&self, inventory: &Inventory) -> bool {
+        let is_lost = |(oid, table): (u32, &TableState)| {
+            table.first_seen.is_none()
+                && (!table.is_captured_by(&self.settings.filter)
+                    || inventory.tables.get(&oid).is_some_and(|it| it.left_out.is_some()))
+        };
+        self.header.fingerprint == self.settings.fingerprint && self.tables().any(is_lost)
     }
 
     /// Queues the snapshot that precedes a table's changes.

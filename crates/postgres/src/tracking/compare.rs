@@ -13,6 +13,7 @@ use super::state::{PublicationState, Scope, TableState};
 use crate::checks::preflight::unpublished;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
+use crate::lineage::Families;
 use crate::lsn::Lsn;
 use crate::settings::ChangeHandling;
 use crate::table_name::{TableName, quoted};
@@ -33,11 +34,12 @@ pub(crate) struct Survey {
     pub(crate) empty: HashSet<u32>,
 }
 
-/// The part of the state that decides which tables a survey probes.
+/// The part of the state that decides which tables a survey captures and probes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) horizon: Horizon,
     pub(crate) by_table: HashMap<u32, u32>,
+    pub(crate) families: Families,
 }
 
 /// A change of what a name contains, without row events.
@@ -84,7 +86,11 @@ struct Comparer<'a> {
 impl Tracker {
     pub(crate) fn files(&self) -> Files {
         let by_table = self.tables().map(|(oid, state)| (oid, state.file)).collect();
-        Files { horizon: self.horizon.unwrap_or_default(), by_table }
+        Files {
+            horizon: self.horizon.unwrap_or_default(),
+            by_table,
+            families: self.families.clone(),
+        }
     }
 
     /// Compares the state with a survey, without changing it.
@@ -393,7 +399,9 @@ impl Comparer<'_> {
         }
         // Consumers keep what they have of a table that the configuration no longer captures.
         let filter = &self.tracker.settings.filter;
-        if old.first_seen.is_none() && !filter.captures(&old.name, &old.ancestor_names()) {
+        let now = self.survey.inventory.tables.get(&oid);
+        let is_left_out = now.is_some_and(|it| it.left_out.is_some() && it.name == old.name);
+        if old.first_seen.is_none() && (is_left_out || !old.is_captured_by(filter)) {
             return Ok(());
         }
         for (other, _) in &old.other_names {

@@ -28,6 +28,7 @@ impl Snapshots {
             for old in std::mem::take(&mut self.jobs) {
                 job.reason = job.reason.or(old.reason);
                 job.request = job.request.or(old.request);
+                job.is_repeat = job.is_repeat.or(old.is_repeat.filter(|_| old.scope.replaces()));
             }
         }
         self.jobs.push_back(job);
@@ -56,6 +57,7 @@ impl Tracker {
             self.header.fingerprint = fingerprint.clone();
             self.header_mut().publication = publication;
         }
+        self.keep_families(inventory);
         self.forget_unused_names();
         // The whole table comes first, and makes reading a partition unnecessary.
         drifts.sort_by_key(|it| (!it.scope.replaces(), it.kind != DriftKind::Changed));
@@ -90,7 +92,9 @@ impl Tracker {
         let unused =
             self.snapshots.iter().filter(|(name, it)| !used.contains(name) && !is_awaited(it));
         for name in unused.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.change_snapshots(&name, |it| *it = Snapshots::default());
+            self.change_snapshots(&name, |it| {
+                *it = Snapshots { family: it.family.take(), ..Snapshots::default() };
+            });
         }
     }
 
@@ -108,8 +112,10 @@ impl Tracker {
             DriftKind::Unreadable => false,
             // A topic outlives its table, as with Debezium.
             DriftKind::Removed if settings.is_per_table() => false,
+            // With deletes skipped, consumers keep the rows of a table that is gone.
+            _ if *scope == Scope::Empty && settings.skipped.delete => false,
             // A filtered snapshot would leave the other rows that consumers have as they are.
-            _ if settings.snapshot_condition(name).is_some() => false,
+            _ if self.snapshot_condition(name).is_some() => false,
             _ => settings.change_handling == ChangeHandling::Snapshot,
         };
         let response = match (scope, is_read) {

@@ -1,12 +1,14 @@
 //! Remembers what each captured table was, and finds changes that have no row events (rule R7).
 //!
 //! `state` defines what is stored, and `entry` its records. `compare` holds it against a new
-//! inventory. `attribution` decides whose rows a relation of the stream has. No I/O.
+//! inventory. `attribution` decides whose rows a relation of the stream has, and `families` remembers
+//! the parents of partitions. No I/O.
 
 mod attribution;
 mod baseline;
 pub(crate) mod compare;
 mod entry;
+mod families;
 mod jobs;
 pub(crate) mod state;
 
@@ -20,6 +22,7 @@ use highwater_connector::{
 };
 
 use crate::error::code;
+use crate::lineage::Families;
 use crate::offset::{Positions, Reached, StateMark, StoredOffset};
 use crate::settings::{Settings, state_topic};
 use crate::table_name::TableName;
@@ -43,6 +46,8 @@ pub(crate) struct Tracker {
     header: Header,
     tables: BTreeMap<u32, TableState>,
     snapshots: BTreeMap<TableName, Snapshots>,
+    /// The families in `snapshots`.
+    families: Families,
     /// The names that have jobs.
     queue: BTreeSet<TableName>,
     changed: BTreeSet<EntryId>,
@@ -82,6 +87,7 @@ impl Tracker {
             header: Header::default(),
             tables: BTreeMap::new(),
             snapshots: BTreeMap::new(),
+            families: Families::default(),
             queue: BTreeSet::new(),
             changed: BTreeSet::new(),
             written: BTreeMap::new(),
@@ -139,6 +145,19 @@ impl Tracker {
         self.tables.iter().map(|(oid, state)| (*oid, state))
     }
 
+    /// Returns the partitioned tables above the table with this name, nearest first.
+    pub(crate) fn ancestors_of(&self, name: &TableName) -> Vec<TableName> {
+        let table = self.tables.values().find(|it| it.name == *name && it.first_seen.is_none());
+        table.map(TableState::ancestor_names).unwrap_or_default()
+    }
+
+    /// Returns the configured condition on the snapshots of a name.
+    pub(crate) fn snapshot_condition(&self, name: &TableName) -> Option<&str> {
+        let settings = &self.settings;
+        let ancestors = settings.options.snapshot.key().map(|_| self.ancestors_of(name));
+        settings.snapshot_condition(name, &ancestors.unwrap_or_default())
+    }
+
     pub(crate) fn snapshots(&self, name: &TableName) -> Option<&Snapshots> {
         self.snapshots.get(name)
     }
@@ -169,6 +188,10 @@ impl Tracker {
         change(&mut state);
         if state != before {
             self.changed.insert(EntryId::Snapshots(name.clone()));
+            match &state.family {
+                Some(family) => self.families.0.insert(name.clone(), family.clone()),
+                None => self.families.0.remove(name),
+            };
         }
         match state.jobs.is_empty() {
             true => self.queue.remove(name),

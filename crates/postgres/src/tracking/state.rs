@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
+use crate::filter::Filter;
 use crate::inventory::{Attribute, Inventory, Table};
+use crate::lineage::Family;
 use crate::lsn::Lsn;
 use crate::schema::key_order::{Key, KeyOrder};
 use crate::table_name::TableName;
@@ -154,6 +156,19 @@ impl TableState {
         self.ancestors.iter().map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns true if the filter captures the table, or the root whose name its records carry.
+    pub(crate) fn is_captured_by(&self, filter: &Filter) -> bool {
+        let ancestors = self.ancestor_names();
+        let root = ancestors.iter().position(|name| Some(name) == self.output.as_ref());
+        filter.captures(&self.name, &ancestors)
+            || root.is_some_and(|at| filter.captures(&ancestors[at], &ancestors[at + 1..]))
+    }
+
+    /// Returns true if a column of the key is not published.
+    pub(crate) fn lacks_key(&self) -> bool {
+        self.key_names().count() < self.key.len()
+    }
+
     pub(crate) fn key_names(&self) -> impl Iterator<Item = &String> + Clone {
         self.columns.iter().filter(|it| self.key.contains(&it.number)).map(|it| &it.name)
     }
@@ -181,6 +196,10 @@ pub(crate) struct Snapshots {
     /// Whether consumers keep the rows of a table that no longer has the name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_leftovers: bool,
+    /// The family of the parent table with this name. It has no entry of its own, because release
+    /// 0.2.0 rejects entries of another kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) family: Option<Family>,
 }
 
 /// Keys that were read as of one point.
@@ -261,6 +280,9 @@ pub(crate) struct Job {
     pub(crate) request: Option<String>,
     /// The position and generation at which it began.
     pub(crate) begun: Option<(Lsn, Generation)>,
+    /// Whether consumers had rows of the table when it first began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) is_repeat: Option<bool>,
     /// The last key that was delivered.
     pub(crate) after: Option<Key>,
     /// Whether the end of the table was reached.
@@ -275,8 +297,8 @@ pub(crate) struct Job {
 impl Job {
     /// Discards the progress.
     pub(crate) fn restart(&mut self) {
-        let Self { scope, reason, request, .. } = std::mem::take(self);
-        *self = Self { scope, reason, request, ..Self::default() };
+        let Self { scope, reason, request, is_repeat, .. } = std::mem::take(self);
+        *self = Self { scope, reason, request, is_repeat, ..Self::default() };
     }
 }
 

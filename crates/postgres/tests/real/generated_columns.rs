@@ -1,7 +1,5 @@
 //! Generated columns in a replica identity, which PostgreSQL 18 requires to be published.
 
-use std::sync::OnceLock;
-
 use highwater_postgres::code;
 use highwater_testkit::PostgresServer;
 
@@ -13,9 +11,7 @@ const STORED: &str =
 
 /// Returns `None` where PostgreSQL 18 is not installed; `make test` reports that.
 async fn rig(schema: &str) -> Option<Rig> {
-    static SERVER: OnceLock<Option<PostgresServer>> = OnceLock::new();
-    let server = SERVER.get_or_init(|| PostgresServer::of_release(18)).as_ref()?;
-    Some(Rig::on(server, schema).await)
+    Some(Rig::on(PostgresServer::shared_18()?, schema).await)
 }
 
 #[tokio::test]

@@ -21,6 +21,7 @@ mod publication;
 mod replica;
 mod rig;
 mod row_security;
+mod rules;
 mod sessions;
 mod shapes;
 mod snapshot;

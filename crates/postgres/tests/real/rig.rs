@@ -517,9 +517,13 @@ pub(crate) fn replayed<'a>(events: impl Iterator<Item = &'a Event>) -> BTreeMap<
     rows
 }
 
-/// Returns true if the shared server is older than this release.
+/// Returns true, and reports the test as skipped, if the shared server is older than this release.
 pub(crate) async fn is_before(release: u32) -> bool {
     let client = PostgresServer::shared().client("postgres").await;
     let sql = format!("select current_setting('server_version_num')::int < {release}0000");
-    client.query_one(&sql, &[]).await.unwrap().get(0)
+    let is_before = client.query_one(&sql, &[]).await.unwrap().get(0);
+    if is_before {
+        highwater_testkit::skip(&format!("needs PostgreSQL {release}"));
+    }
+    is_before
 }

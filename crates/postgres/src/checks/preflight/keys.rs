@@ -1,12 +1,16 @@
 //! Finds tables whose changes would not identify their rows.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use highwater_connector::{Finding, Severity};
 
+use super::identity::PUBLISH_GENERATED;
 use crate::error::code;
-use crate::inventory::{Inventory, Table};
+use crate::inventory::{Attribute, Inventory, Table};
+use crate::lineage::rule_names;
 use crate::pgoutput::ReplicaIdentity;
 use crate::settings::Settings;
-use crate::table_name::list;
+use crate::table_name::{list, quoted};
 
 /// Returns a finding for each table whose old rows lack columns that a consumer needs.
 pub(super) fn problems(
@@ -41,6 +45,16 @@ pub(super) fn problems(
                 table.name
             );
             (what, format!("{}; {}", alter(output), alter(table)))
+        } else if let Some(column) = unpublished(inventory, output, own_key(output))
+            // From release 18 on, the check of the replica identity reports this.
+            .filter(|_| !is_full(table) && inventory.version < 180_000)
+        {
+            let what = format!(
+                "the key of {} includes the generated column {}, which PostgreSQL publishes only from \
+                 release 18 on, so its records have no key",
+                table.name, column.name
+            );
+            (what, alter(table))
         } else {
             return None;
         };
@@ -51,13 +65,150 @@ pub(super) fn problems(
     inventory.captured().filter(move |_| !is_insert_only).filter_map(problem).take(10)
 }
 
+/// Returns the columns of a table's key.
+fn own_key(table: &Table) -> Vec<&Attribute> {
+    table.columns.iter().filter(|it| table.key.contains(&it.name)).collect()
+}
+
+/// Returns the columns that `message.key.columns` chooses, for the table or the nearest above it.
+fn chosen_key<'a>(
+    settings: &Settings,
+    inventory: &Inventory,
+    table: &'a Table,
+) -> Vec<&'a Attribute> {
+    let rules = &settings.options.columns;
+    let mut lineage = inventory.lineage(table).filter(|_| rules.has_keys());
+    let columns = || table.columns.iter().map(|it| it.name.as_str());
+    let key = lineage.find_map(|it| rules.key(&it.name.plain(), columns()));
+    key.into_iter().flatten().filter_map(|at| table.columns.get(at)).collect()
+}
+
+/// Returns the first generated column of a key that the publication leaves out.
+fn unpublished<'a>(
+    inventory: &Inventory,
+    table: &Table,
+    key: Vec<&'a Attribute>,
+) -> Option<&'a Attribute> {
+    key.into_iter().find(|column| column.is_generated() && !inventory.publishes(table, column))
+}
+
+/// Returns true if a record key of a captured table has a stored generated column that the server can publish.
+pub(super) fn has_stored_column(settings: &Settings, inventory: &Inventory, table: &Table) -> bool {
+    let mut columns = own_key(table).into_iter().chain(chosen_key(settings, inventory, table));
+    inventory.version >= 180_000 && table.is_captured && columns.any(|it| it.is_stored_generated)
+}
+
+/// Returns the statement that publishes a generated column, if the server can.
+fn publish(settings: &Settings, inventory: &Inventory, column: &Attribute) -> Option<String> {
+    let name = quoted(&settings.publication);
+    (inventory.version >= 180_000 && column.is_stored_generated)
+        .then(|| format!("ALTER PUBLICATION {name} SET ({PUBLISH_GENERATED})"))
+}
+
+/// Reports tables that have no record key because a generated column of their key is not published.
+pub(super) fn unpublished_key(
+    settings: &Settings,
+    inventory: &Inventory,
+) -> impl Iterator<Item = Finding> {
+    let finding = |table: &Table| {
+        let column = unpublished(inventory, table, own_key(table))?;
+        let choose = || {
+            format!(
+                "to get record keys, set message.key.columns to other columns of {}",
+                table.name
+            )
+        };
+        chosen_key(settings, inventory, table).is_empty().then(|| {
+            Finding::new(
+                Severity::Warning,
+                code::KEY,
+                format!(
+                    "the generated key column {} of {} is not published, so its records have no key",
+                    column.name, table.name
+                ),
+                "consumers must match whole rows, and a compacted topic rejects the records",
+                publish(settings, inventory, column).unwrap_or_else(choose),
+            )
+        })
+    };
+    inventory.outputs().filter_map(finding).take(10)
+}
+
+/// Reports generated columns in `message.key.columns` that are not published.
+pub(super) fn unpublished_choice(
+    settings: &Settings,
+    inventory: &Inventory,
+) -> impl Iterator<Item = Finding> {
+    let finding = |table: &Table| {
+        let column = unpublished(inventory, table, chosen_key(settings, inventory, table))?;
+        let replace = || {
+            format!(
+                "in message.key.columns, replace {} with the columns that it is computed from",
+                column.name
+            )
+        };
+        Some(Finding::new(
+            Severity::Warning,
+            code::KEY,
+            format!(
+                "message.key.columns names the generated column {} of {}, which is not published",
+                column.name, table.name
+            ),
+            "the records have the table's own key instead, if it has one",
+            publish(settings, inventory, column).unwrap_or_else(replace),
+        ))
+    };
+    inventory.outputs().filter_map(finding).take(10)
+}
+
+/// Returns the patterns of column rules that reach no column of a delivered table.
+fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTreeSet<&'a str> {
+    let rules = &settings.options.columns;
+    let qualified = |table: &Table| {
+        let name = table.name.plain();
+        table.columns.iter().map(|column| format!("{name}.{}", column.name)).collect::<Vec<_>>()
+    };
+    let (mut keyed, mut restricted) = (BTreeMap::new(), BTreeMap::new());
+    for table in inventory.captured().filter(|_| rules.names_columns()) {
+        // A partitioned table may get its first partition later.
+        let output = inventory.output_of(table).or(table.partitioned.then_some(table));
+        let Some(output) = output else { continue };
+        keyed.extend(inventory.lineage(output).map(|it| (it.oid, it)));
+        let all = [table].into_iter().chain(inventory.parents(table));
+        restricted.extend(all.map(|it| (it.oid, it)));
+    }
+    let [keyed, restricted]: [Vec<String>; 2] =
+        [keyed, restricted].map(|tables| tables.into_values().flat_map(qualified).collect());
+    rules.unmatched(&restricted).into_iter().chain(rules.unmatched_keys(&keyed)).collect()
+}
+
+/// Reports the items of snapshot settings that reach no delivered table.
+pub(super) fn of_snapshot_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
+    let rules = &settings.options.snapshot;
+    let outputs = inventory.outputs().filter(|_| rules.key().is_some());
+    let names: Vec<String> =
+        outputs.flat_map(|it| rule_names(&it.name, &inventory.ancestors(it))).collect();
+    let finding = |item| {
+        Finding::new(
+            Severity::Warning,
+            code::TABLE,
+            format!(
+                "snapshot.select.statement.overrides or snapshot.include.collection.list contains {item}, \
+                 which matches no table that is read"
+            ),
+            "the item has no effect",
+            "correct the item, or remove it; name the root of partitions that are published under its name",
+        )
+    };
+    rules.unmatched(&names).into_iter().map(finding).collect()
+}
+
 /// Reports column rules and a signal table that would not do what they are meant to.
 pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
-    let rules = &settings.options.columns;
     let lacks_key = |table: &&Table| {
-        let key = rules.key(&table.name.plain(), table.columns.iter().map(|it| it.name.as_str()));
-        let is_sent = |at: &usize| table.identity_columns.contains(&table.columns[*at].name);
-        table.identity != ReplicaIdentity::Full && key.is_some_and(|key| !key.iter().all(is_sent))
+        let is_sent = |column: &Attribute| table.identity_columns.contains(&column.name);
+        table.identity != ReplicaIdentity::Full
+            && !chosen_key(settings, inventory, table).into_iter().all(is_sent)
     };
     let of_key =
         inventory.outputs().filter(lacks_key).filter(|_| !settings.skipped.delete).take(10).map(
@@ -74,13 +225,7 @@ pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec
                 )
             },
         );
-    let qualified = |table: &Table| {
-        let name = table.name.plain();
-        table.columns.iter().map(|column| format!("{name}.{}", column.name)).collect::<Vec<_>>()
-    };
-    let names: Vec<String> =
-        inventory.outputs().filter(|_| rules.names_columns()).flat_map(qualified).collect();
-    let unmatched = rules.unmatched(&names).into_iter().map(|pattern| {
+    let unmatched = unmatched_columns(settings, inventory).into_iter().map(|pattern| {
         Finding::new(
             Severity::Warning,
             code::TABLE,

@@ -5,6 +5,7 @@
 
 pub(crate) mod identity;
 mod keys;
+pub(crate) mod lineage;
 pub(crate) mod plan;
 pub(crate) mod role;
 pub(crate) mod row_security;
@@ -167,13 +168,15 @@ pub(crate) fn table_problems(
         problems.extend(check_publication(settings, inventory, is_first).err());
         problems.extend(check_column_lists(settings, inventory).err());
     }
+    let published = plan.applied(settings, inventory);
+    problems.extend(lineage::check(settings, &published).err());
     if is_first {
         let identities = identity::problems(settings, &plan, inventory);
-        let published = plan.applied(settings, inventory);
         // A table without a replica identity has no usable key either.
         let has_keys = is_streamed && identities.is_empty();
         problems.extend(identities);
         let keys = keys::problems(settings, &published).filter(|_| has_keys);
+        let keys = keys.chain(keys::unpublished_choice(settings, &published));
         problems.extend(keys.map(|problem| refusal(code::KEY, problem.what, problem.remedy)));
         if settings.snapshot.reads_data() {
             problems.extend(check_readable(settings, &published).err());
@@ -196,8 +199,12 @@ pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
         findings.extend(identity::warnings(settings, inventory));
         findings.extend(keys::problems(settings, inventory));
     }
+    findings.extend(lineage::warnings(settings, inventory));
     findings.extend(keys::deferrable(inventory));
+    findings.extend(keys::unpublished_key(settings, inventory));
+    findings.extend(keys::unpublished_choice(settings, inventory));
     findings.extend(keys::of_column_rules(settings, inventory));
+    findings.extend(keys::of_snapshot_rules(settings, inventory));
     findings
 }
 

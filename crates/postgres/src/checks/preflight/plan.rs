@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use highwater_connector::ConnectorError;
 
 use super::identity::{self, PUBLISH_GENERATED};
-use super::{publication_gone, refusal, unpublished};
+use super::{keys, publication_gone, refusal, unpublished};
 use crate::error::code;
 use crate::inventory::{Inventory, Member, Publication, Table};
 use crate::settings::{Autocreate, Settings};
@@ -87,7 +87,7 @@ impl Plan {
         let name = quoted(&settings.publication);
         let options = [
             settings.via_root.then_some("publish_via_partition_root = true"),
-            self.needs_generated(inventory).then_some(PUBLISH_GENERATED),
+            self.needs_generated(settings, inventory).then_some(PUBLISH_GENERATED),
         ];
         let options = options.into_iter().flatten().collect::<Vec<_>>().join(", ");
         let with = if options.is_empty() { options } else { format!(" WITH ({options})") };
@@ -133,7 +133,7 @@ impl Plan {
         let mut publication = inventory.publication.clone().unwrap_or_else(|| Publication {
             all_tables: *self == Self::CreateForAll,
             via_root: settings.via_root,
-            generated: self.needs_generated(inventory),
+            generated: self.needs_generated(settings, inventory),
             is_owned: true,
             ..Publication::default()
         });
@@ -145,9 +145,10 @@ impl Plan {
         Inventory { version: inventory.version, is_standby: inventory.is_standby, ..applied }
     }
 
-    fn needs_generated(&self, inventory: &Inventory) -> bool {
-        self.added(inventory)
-            .into_iter()
-            .any(|table| identity::has_stored_identity(inventory, table))
+    fn needs_generated(&self, settings: &Settings, inventory: &Inventory) -> bool {
+        self.added(inventory).into_iter().any(|table| {
+            identity::has_stored_identity(inventory, table)
+                || keys::has_stored_column(settings, inventory, table)
+        })
     }
 }

@@ -31,6 +31,11 @@ fn obstacle(settings: &Settings, inventory: &Inventory, table: &Table) -> Option
     let defect = identity::defect(inventory, table);
     Some(match () {
         () if table.partitioned || inventory.output_of(table).is_some() => return None,
+        // An excluded partition is published with its parent, so its replica identity counts too.
+        () if !table.is_captured => {
+            let is_added = table.published.is_none() && table.is_logged && settings.adds_tables();
+            Obstacle::Identity(defect.filter(|_| is_added)?)
+        }
         () if !table.is_logged => Obstacle::Unlogged,
         () if table.published.is_some() => Obstacle::Renamed,
         () if !settings.adds_tables() || inventory.is_standby => Obstacle::Administered,
@@ -49,20 +54,21 @@ pub(crate) fn blocked(settings: &Settings, inventory: &Inventory) -> HashSet<u32
     let is_blocked = |table: &&Table| {
         obstacle(settings, inventory, table).is_some_and(|it| it != Obstacle::Unlogged)
     };
-    let tables = inventory.captured().filter(is_blocked);
+    let tables = inventory.below_captured().filter(is_blocked);
     tables.flat_map(|table| inventory.lineage(table)).map(|table| table.oid).collect()
 }
 
 /// Returns the items of `table.include.list` that match no table.
 pub(super) fn unmatched<'a>(settings: &'a Settings, inventory: &Inventory) -> Vec<&'a str> {
-    let names: Vec<TableName> = inventory.captured().map(|table| table.name.clone()).collect();
+    let selected = inventory.tables.values().filter(|it| settings.filter.selects(&it.name));
+    let names: Vec<TableName> = selected.map(|table| table.name.clone()).collect();
     settings.filter.unmatched(&names)
 }
 
 /// Returns one warning for each obstacle, and one for list items that match no table.
 pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let mut groups: BTreeMap<Obstacle, Vec<&Table>> = BTreeMap::new();
-    for table in inventory.captured() {
+    for table in inventory.below_captured() {
         // Without an include list, an administrator's publication defines what is captured.
         let is_asked_for = |obstacle: &Obstacle| {
             *obstacle != Obstacle::Administered

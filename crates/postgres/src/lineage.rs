@@ -1,0 +1,59 @@
+//! The other tables whose rules reach a table (rule R10).
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::table_name::TableName;
+
+/// A table's place among partitioned and inherited tables.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Lineage {
+    /// The OIDs of the table and of its `ancestors`, as far as they are known.
+    pub(crate) oids: Vec<u32>,
+    /// The partitioned tables above it, nearest first. All their rules apply.
+    pub(crate) ancestors: Vec<TableName>,
+    /// The tables that it inherits from, by OID. Only their exclusions and masks apply.
+    pub(crate) inherited: BTreeMap<u32, TableName>,
+    /// Further tables whose column exclusions and masks apply: its former parents, and the partitions
+    /// whose rows carry its name.
+    pub(crate) related: BTreeSet<TableName>,
+}
+
+/// Returns `schema.table` for a table and for the partitioned tables above it, nearest first.
+pub(crate) fn rule_names(name: &TableName, ancestors: &[TableName]) -> Vec<String> {
+    [name].into_iter().chain(ancestors).map(TableName::plain).collect()
+}
+
+/// A parent table that an exclusion or a mask names, with the tables that are or were below it.
+///
+/// The catalog forgets the parent of a detached or dropped partition, whose rows must stay hidden.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Family {
+    pub(crate) columns: Vec<String>,
+    /// Whether the publication has covered the parent, and so its new partitions.
+    pub(crate) is_published: bool,
+    pub(crate) members: BTreeSet<u32>,
+}
+
+impl Family {
+    /// Returns true if a table with these columns may have been a member. An inheriting table has
+    /// further columns, and the parent's may have changed since.
+    pub(crate) fn fits(&self, columns: &HashSet<&String>) -> bool {
+        let shared = self.columns.iter().filter(|name| columns.contains(name)).count();
+        shared > 0 && shared == self.columns.len()
+            || 2 * shared > self.columns.len().max(columns.len())
+    }
+}
+
+/// The families by the names of their parents.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Families(pub(crate) BTreeMap<TableName, Family>);
+
+impl Families {
+    /// Returns the parents that a table has or had.
+    pub(crate) fn parents_of(&self, oid: u32) -> impl Iterator<Item = &TableName> {
+        self.0.iter().filter(move |(_, family)| family.members.contains(&oid)).map(|(name, _)| name)
+    }
+}
