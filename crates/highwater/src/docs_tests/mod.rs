@@ -1,7 +1,9 @@
 //! Tests that compare the generated reference pages with the code.
 
 mod dashboard;
+mod key_tables;
 mod metrics_reference;
+mod page_commands;
 mod reference;
 mod reference_commands;
 mod reference_example;

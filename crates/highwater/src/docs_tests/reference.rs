@@ -6,53 +6,14 @@
 use std::path::{Path, PathBuf};
 
 use highwater_cdc::debezium::keys::{IGNORED, Ignored, RESTRICTED, Restricted, unimplemented};
-use highwater_connector::{
-    ConfigKey, Importance, KeyType, SinkConnector as _, SourceConnector as _,
-};
+use highwater_connector::{ConfigKey, SinkConnector as _, SourceConnector as _};
 use highwater_log::{TOPIC_SETTINGS, TopicSetting};
 use highwater_worker::{CLIENT_SETTINGS, ClientSettings, Fate};
 
+use super::key_tables::{defaults_table, group_names, is_listed, table, without};
+
 fn page() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md")
-}
-
-fn table(keys: &[ConfigKey]) -> String {
-    let rows: String = keys.iter().map(row).collect();
-    format!("| key | values | default | importance | what it does |\n|---|---|---|---|---|\n{rows}")
-}
-
-fn row(key: &ConfigKey) -> String {
-    let default = match key.default {
-        None => "required".to_owned(),
-        Some("") => "empty".to_owned(),
-        Some(default) => format!("`{default}`"),
-    };
-    let importance = match key.importance {
-        Importance::High => "high",
-        Importance::Medium => "medium",
-        Importance::Low => "low",
-    };
-    let text = key.documentation.replace('|', "\\|");
-    format!("| `{}` | {} | {default} | {importance} | {text} |\n", key.name, values(key.key_type))
-}
-
-fn values(key_type: KeyType) -> String {
-    match key_type {
-        KeyType::String => "text".to_owned(),
-        KeyType::Path => "path".to_owned(),
-        KeyType::Password => "text, masked in output".to_owned(),
-        KeyType::Int { min, max } if max == i64::MAX => format!("{min} or more"),
-        KeyType::Int { min, max } => format!("{min} to {max}"),
-        KeyType::Boolean => "`true`, `false`".to_owned(),
-        KeyType::List => "list, separated by commas".to_owned(),
-        KeyType::Choice(choices) => choices
-            .iter()
-            .map(
-                |choice| if choice.is_empty() { "empty".to_owned() } else { format!("`{choice}`") },
-            )
-            .collect::<Vec<_>>()
-            .join(", "),
-    }
 }
 
 /// Puts `table` between the two marks of `name`.
@@ -98,8 +59,7 @@ fn honoured_table() -> String {
         let parted = key.name.split_once(".override.");
         parted.is_some_and(|(client, setting)| !is_sorted(client, setting))
     };
-    let rows: String = keys.iter().filter(is_honoured).map(row).collect();
-    format!("| key | values | default | importance | what it does |\n|---|---|---|---|---|\n{rows}")
+    defaults_table(&keys.iter().filter(is_honoured).cloned().collect::<Vec<_>>())
 }
 
 /// Whether a setting is in the tables of those that change nothing or are refused.
@@ -161,6 +121,10 @@ fn implemented(
 fn the_reference_of_debeziums_keys_says_what_the_code_says() {
     let (restricted, ignored) = debezium_classes();
     holds_unimplemented("debezium.md", (&restricted, &ignored));
+}
+
+#[test]
+fn the_mysql_and_sql_server_pages_list_their_unimplemented_keys() {
     holds_unimplemented("mysql.md", highwater_mysql::UNIMPLEMENTED_KEYS);
     holds_unimplemented("sqlserver.md", highwater_sqlserver::UNIMPLEMENTED_KEYS);
 }
@@ -169,11 +133,12 @@ fn holds_unimplemented(name: &str, (restricted, ignored): (&[Restricted], &[Igno
     let quoted =
         |names: &[&str]| names.iter().map(|it| format!("`{it}`")).collect::<Vec<_>>().join(", ");
     let rejected = restricted.iter().map(|(key, values, why)| {
-        format!(
-            "| `{key}` | {} | {why} |\n",
-            if values.is_empty() { "none".to_owned() } else { quoted(values) }
-        )
+        let values = if values.is_empty() { "none".to_owned() } else { quoted(values) };
+        (*key, format!("{values} | {why}"))
     });
+    let rejected = group_names(rejected)
+        .into_iter()
+        .map(|group| format!("| {} | {} |\n", group.names, group.text));
     let rejected = format!(
         "| key | accepted values | reason and alternative |\n|---|---|---|\n{}",
         rejected.collect::<String>()
@@ -192,34 +157,46 @@ fn holds_unimplemented(name: &str, (restricted, ignored): (&[Restricted], &[Igno
     );
 }
 
+/// Fills in the tables of the database sources. A key that they define alike is listed once.
+fn with_database_sources(page: &str) -> String {
+    let postgres = implemented(
+        highwater_postgres::PostgresConnector::new().config().keys(),
+        highwater_postgres::UNIMPLEMENTED_KEYS,
+    );
+    let mysql = implemented(
+        highwater_mysql::MySqlConnector::default().config().keys(),
+        highwater_mysql::UNIMPLEMENTED_KEYS,
+    );
+    let sqlserver = implemented(
+        highwater_sqlserver::SqlServerConnector::default().config().keys(),
+        highwater_sqlserver::UNIMPLEMENTED_KEYS,
+    );
+    let oracle = highwater_oracle::settings::definition();
+
+    let common = highwater_cdc::debezium::keys::common();
+    let mut except_oracle = without(&postgres, &common);
+    except_oracle.retain(|key| is_listed(key, &mysql) && is_listed(key, &sqlserver));
+    let own = |keys: &[ConfigKey]| table(&without(&without(keys, &common), &except_oracle));
+
+    let page = with_section(page, "database keys", &table(&common));
+    let page = with_section(&page, "database keys except oracle", &table(&except_oracle));
+    let page = with_section(&page, "postgres keys", &own(&postgres));
+    let page = with_section(&page, "mysql keys", &own(&mysql));
+    let page = with_section(&page, "sqlserver keys", &own(&sqlserver));
+    with_section(&page, "oracle keys", &table(&without(oracle.keys(), &common)))
+}
+
 #[test]
 fn the_configuration_reference_says_what_the_code_says() {
-    let postgres = highwater_postgres::PostgresConnector::new();
     let page_text = std::fs::read_to_string(page()).expect("the reference is there");
     let server = crate::settings::definition();
     let fresh = with_section(&page_text, "server keys", &table(server.keys()));
     let fresh = with_section(&fresh, "worker keys", &table(&highwater_worker::worker_keys()));
     let fresh = with_section(&fresh, "record keys", &table(&highwater_worker::record_keys()));
     let fresh = with_section(&fresh, "sink keys", &table(&highwater_worker::sink_keys()));
-    let postgres = implemented(postgres.config().keys(), highwater_postgres::UNIMPLEMENTED_KEYS);
-    let fresh = with_section(&fresh, "postgres keys", &table(&postgres));
-    let mut mysql = implemented(
-        highwater_mysql::MySqlConnector::default().config().keys(),
-        highwater_mysql::UNIMPLEMENTED_KEYS,
-    );
-    let shared = highwater_cdc::debezium::keys::common();
-    mysql.retain(|key| shared.iter().all(|other| other.name != key.name));
-    let fresh = with_section(&fresh, "mysql keys", &table(&mysql));
-    let mut sqlserver = implemented(
-        highwater_sqlserver::SqlServerConnector::default().config().keys(),
-        highwater_sqlserver::UNIMPLEMENTED_KEYS,
-    );
-    sqlserver.retain(|key| shared.iter().all(|other| other.name != key.name));
-    let fresh = with_section(&fresh, "sqlserver keys", &table(&sqlserver));
-    let oracle = highwater_oracle::settings::definition();
+    let fresh = with_database_sources(&fresh);
     let sql_sink = highwater_sql_sink::SqlSinkConnector::new();
     let fresh = with_section(&fresh, "sql sink keys", &table(sql_sink.config().keys()));
-    let fresh = with_section(&fresh, "oracle keys", &table(oracle.keys()));
     let allowed = highwater_connector::AllowedPaths::new(crate::settings::ALLOWED_PATHS, []);
     let source = highwater_file::FileSourceConnector::new(allowed.clone());
     let instances = highwater_servicenow::Instances::new(allowed.clone());

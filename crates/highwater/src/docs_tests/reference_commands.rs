@@ -1,9 +1,9 @@
-//! The reference of the command line: what `--help` shows, command by command; and that every command in
-//! the documentation is one.
+//! Generates the command-line reference from the `--help` output of each command.
 
-use std::path::{Path, PathBuf};
+use std::collections::HashMap;
+use std::path::Path;
 
-use clap::{Command, CommandFactory as _, Parser as _};
+use clap::{Command, CommandFactory as _};
 
 use super::reference::holds;
 use crate::cli::args::Cli;
@@ -11,95 +11,66 @@ use crate::cli::args::Cli;
 const HEAD: &str = "\
 # Command line
 
-This page lists the `--help` output of every command. `--url` and `--output` are accepted in any position.
-Errors are written to standard error with the five parts described in [Error codes](errors.md), or as JSON
-with `--output json`.
+This page lists the `--help` output of every command. A command also accepts the options of the commands that it belongs
+to, such as `--url` and `--output`. Errors are written to standard error in the form that [Error codes](errors.md)
+describes, or as JSON with `--output json`.
 
 ";
 
-/// A command and those below it.
-fn section(command: &Command, name: &str, page: &mut String) {
-    let mut shown = command.clone().bin_name(name).disable_help_subcommand(true);
-    // The page would change with the environment of the test.
-    shown = shown.mut_args(|argument| argument.hide_env_values(true));
-    let help = shown.render_long_help().to_string();
-    let lines: Vec<&str> = help.lines().map(str::trim_end).collect();
-    page.push_str(&format!("## {name}\n\n```text\n{}\n```\n\n", lines.join("\n")));
-    for below in command.get_subcommands().filter(|below| below.get_name() != "help") {
-        section(below, &format!("{name} {}", below.get_name()), page);
+/// A repeated description with more words than this becomes a reference to its first use.
+const MAX_REPEATED_WORDS: usize = 8;
+
+/// The page so far.
+struct Reference {
+    text: String,
+    /// The command under which each option, with its description, was first printed.
+    first_use: HashMap<String, String>,
+}
+
+impl Reference {
+    /// Appends the sections of a command and its subcommands.
+    fn add(&mut self, command: &Command, name: &str) {
+        let shown = command.clone().bin_name(name).disable_help_subcommand(true);
+        // The page must not depend on the environment of the test.
+        let mut shown = shown.disable_help_flag(true).mut_args(|arg| arg.hide_env_values(true));
+        let help = shown.render_long_help().to_string();
+        let help = help.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
+        let mut paragraphs = Vec::new();
+        for paragraph in help.split("\n\n") {
+            // Subcommands have their own sections. The top-level list stays, as an overview.
+            if name == "highwater" || !paragraph.starts_with("Commands:") {
+                paragraphs.push(self.abbreviate(paragraph, name));
+            }
+        }
+        let help = paragraphs.join("\n\n");
+        self.text.push_str(&format!("## {name}\n\n```text\n{}\n```\n\n", help.trim_end()));
+        for child in command.get_subcommands().filter(|child| child.get_name() != "help") {
+            self.add(child, &format!("{name} {}", child.get_name()));
+        }
+    }
+
+    /// Replaces a long description of an option or argument that an earlier command also has.
+    fn abbreviate(&mut self, paragraph: &str, command: &str) -> String {
+        const INDENT: &str = "\n          ";
+        let Some((head, description)) = paragraph.split_once(INDENT) else {
+            return paragraph.to_owned();
+        };
+        let option = head.lines().last().unwrap_or_default().trim();
+        let is_long = description.split_whitespace().count() > MAX_REPEATED_WORDS;
+        let first = self.first_use.entry(format!("{option} {description}"));
+        let first = first.or_insert_with(|| command.to_owned());
+        if is_long && option.starts_with(['-', '<', '[']) && first.as_str() != command {
+            format!("{head}{INDENT}See {first}")
+        } else {
+            paragraph.to_owned()
+        }
     }
 }
 
 #[test]
 fn the_command_reference_says_what_help_says() {
-    let mut page = HEAD.to_owned();
-    section(&Cli::command(), "highwater", &mut page);
+    let mut page = Reference { text: HEAD.to_owned(), first_use: HashMap::new() };
+    page.add(&Cli::command(), "highwater");
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/command-line.md");
-    holds(&path, &format!("{}\n", page.trim_end()));
-}
-
-/// The Markdown files below a folder.
-fn pages(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).expect("the documentation is there");
-    let paths = entries.map(|entry| entry.expect("an entry can be read").path());
-    let (folders, files): (Vec<_>, Vec<_>) = paths.partition(|path| path.is_dir());
-    let here = files.into_iter().filter(|path| path.extension().is_some_and(|end| end == "md"));
-    here.chain(folders.iter().flat_map(|folder| pages(folder))).collect()
-}
-
-/// The words of a shell's simple command, up to where it ends.
-fn words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    for letter in line.chars() {
-        match (quote, letter) {
-            (Some(open), _) if letter == open => quote = None,
-            (None, '\'' | '"') => {
-                quote = Some(letter);
-                word.get_or_insert_default();
-            }
-            (None, ' ') => words.extend(word.take()),
-            (None, '|' | ';' | '&' | '>' | '<' | ')') => break,
-            (None, '#') if word.is_none() => break,
-            _ => word.get_or_insert_default().push(letter),
-        }
-    }
-    words.extend(word);
-    words
-}
-
-/// The lines of a page's shell blocks that call our program.
-fn commands(page: &str) -> Vec<Vec<String>> {
-    let blocks =
-        page.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix("sh\n"));
-    let lines = blocks.flat_map(|block| block.split("\n")).map(str::trim_start);
-    lines.filter(|line| line.starts_with("highwater ")).map(words).collect()
-}
-
-#[test]
-fn the_commands_of_the_documentation_are_commands() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut number = 0;
-    for path in pages(&root.join("docs")).into_iter().chain([root.join("README.md")]) {
-        let text = std::fs::read_to_string(&path).expect("a page can be read");
-        for command in commands(&text) {
-            number += 1;
-            let shown = command.join(" ");
-            // Help and version are answers as well.
-            if let Err(error) = Cli::try_parse_from(&command) {
-                assert!(!error.use_stderr(), "{}: {shown}\n{error}", path.display());
-            }
-        }
-    }
-    assert!(number > 50, "only {number} commands were found");
-}
-
-#[test]
-fn a_line_is_read_as_a_shell_reads_it() {
-    let line = "highwater offsets set shop lsn=0/1 --reason \"it's so\" > log &  # why";
-    let expected = ["highwater", "offsets", "set", "shop", "lsn=0/1", "--reason", "it's so"];
-    assert_eq!(words(line), expected);
-    assert_eq!(
-        commands("```sh\nhighwater x | y\n```\nhighwater no\n```text\nhighwater no\n```"),
-        [["highwater", "x"]]
-    );
+    holds(&path, &format!("{}\n", page.text.trim_end()));
 }
