@@ -87,6 +87,10 @@ impl Hiding {
     /// Applies the transform, and hides the columns of a change event too.
     pub(crate) fn apply(&self, transform: &dyn Transform, record: Record) -> Applied {
         let event = &self.place.of(&record).value;
+        // `MaskField` fails on null, but a trail's marks have no key and a tombstone has no value.
+        if event.is_null() {
+            return Ok(Some(record));
+        }
         if !is_change_event(event) {
             return transform.apply(record);
         }

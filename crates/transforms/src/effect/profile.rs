@@ -17,13 +17,8 @@ pub enum Shape {
 }
 
 /// The transforms that recognise a change event by the name of its schema.
-const NEED_SCHEMA: [&str; 5] = [
-    "EventRouter",
-    "ExtractChangedRecordState",
-    "ExtractNewRecordState",
-    "PartitionRouting",
-    "TimezoneConverter",
-];
+const NEED_SCHEMA: [&str; 4] =
+    ["EventRouter", "ExtractChangedRecordState", "ExtractNewRecordState", "TimezoneConverter"];
 
 /// A transform's class, and the fields that its options name.
 #[derive(Debug)]
@@ -63,10 +58,15 @@ impl Profile {
         Some(Self { kind, place, hidden, read, has_paths })
     }
 
-    /// Returns the reason why the transform can never work on keys or values of this shape.
+    /// Returns the reason why the transform can never work in a sink with keys or values of this shape.
     pub(crate) fn mismatch(&self, shape: Shape) -> Option<String> {
         let Self { kind, place, .. } = self;
         let converter = if *place == Place::Key { "key.converter" } else { "value.converter" };
+        if *kind == "PartitionRouting" {
+            return Some(format!(
+                "is {kind}, but a sink writes to no partition; move it to the source"
+            ));
+        }
         if NEED_SCHEMA.contains(kind) && shape != Shape::Any {
             let instead = match *kind {
                 "ExtractNewRecordState" => {

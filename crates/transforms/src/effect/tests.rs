@@ -169,6 +169,12 @@ fn a_hidden_column_that_is_also_the_key_warns() {
 }
 
 #[test]
+fn a_missing_key_or_value_has_nothing_to_mask() {
+    let chain = chain(&[MASK, "MaskField$Key fields=card"]);
+    assert_eq!(chain.apply(Record::new("shop")), Ok(Some(Record::new("shop"))));
+}
+
+#[test]
 fn a_converter_can_rule_out_a_transform() {
     for (lines, shape, count) in [
         (&["ExtractNewRecordState"][..], Shape::Schemaless, 1),

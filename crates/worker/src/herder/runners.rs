@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::connector_runner::{ConnectorWish, Handle, Here};
 use crate::distributed::{LocalAssignment, Portion};
-use crate::status::{Blocked, Status, unconfirmed_since};
+use crate::status::{Blocked, State, Status, unconfirmed_since};
 use crate::task::Shared;
 
 /// How tasks stand, by their ids.
@@ -126,7 +126,8 @@ impl Runners {
         for (id, status) in &mut tasks {
             let Some(meter) = self.shared.meters.of(name, *id) else { continue };
             let blocked = Blocked::of(status, &meter, log_full.as_ref(), Timestamp::now());
-            status.unconfirmed_since = unconfirmed_since(&meter, Timestamp::now());
+            status.unconfirmed_since = unconfirmed_since(&meter, Timestamp::now())
+                .filter(|_| status.state != State::Failed);
             status.blocked = blocked.map(|it| Blocked { cause: it.cause.of(name), ..it });
         }
         tasks
