@@ -39,6 +39,8 @@ NOT_CODES = {
     # Environment variables.
     "CARGO_MANIFEST_DIR", "CARGO_PKG_VERSION", "CARGO_BIN_EXE", "NOTIFY_SOCKET", "XDG_STATE_HOME", "DATABASE_URL",
     "MYSQL_PWD",
+    # A package of Oracle.
+    "DBMS_REDEFINITION",
     # Kafka's own error codes.
     "DELEGATION_TOKEN_AUTH_DISABLED", "SECURITY_DISABLED", "UNSUPPORTED_VERSION",
     # A word of SQL Server.
