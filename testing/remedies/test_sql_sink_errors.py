@@ -52,6 +52,57 @@ class Postgres(SinkTest):
         copy = {key: self.config()[key] for key in ("connection.url", "connection.username")}
         self.recover("SQL_SINK_TABLE", "connection.url", patch=copy)
 
+    def truncate_a_parent(self) -> None:
+        self.replicate()
+        self.settle()
+        self.target("CREATE TABLE child (t int REFERENCES t ON DELETE CASCADE); INSERT INTO child VALUES (1)")
+        self.source("TRUNCATE t; INSERT INTO t VALUES (5, 'again')")
+
+    def test_cascade_is_dropped(self) -> None:
+        self.truncate_a_parent()
+        self.recover("SQL_SINK_TABLE", "DROP CONSTRAINT child_t_fkey")
+        self.shows("SELECT * FROM child", "1")
+
+    def test_cascade_is_suspended(self) -> None:
+        if int(self.source("SHOW server_version_num")) < 150000:
+            self.skipTest("GRANT SET needs PostgreSQL 15")
+        self.truncate_a_parent()
+        self.addCleanup(self.administer, "REVOKE SET ON PARAMETER session_replication_role FROM sink")
+        self.recover("SQL_SINK_TABLE", "GRANT SET")
+        self.shows("SELECT * FROM child", "1")
+
+    def test_cascade_is_allowed(self) -> None:
+        self.truncate_a_parent()
+        self.recover("SQL_SINK_TABLE", "cleanup.cascade.enabled=true")
+        self.shows("SELECT count(*) FROM child", "0")
+
+    def test_cascade_within_one_truncate(self) -> None:
+        child = "CREATE TABLE child (id int PRIMARY KEY REFERENCES t ON DELETE CASCADE)"
+        self.source(child)
+        self.replicate({"batch.size": "1"})
+        self.settle()
+        self.target("ALTER TABLE child ADD FOREIGN KEY (id) REFERENCES t ON DELETE CASCADE")
+        self.source("INSERT INTO child VALUES (1); TRUNCATE t, child; INSERT INTO t VALUES (5, 'again')")
+        self.settle()
+        self.shows("SELECT count(*) FROM child", "0")
+
+    def test_trigger_changes_another_table(self) -> None:
+        self.target("""CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (-1, 'stale');
+            CREATE TABLE other AS SELECT 1 AS n;
+            CREATE FUNCTION clear() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN DELETE FROM other; RETURN OLD; END $$;
+            CREATE TRIGGER clear AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION clear()""")
+        self.replicate()
+        self.recover("SQL_SINK_TABLE", "DISABLE TRIGGER clear")
+        self.shows("SELECT * FROM other", "1")
+
+    def test_partition_is_another_copy(self) -> None:
+        self.source("CREATE TABLE old (id int PRIMARY KEY, note text); INSERT INTO old VALUES (-1, 'kept')")
+        self.target("""CREATE TABLE t (id int PRIMARY KEY, note text) PARTITION BY LIST (id);
+            CREATE TABLE old PARTITION OF t FOR VALUES IN (-1); CREATE TABLE rest PARTITION OF t DEFAULT""")
+        self.replicate()
+        self.recover("SQL_SINK_TABLE", "DETACH PARTITION old")
+        self.shows("SELECT note FROM old", "kept")
+
     def test_key_change_across_partitions(self) -> None:
         self.highwater("topic", "create", f"{self.name}.public.t", "--partitions", "4")
         self.source("""ALTER TABLE t ALTER note SET STORAGE EXTERNAL; DELETE FROM t;
@@ -127,3 +178,12 @@ class MySql(SinkTest):
         self.target("CREATE TABLE t (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES u (id))")
         self.replicate()
         self.recover("SQL_SINK_RECORD", "foreign.key.checks=false")
+
+    def test_trigger_changes_another_table(self) -> None:
+        self.target("""CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (-1, 'stale');
+            CREATE TABLE other AS SELECT 1 AS n;
+            CREATE TRIGGER clear AFTER DELETE ON t FOR EACH ROW DELETE FROM other""")
+        self.replicate()
+        drop = f"DROP TRIGGER `{self.copy}`.`clear`"
+        self.recover("SQL_SINK_TABLE", drop, lambda: self.administer(drop))
+        self.shows("SELECT * FROM other", "1")

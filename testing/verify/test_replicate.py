@@ -160,6 +160,8 @@ class Replicate(unittest.TestCase):
                 source.run(change)
                 if change:
                     self.wait_for_recreation(source)
+                    self.server.stop()
+                    self.server.start()
                 self.assertIn(cause, self.replicate(source, target))
                 self.paste("Verify", printed, "--recheck 0s")
             self.paste("Remove", printed)

@@ -116,6 +116,9 @@ fn own() -> Vec<ConfigKey> {
         /// false: the target does not check foreign keys for the sink's writes. In PostgreSQL this also
         /// disables triggers, and requires the right to set session_replication_role.
         "foreign.key.checks": Boolean, Some("true"), Low;
+        /// true: the target's foreign key actions and triggers may change other tables when a snapshot, a truncate
+        /// or a key change removes rows. false: the sink suspends them, or stops if it cannot.
+        "cleanup.cascade.enabled": Boolean, Some("false"), Low;
         /// true: the task stops before it writes a table that appears to be the source table of its records.
         "source.check.enabled": Boolean, Some("true"), Low;
         /// true: fractional seconds that a column cannot hold are cut off, except in a key. false: such a value does not fit.

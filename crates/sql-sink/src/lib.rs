@@ -10,7 +10,7 @@
 //! - `types`: column types of all sources and targets, and whether a value fits one.
 //! - `record`: turns trail records and Connect values into changes of rows.
 //! - `sql`: decides tables, batches and the text of statements, without I/O.
-//! - `target`: the connection, the catalog and the checkpoints.
+//! - `target`: the connection, the catalog, the checkpoints and the removal of old rows.
 //! - `write`: the task, and the writer that runs its transactions.
 //!
 //! ```

@@ -8,7 +8,7 @@ use super::naming::SourceNames;
 use super::{Cell, Provenance, Row, TableName};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
-use crate::types::{ColumnType, Engine, SqlType};
+use crate::types::{ColumnType, Engine, Origin, SqlType};
 
 /// The column that marks a deleted row under `write.mode=soft_delete`.
 pub(crate) const DELETED: &str = "__deleted";
@@ -121,6 +121,11 @@ impl Shape {
             fields,
             by_field,
         }))
+    }
+
+    pub(crate) fn is_from_sql_server(&self) -> bool {
+        let connector = self.source_names.connector.as_deref();
+        connector.and_then(Origin::of_connector) == Some(Origin::SqlServer)
     }
 
     pub(super) fn empty_row(&self) -> Row {

@@ -40,6 +40,15 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
+    /// Returns whether it can remove or change a value to which a foreign key may refer.
+    pub(crate) fn may_cascade(&self) -> bool {
+        match self.verb {
+            Verb::Insert => false,
+            Verb::Upsert | Verb::Update { moves: false, .. } => self.binding.table.unique_count > 1,
+            _ => true,
+        }
+    }
+
     /// Returns the columns that identify the old row.
     pub(super) fn matched(&self) -> Vec<usize> {
         match (self.verb, self.rows.first()) {

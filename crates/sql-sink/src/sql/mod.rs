@@ -25,6 +25,8 @@ pub(crate) enum Count {
     Incomplete,
     /// Zero means that the row of a table without a key was not found.
     Found,
+    /// Each counted row was removed because another row takes its key.
+    Displaced,
 }
 
 /// A statement, and for PostgreSQL its parameters, which are arrays of text.

@@ -122,12 +122,10 @@ fn update<'a>(
         // After a replay or a soft delete, another row can have the new key.
         let [is_new, moved, is_old] =
             [("t.", new), ("m.", old), ("t.", old)].map(|it| has_key(step, it.0, it.1));
-        statements.push(
-            format!(
-                "DELETE t FROM {table} t, {table} m WHERE {is_new} AND {moved} AND NOT {is_old}"
-            )
-            .into(),
+        let sql = format!(
+            "DELETE t FROM {table} t, {table} m WHERE {is_new} AND {moved} AND NOT {is_old}"
         );
+        statements.push(Statement { count: Count::Displaced, ..sql.into() });
         condition = format!("{condition} OR {}", has_key(step, "", old));
     }
     let set = assignments(step, new);

@@ -104,7 +104,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
         let sql = format!(
             "DELETE FROM {table} t USING {table} m, {rows} WHERE {condition} AND {moved} AND NOT {is_old}"
         );
-        statements.push(source.statement(sql, Count::Ignored));
+        statements.push(source.statement(sql, Count::Displaced));
         condition = format!("{condition} OR {is_old}");
     }
     let set = assignments(step, |at| value(step, 'n', at));

@@ -149,6 +149,11 @@ impl Binding {
         }
     }
 
+    /// Returns whether an update may set the key.
+    pub(crate) fn can_move_rows(&self) -> bool {
+        self.shape.key.iter().all(|at| self.column(*at).is_some_and(|column| !column.is_identity))
+    }
+
     /// Returns the quoted name of a column that is written.
     pub(super) fn quoted(&self, at: usize) -> &str {
         self.columns[at].as_ref().map_or("", |(quoted, _)| quoted)

@@ -12,7 +12,7 @@ use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys, Statement, literal};
 use crate::types::Engine;
 
 const OFFSETS: &str = "highwater_offsets";
-const TABLES: &str = "highwater_tables";
+pub(super) const TABLES: &str = "highwater_tables";
 
 /// The columns of the sink's tables. `{text}` is the collation and `{hash}` a type for 32 bytes.
 const OWN_TABLES: [(&str, &str); 3] = [
@@ -88,7 +88,12 @@ impl Target {
     }
 
     /// Inserts a row unless its key exists.
-    async fn insert_once(&mut self, table: &str, columns: &str, values: &str) -> Result<u64> {
+    pub(super) async fn insert_once(
+        &mut self,
+        table: &str,
+        columns: &str,
+        values: &str,
+    ) -> Result<u64> {
         let otherwise = match self.engine() {
             Engine::Postgres => "ON CONFLICT DO NOTHING",
             Engine::MySql => "ON DUPLICATE KEY UPDATE connector = connector",
@@ -219,23 +224,31 @@ impl Target {
         }
         self.execute("BEGIN").await?;
         // A running snapshot may now miss records, so it must not delete rows.
-        self.execute(SnapshotKeys::discard_all(&self.connector)).await?;
-        self.execute(format!(
-            "DELETE FROM {TABLES} WHERE connector = {}",
-            literal(&self.connector)
-        ))
-        .await?;
+        self.void_snapshots().await?;
+        // A reset starts over with the tables that exist, but a defect lasts until a snapshot.
+        if wanted.values().any(Option::is_none) {
+            self.execute(format!(
+                "DELETE FROM {TABLES} WHERE connector = {} AND (source_table <> '' OR source_name LIKE '%\"defect\":null%')",
+                literal(&self.connector)
+            ))
+            .await?;
+        }
         self.commit(&moved.iter().collect::<Vec<_>>()).await
     }
 
+    /// Keeps all running snapshots from deleting rows and from ending a defect.
+    pub(crate) async fn void_snapshots(&mut self) -> Result<()> {
+        self.execute(SnapshotKeys::discard_all(&self.connector)).await?;
+        self.note_skipped_records().await
+    }
+
     /// Rejects a second source for a table, because a truncate or a snapshot of one source would
-    /// delete the other's rows. Another connector may copy the same table from a new trail. Returns
-    /// true if this connector has written the table before.
+    /// delete the other's rows. Another connector may copy the same table from a new trail.
     pub(crate) async fn reserve(
         &mut self,
         table: &TableName,
         origin: &(String, String),
-    ) -> Result<bool> {
+    ) -> Result<()> {
         let (server, source) = origin;
         let name = literal(&table.to_string());
         let sql = format!(
@@ -263,7 +276,7 @@ impl Target {
         if !is_known {
             self.remember(table, origin).await?;
         }
-        Ok(is_known)
+        Ok(())
     }
 
     /// Stores that this connector writes a table.

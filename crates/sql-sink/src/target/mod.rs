@@ -1,6 +1,8 @@
 //! The connection to the target, its catalog and the sink's own tables. Uses `sql`.
 
 mod checkpoint;
+mod cleanup;
+mod copy_state;
 mod mysql;
 mod postgres;
 mod source_check;
@@ -9,13 +11,15 @@ use highwater_connector::{ConnectorError, Generation, Retry};
 use highwater_database::Address;
 
 pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, is_own_table};
+pub(crate) use self::cleanup::Cleanup;
+pub(crate) use self::copy_state::{CopyEvent, Defect, Defects, dismissal};
 use self::mysql::MySql;
 use self::postgres::Postgres;
 pub(crate) use self::source_check::{Likeness, writes_to_source};
 use crate::error::{Result, code, patch, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
-use crate::sql::{Statement, Table};
+use crate::sql::{Binding, Statement, Table};
 use crate::types::Engine;
 
 /// The rows of a query as text. NULL is empty.
@@ -32,6 +36,8 @@ pub(crate) struct Target {
     connector: String,
     /// Names this connection in the checkpoints that it owns, so that a successor can end it.
     owner: String,
+    /// Whether a table's defect has changed since the writer last reported the defects.
+    pub(crate) has_new_defects: bool,
 }
 
 impl Target {
@@ -45,7 +51,8 @@ impl Target {
                 Session::MySql(MySql::connect(login, database, settings, &owner).await?)
             }
         };
-        let mut target = Self { session, connector: settings.connector.clone(), owner };
+        let connector = settings.connector.clone();
+        let mut target = Self { session, connector, owner, has_new_defects: false };
         target.prepare_own_tables().await?;
         Ok(target)
     }
@@ -126,6 +133,28 @@ impl Target {
             Session::Postgres(session) => session.describe(name).await,
             Session::MySql(session) => session.describe(name).await,
         }
+    }
+
+    /// Ends the run if a table has gained an inheriting table since it was described. With
+    /// `checks_links`, a first foreign key or trigger ends it too.
+    pub(crate) async fn check_descriptions(
+        &mut self,
+        bindings: &[&Binding],
+        checks_links: bool,
+    ) -> Result<()> {
+        let mut tables: Vec<_> = bindings.iter().map(|binding| &*binding.table).collect();
+        tables.sort_by(|a, b| a.name.cmp(&b.name));
+        tables.dedup_by(|a, b| a.name == b.name);
+        let sql = match self.engine() {
+            Engine::Postgres => postgres::changed_tables(&tables, checks_links),
+            Engine::MySql if checks_links && tables.iter().any(|table| !table.is_linked) => {
+                mysql::newly_linked_tables(&tables)
+            }
+            Engine::MySql => return Ok(()),
+        };
+        let Some(name) = self.query(&sql).await?.concat().pop() else { return Ok(()) };
+        let what = format!("table {name} changed in the target, so the transaction starts again");
+        Err(retry(code::INTERRUPTED, what))
     }
 
     async fn end_session(&mut self, owner: &str) -> Result<()> {

@@ -103,12 +103,13 @@ impl MySql {
             Err(error) if error.is_missing() => return Ok(None),
             other => other.map_err(classified)?,
         };
-        let (schema, table) =
-            (name.schema.as_deref().map_or("DATABASE()".to_owned(), literal), literal(&name.table));
+        let [schema, table] = literals(name);
         let own = format!("table_schema = {schema} AND table_name = {table}");
+        let is_parent = refers_to(name);
         let facts = format!(
             "SELECT e.transactions, t.engine, EXISTS (SELECT 1 FROM information_schema.referential_constraints
-                 WHERE constraint_schema = {schema} AND {table} IN (table_name, referenced_table_name))
+                 WHERE constraint_schema = {schema} AND table_name = {table})
+               OR EXISTS (SELECT 1 FROM information_schema.referential_constraints WHERE {is_parent})
                OR EXISTS (SELECT 1 FROM information_schema.triggers
                  WHERE event_object_schema = {schema} AND event_object_table = {table})
              FROM information_schema.tables t LEFT JOIN information_schema.engines e ON e.engine = t.engine WHERE {own}"
@@ -172,6 +173,51 @@ impl MySql {
             is_inherited: false,
         }))
     }
+}
+
+/// Returns a table's database and name as SQL expressions.
+fn literals(name: &TableName) -> [String; 2] {
+    [name.schema.as_deref().map_or("DATABASE()".to_owned(), literal), literal(&name.table)]
+}
+
+/// Returns the condition that a foreign key refers to a table. MariaDB opens every table that it
+/// searches, so other databases are searched only if the sink writes to others.
+fn refers_to(name: &TableName) -> String {
+    let [schema, table] = literals(name);
+    let side = if name.schema.is_some() { "unique_constraint_schema" } else { "constraint_schema" };
+    format!("{side} = {schema} AND referenced_table_name = {table}")
+}
+
+/// Returns a query for the foreign keys and triggers of tables that their descriptions lack.
+pub(super) fn newly_linked_tables(tables: &[&Table]) -> String {
+    let unlinked = tables.iter().filter(|table| !table.is_linked);
+    let parents = unlinked.map(|table| refers_to(&table.name)).collect::<Vec<_>>().join(" OR ");
+    let query = |described: &&Table| {
+        let [schema, table] = literals(&described.name);
+        let keys = format!(
+            "SELECT {table} FROM information_schema.referential_constraints
+             WHERE constraint_schema = {schema} AND table_name = {table}"
+        );
+        match described.is_linked {
+            true => format!("{keys} AND ({parents})"),
+            false => format!(
+                "{keys} UNION ALL SELECT {table} FROM information_schema.triggers
+                 WHERE event_object_schema = {schema} AND event_object_table = {table}"
+            ),
+        }
+    };
+    tables.iter().map(query).collect::<Vec<_>>().join(" UNION ALL ")
+}
+
+/// Returns a query for the triggers that a delete or a soft delete fires, as `cleanup` lists links.
+pub(super) fn removal_triggers(name: &TableName) -> String {
+    let [schema, table] = literals(name);
+    format!(
+        "SELECT CONCAT('trigger ', trigger_name, ' of table ', event_object_table),
+             CONCAT('DROP TRIGGER `', REPLACE(trigger_schema, '`', '``'), '`.`', REPLACE(trigger_name, '`', '``'), '`'), '', '', ''
+         FROM information_schema.triggers WHERE event_object_schema = {schema} AND event_object_table = {table}
+             AND event_manipulation <> 'INSERT' ORDER BY event_manipulation = 'UPDATE'"
+    )
 }
 
 fn classified(error: ClientError) -> ConnectorError {

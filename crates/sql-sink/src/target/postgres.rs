@@ -152,7 +152,7 @@ impl Postgres {
     pub(super) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
         let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(name)));
         let Some([kind, persistence, linked, has_children, constraint, primary]) =
-            first(self.query(&TABLE.replace("$1", &oid)).await?)
+            first(self.query(&TABLE.replace("{linked}", LINKED).replace("$1", &oid)).await?)
         else {
             return Ok(None);
         };
@@ -212,8 +212,25 @@ fn first<const N: usize>(rows: Rows) -> Option<[String; N]> {
     rows.into_iter().next()?.try_into().ok()
 }
 
-/// Foreign keys are implemented by triggers on both of their tables.
-const TABLE: &str = "SELECT relkind, relpersistence, relhastriggers OR relhasrules, relhassubclass, conname,
+/// Returns a query for the tables that no longer are as described.
+pub(super) fn changed_tables(tables: &[&Table], checks_links: bool) -> String {
+    let row = |table: &&Table| {
+        let name = literal(&Engine::Postgres.qualified(&table.name));
+        format!("({name}, {}, {})", table.is_inherited, checks_links && !table.is_linked)
+    };
+    format!(
+        "SELECT name FROM (VALUES {}) described(name, is_inherited, is_unlinked)
+         WHERE (SELECT (relkind = 'r' AND relhassubclass) <> is_inherited OR is_unlinked AND ({LINKED})
+                FROM pg_catalog.pg_class c WHERE c.oid = to_regclass(name))",
+        tables.iter().map(row).collect::<Vec<_>>().join(", ")
+    )
+}
+
+/// Foreign keys are implemented by triggers on both of their tables. A partition can have its own.
+const LINKED: &str = "relhastriggers OR relhasrules OR relkind = 'p' AND true IN (
+    SELECT (SELECT relhastriggers FROM pg_catalog.pg_class WHERE oid = relid) FROM pg_partition_tree(c.oid))";
+
+const TABLE: &str = "SELECT relkind, relpersistence, {linked}, relhassubclass, conname,
         (SELECT json_agg(attname) FROM pg_catalog.pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey))
     FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_constraint ON conrelid = c.oid AND contype = 'p'
     WHERE c.oid = $1";

@@ -10,36 +10,33 @@ use highwater_connector::{
 };
 
 use super::Entry;
-use super::key_change::join_key_changes;
+use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
 use super::progress::Counts;
 use super::tables::Tables;
 use crate::error::{Result, bad_record, code, patch, unreadable};
 use crate::record::{Action, Cell, Change};
 use crate::settings::{Settings, WriteMode};
-use crate::sql::{Binding, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, steps};
-use crate::target::{Checkpoint, Target, is_own_table};
+use crate::sql::{Binding, SNAPSHOT_KEYS, SnapshotKeys, Statement};
+use crate::target::{Checkpoint, Cleanup, CopyEvent, Target, is_own_table};
 use crate::types::Engine;
 
 pub(super) struct Applier {
-    settings: Arc<Settings>,
+    pub(super) settings: Arc<Settings>,
     context: Arc<dyn SinkContext>,
     pub(super) target: Target,
     pub(super) tables: Tables,
     /// Whether each table's snapshot has stored keys. A rollback forgets it.
     snapshots: HashMap<i64, bool>,
     /// The counts of the open transaction.
-    counts: Counts,
+    pub(super) counts: Counts,
     is_committed: bool,
-}
-
-fn action(entry: &Entry) -> Option<(&Binding, &Action)> {
-    Some((entry.binding.as_deref()?, &entry.change.as_ref()?.action))
 }
 
 /// The kinds of entry that are applied together.
 #[derive(PartialEq, Eq)]
 enum Kind {
     Rows,
+    Cleanups,
     Truncates,
     Alone,
 }
@@ -49,6 +46,7 @@ fn kind(entry: &Entry) -> Kind {
         _ if entry.problem.is_some() || entry.follows_skip => Kind::Alone,
         Some(Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap) => Kind::Alone,
         Some(Action::Truncate) => Kind::Truncates,
+        _ if entry.is_cleanup() => Kind::Cleanups,
         _ => Kind::Rows,
     }
 }
@@ -68,7 +66,7 @@ impl Applier {
     pub(super) async fn prepare(&mut self, batch: &mut [Entry], is_open: bool) -> Result<()> {
         join_key_changes(batch);
         let mut last: Option<Arc<Binding>> = None;
-        for entry in batch {
+        for entry in &mut *batch {
             let Some(change) = &mut entry.change else { continue };
             // A source that captures a target also captures the tables of that target's sink.
             if is_own_table(&change.shape.table.table) {
@@ -80,12 +78,11 @@ impl Applier {
                     Err(error) if error.retry == Retry::Never && !is_open => {
                         // It is never tolerated, so the remaining entries are not applied.
                         entry.problem = Some(Box::new(untolerated(error)));
-                        return Ok(());
+                        break;
                     }
                     bound => bound?,
                 };
             }
-            self.tables.note(change);
             if let Some(binding) = last.as_ref().filter(|_| entry.problem.is_none()) {
                 entry.problem =
                     fit(&self.settings, binding, &mut change.action).err().map(Box::new);
@@ -95,13 +92,16 @@ impl Applier {
             }
             entry.binding.clone_from(&last);
         }
+        if self.settings.write_mode == WriteMode::Mirror {
+            join_whole_rows(batch);
+            mark_replaced_rows(batch);
+        }
         Ok(())
     }
 
     pub(super) async fn begin(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.is_committed, false) {
             self.snapshots.clear();
-            self.target.run(Vec::from_iter(self.foreign_key_checks(true)).as_slice()).await?;
         }
         self.counts = Counts::default();
         let begin = match self.settings.engine() {
@@ -136,7 +136,7 @@ impl Applier {
                 Err(error)
                     if error.retry == Retry::Never
                         && entries.len() > 1
-                        && kind(&entries[0]) == Kind::Rows =>
+                        && matches!(kind(&entries[0]), Kind::Rows | Kind::Cleanups) =>
                 {
                     let middle = start + entries.len() / 2;
                     ranges.extend([middle..range.end, start..middle]);
@@ -169,71 +169,34 @@ impl Applier {
         if let Some(problem) = &first.problem {
             return Err((**problem).clone());
         }
-        let mut statements = vec![Statement::from("SAVEPOINT batch".to_owned())];
-        let mut counts = Counts::default();
         match first.change.as_ref().map(|change| &change.action) {
             Some(Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap) => {
-                return self.mark(first).await;
+                self.mark(first).await
             }
             Some(Action::Truncate) => {
-                let tables: Vec<_> =
-                    entries.iter().filter_map(action).map(|it| it.0.rows.as_str()).collect();
-                let cleared = self.target.run(&self.clear(&tables)).await;
-                return cleared.map(drop).map_err(untolerated);
+                let tables = entries.iter().filter_map(Entry::action).map(|(binding, _)| binding);
+                self.clear(&tables.collect::<Vec<_>>()).await
             }
-            _ => {
-                let is_incomplete =
-                    |it: &&Change| it.is_partial && matches!(it.action, Action::Insert(_));
-                counts.incomplete = entries
-                    .iter()
-                    .filter_map(|it| it.change.as_ref())
-                    .filter(is_incomplete)
-                    .count() as u64;
-                for step in steps(entries.iter().filter_map(action)) {
-                    let keys = self.running_snapshot(step.binding).await?;
-                    statements.extend(self.settings.engine().statements(&step, keys.as_ref()));
-                    counts.rows += step.rows.len() as u64;
-                }
-            }
+            _ => self.write_rows(entries).await,
         }
-        if statements.len() == 1 {
+    }
+
+    /// Removes all rows of tables.
+    async fn clear(&mut self, tables: &[&Binding]) -> Result<()> {
+        if tables.is_empty() {
             return Ok(());
         }
-        statements.push("RELEASE SAVEPOINT batch".to_owned().into());
-        let changed = match self.target.run(&statements).await {
-            Err(error) if error.retry == Retry::Never => {
-                let undo = ["ROLLBACK TO SAVEPOINT batch", "RELEASE SAVEPOINT batch"];
-                return self
-                    .target
-                    .run(&undo.map(|sql| sql.to_owned().into()))
-                    .await
-                    .and(Err(error));
-            }
-            changed => changed?,
-        };
-        for (statement, rows) in statements.iter().zip(changed) {
-            counts.incomplete += if statement.count == Count::Incomplete { rows } else { 0 };
-            counts.not_found += u64::from(statement.count == Count::Found && rows == 0);
-        }
-        self.counts += counts;
-        Ok(())
-    }
-
-    /// Returns the statement that suspends or resumes MySQL's checks.
-    fn foreign_key_checks(&self, is_on: bool) -> Option<Statement<'static>> {
-        let applies = self.settings.engine() == Engine::MySql && self.settings.checks_foreign_keys;
-        applies.then(|| format!("SET foreign_key_checks = {}", u8::from(is_on)).into())
-    }
-
-    fn clear(&self, tables: &[&str]) -> Vec<Statement<'static>> {
+        let names: Vec<_> = tables.iter().map(|binding| binding.rows.as_str()).collect();
         let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
-        let deletes =
-            self.settings.engine().clear(tables, is_soft).into_iter().map(Statement::from);
-        self.foreign_key_checks(false)
+        let statements: Vec<_> = self
+            .settings
+            .engine()
+            .clear(&names, is_soft)
             .into_iter()
-            .chain(deletes)
-            .chain(self.foreign_key_checks(true))
-            .collect()
+            .map(Statement::from)
+            .collect();
+        let cleanup = Cleanup { tables, statements: &statements, empties: true };
+        self.target.clean_up(&self.settings, &cleanup).await.map(drop).map_err(untolerated)
     }
 
     fn snapshot_keys(&self, binding: &Binding) -> Option<SnapshotKeys> {
@@ -241,7 +204,10 @@ impl Applier {
     }
 
     /// Returns the table's stored keys, if it has any.
-    async fn running_snapshot(&mut self, binding: &Binding) -> Result<Option<SnapshotKeys>> {
+    pub(super) async fn running_snapshot(
+        &mut self,
+        binding: &Binding,
+    ) -> Result<Option<SnapshotKeys>> {
         let Some(keys) = self.snapshot_keys(binding) else { return Ok(None) };
         if !self.snapshots.contains_key(&keys.table_id) {
             let sql =
@@ -254,20 +220,33 @@ impl Applier {
 
     /// Applies a snapshot mark or a gap.
     async fn mark(&mut self, entry: &Entry) -> Result<()> {
-        if let Some(Change { shape, action: Action::Gap, .. }) = &entry.change {
-            self.counts.gaps += 1;
-            tracing::warn!(table = %shape.table, offset = entry.record.offset, "the source skipped a change, so the copy may differ");
+        let Some(Change { shape, action, .. }) = &entry.change else { return Ok(()) };
+        if is_own_table(&shape.table.table) {
+            return Ok(());
         }
-        let Some((binding, action)) = action(entry) else { return Ok(()) };
+        let event = match action {
+            Action::SnapshotBegin => {
+                CopyEvent::SnapshotBegin { has_table: self.tables.has(&shape.table) }
+            }
+            Action::SnapshotEnd => CopyEvent::SnapshotEnd,
+            _ => {
+                self.counts.gaps += 1;
+                tracing::warn!(table = %shape.table, offset = entry.record.offset, "the source skipped a change, so the copy may differ");
+                self.target.note(shape, CopyEvent::MissedChange).await?;
+                CopyEvent::Skipped
+            }
+        };
+        self.target.note(shape, event).await?;
+        let Some(binding) = entry.binding.as_deref() else { return Ok(()) };
         let (running, sweeps) = (self.running_snapshot(binding).await?, self.settings.sweeps);
         if let Some(keys) = &running {
             if *action == Action::SnapshotEnd && sweeps {
                 let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
-                self.counts.swept += self
-                    .target
-                    .execute(keys.sweep(self.settings.engine(), is_soft))
-                    .await
-                    .map_err(untolerated)?;
+                let statements = [keys.sweep(self.settings.engine(), is_soft).into()];
+                let cleanup =
+                    Cleanup { tables: &[binding], statements: &statements, empties: false };
+                self.counts.swept +=
+                    self.target.clean_up(&self.settings, &cleanup).await.map_err(untolerated)?;
             }
             self.void_snapshots(Some(keys)).await?;
         }
@@ -275,8 +254,7 @@ impl Applier {
             let has_no_key = binding.shape.is_complete && binding.shape.key.is_empty();
             let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
                 // Without a key, the snapshot's rows would be added to the old ones.
-                let clear = self.clear(&[&binding.rows]);
-                return self.target.run(&clear).await.map(drop).map_err(untolerated);
+                return self.clear(&[binding]).await;
             };
             let has_rows = self.target.execute(keys.record()).await.map_err(untolerated)? > 0;
             self.snapshots.insert(keys.table_id, has_rows);
@@ -288,11 +266,7 @@ impl Applier {
     async fn void_snapshots(&mut self, keys: Option<&SnapshotKeys>) -> Result<()> {
         let Some(keys) = keys else {
             self.snapshots.clear();
-            return self
-                .target
-                .execute(SnapshotKeys::discard_all(&self.settings.connector))
-                .await
-                .map(drop);
+            return self.target.void_snapshots().await;
         };
         self.snapshots.insert(keys.table_id, false);
         self.target.execute(keys.discard()).await.map(drop)
@@ -319,6 +293,9 @@ impl Applier {
             error.what
         );
         self.context.report(&SinkRecord::raw(entry.record.clone()), error).await?;
+        if let Some(change) = &entry.change {
+            self.target.note(&change.shape, CopyEvent::Skipped).await?;
+        }
         match entry.binding.as_deref() {
             Some(binding) => match self.running_snapshot(binding).await? {
                 Some(keys) => self.void_snapshots(Some(&keys)).await,

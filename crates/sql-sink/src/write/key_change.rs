@@ -1,35 +1,75 @@
-//! On a per-table topic, a key change is a delete, a tombstone and a create. If the create lacks an
-//! unchanged value, the three become one update, so that the value survives.
+//! On a per-table topic, a key change is a delete, a tombstone and a create. The three become one
+//! update, so that unchanged values survive and foreign keys act as they did in the source.
+
+use std::collections::HashSet;
 
 use highwater_connector::ConnectorError;
 
 use super::Entry;
 use crate::error::{bad_record, patch};
-use crate::record::{Action, Cell, Change};
+use crate::record::{Action, Cell, Change, Row, Shape};
 
-/// Joins the parts of each key change. A create whose delete does not directly precede it is a bad
+/// Joins the key changes whose create lacks a value. Without its delete directly before it, it is a bad
 /// record: the old row may be gone, or may still lack earlier changes from its own partition.
 pub(super) fn join_key_changes(batch: &mut [Entry]) {
     for at in 0..batch.len() {
         let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };
         let Some(id) = &create.key_change else { continue };
         let Some(Change { shape, action, is_partial: true }) = &mut create.change else { continue };
-        let Action::Update { before, after, inserts } = action else { continue };
-        let is_delete = |it: &&mut Entry| it.change.is_some() && it.key_change.as_ref() == Some(id);
-        let is_same =
-            |old: &mut Change| old.shape.table == shape.table && old.shape.key == shape.key;
-        // A tombstone and a boundary can lie in between.
-        let delete = earlier.iter_mut().rev().take(3).find(is_delete);
-        let Some(old) = delete.and_then(|delete| delete.change.take_if(is_same)) else {
-            create.problem = inserts.then(|| Box::new(value_lost()));
+        let Action::Update { before, inserts, .. } = action else { continue };
+        match take_old_key(earlier, id, shape) {
+            Some(key) => *before = Some(key),
+            None => create.problem = inserts.then(|| Box::new(value_lost())),
+        }
+    }
+}
+
+/// Joins the key changes whose create has all values, once their tables are known.
+pub(super) fn join_whole_rows(batch: &mut [Entry]) {
+    for at in 0..batch.len() {
+        let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };
+        let Entry { key_change: Some(id), binding: Some(binding), problem: None, .. } = create
+        else {
             continue;
         };
-        *before = old.action.row().map(|row| {
-            let mut key = vec![Cell::Missing; after.len()];
-            shape.key.iter().for_each(|at| key[*at] = row[*at].clone());
-            key
-        });
+        let Some(Change { shape, action, .. }) = &mut create.change else { continue };
+        if let Action::Upsert(after) = action
+            && binding.can_move_rows()
+            && let Some(key) = take_old_key(earlier, id, shape)
+        {
+            *action =
+                Action::Update { before: Some(key), after: std::mem::take(after), inserts: true };
+        }
     }
+}
+
+/// Finds the deletes from SQL Server whose key returns in the same transaction. SQL Server stores some
+/// updates in that form, and the rows that refer to the key do not change.
+pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
+    let mut written = HashSet::new();
+    for Entry { change, hw, is_replaced, .. } in batch.iter_mut().rev() {
+        let Some(Change { shape, action, .. }) = &*change else { continue };
+        let Some(row) = action.row().filter(|_| shape.is_from_sql_server()) else { continue };
+        let key: Vec<_> = shape.key.iter().map(|at| &row[*at]).collect();
+        let identity = (&shape.table, hw.as_ref().map(|hw| &hw.position), key);
+        match action {
+            Action::Delete(_) => *is_replaced = written.contains(&identity),
+            _ => drop(written.insert(identity)),
+        }
+    }
+}
+
+/// Cancels the delete of a key change, and returns its key as a row of `shape`.
+fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
+    let is_part = |it: &&mut Entry| it.key_change.as_deref() == Some(id);
+    let is_same = |old: &mut Change| old.shape.table == shape.table && old.shape.key == shape.key;
+    // A tombstone and a boundary can lie in between.
+    let mut near = earlier.iter_mut().rev().take(3).filter(|it| it.change.is_some());
+    let delete = near.next().filter(is_part).filter(|it| it.problem.is_none())?;
+    let old = delete.change.take_if(is_same)?;
+    let (row, mut key) = (old.action.row()?, vec![Cell::Missing; shape.columns.len()]);
+    shape.key.iter().for_each(|at| key[*at] = row[*at].clone());
+    Some(key)
 }
 
 fn value_lost() -> ConnectorError {

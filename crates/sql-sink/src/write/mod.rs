@@ -8,16 +8,18 @@ mod apply;
 mod key_change;
 mod partition;
 mod progress;
+mod rows;
 mod tables;
 mod task;
 mod writer;
 
 use std::sync::Arc;
 
+use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::{ConnectorError, Hw, LogRecord, TopicPartition};
 pub(crate) use task::SqlSinkTask;
 
-use crate::record::Change;
+use crate::record::{Action, Change};
 use crate::sql::Binding;
 
 /// A record on its way to the target.
@@ -35,6 +37,8 @@ struct Entry {
     key_change: Option<String>,
     /// Whether the worker skipped a bad record just before this one.
     follows_skip: bool,
+    /// Whether it is the first half of an update that the source stored as a delete and an insert.
+    is_replaced: bool,
 }
 
 impl Entry {
@@ -49,6 +53,7 @@ impl Entry {
             is_boundary: false,
             key_change: None,
             follows_skip: false,
+            is_replaced: false,
         }
     }
 
@@ -63,6 +68,34 @@ impl Entry {
             headers: Vec::new(),
         };
         Self { is_boundary: true, ..Self::of(record) }
+    }
+
+    /// Returns the change's table and action, if it has an effect.
+    fn action(&self) -> Option<(&Binding, &Action)> {
+        Some((self.binding.as_deref()?, &self.change.as_ref()?.action))
+    }
+
+    /// Returns true for a delete that the source's database did not run: the first part of a key
+    /// change or of an update, or a snapshot's tombstone.
+    fn is_cleanup(&self) -> bool {
+        let is_snapshot_tombstone = || {
+            self.record.value.is_none()
+                && self.hw.as_ref().is_some_and(|hw| hw.lane.is_none())
+                && self.record.headers.iter().any(|(name, _)| name == TABLE_HEADER)
+        };
+        matches!(self.action(), Some((_, Action::Delete(_))))
+            && (self.key_change.is_some() || self.is_replaced || is_snapshot_tombstone())
+    }
+
+    /// Returns true if a batch should not end here. The tables of one TRUNCATE may refer to each
+    /// other, and the parts of a key change become one update.
+    fn needs_next(&self) -> bool {
+        match self.change.as_ref().map(|change| &change.action) {
+            Some(Action::Truncate) => true,
+            Some(Action::Delete(_)) => self.key_change.is_some(),
+            Some(_) => false,
+            None => self.record.value.is_none(),
+        }
     }
 
     fn bytes(&self) -> usize {

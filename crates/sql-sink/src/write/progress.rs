@@ -1,10 +1,8 @@
 //! The state that the writer reports to its task.
 
-use std::collections::BTreeSet;
-
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 
-use crate::record::TableName;
+use crate::target::{Defect, Defects, dismissal};
 
 /// Counts since the task started.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,16 +31,34 @@ pub(super) struct Progress {
     pub(super) committed: SinkOffsets,
     pub(super) counts: Counts,
     pub(super) transactions: u64,
+    /// The batches that were written into a transaction which stayed open.
+    pub(super) batches: u64,
     /// The entries that the writer has finished with, or holds until their transaction is complete.
     pub(super) handled: u64,
     /// Whether the writer has part of a source transaction, and waits for the rest.
     pub(super) is_waiting: bool,
-    /// See `Tables::recreated`.
-    pub(super) recreated: BTreeSet<TableName>,
+    pub(super) defects: Defects,
     pub(super) failure: Option<ConnectorError>,
 }
 
 impl Progress {
+    fn warning(&self) -> Option<String> {
+        let (table, defect) = self.defects.iter().rev().max_by_key(|(_, defect)| **defect)?;
+        let cause = match defect {
+            Defect::Dropped => "was dropped in the target, and has only the later changes",
+            Defect::MissedChanges => "has changes that could not be applied completely",
+        };
+        let others = match self.defects.len() - 1 {
+            0 => String::new(),
+            count => format!(" ({count} more tables are incomplete)"),
+        };
+        Some(format!(
+            "table {table} {cause}{others}; check the copy with highwater verify, and repair it with highwater \
+             snapshot. If the topic does not mark the end of that snapshot, then run {}",
+            dismissal(table)
+        ))
+    }
+
     pub(super) fn facts(&self, duplicates: u64) -> Vec<Fact> {
         let Counts { rows, incomplete, not_found, swept, gaps } = self.counts;
         let usual = [
@@ -57,16 +73,9 @@ impl Progress {
             ("gaps", gaps),
         ];
         let all = usual.into_iter().chain(rare.into_iter().filter(|(_, count)| *count > 0));
-        let warning = match (self.recreated.first(), incomplete + not_found + gaps) {
-            (Some(table), _) => Some(format!(
-                "table {table} was dropped in the target, and has only the later changes"
-            )),
-            (None, 0) => None,
-            (None, count) => Some(format!("{count} changes could not be applied completely")),
-        };
-        let repair = "check the copy with highwater verify, and repair it with highwater snapshot";
-        let warning = warning.map(|warning| ("warnings", format!("{warning}; {repair}")));
-        let names: Vec<_> = self.recreated.iter().map(ToString::to_string).collect();
+        let warning = self.warning().map(|warning| ("warnings", warning));
+        let dropped = self.defects.iter().filter(|(_, defect)| **defect == Defect::Dropped);
+        let names: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
         let recreated = (!names.is_empty()).then(|| ("tables_recreated", names.join(", ")));
         all.map(|(name, count)| (name, count.to_string())).chain(recreated).chain(warning).collect()
     }

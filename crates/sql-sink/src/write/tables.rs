@@ -1,13 +1,13 @@
 //! Finds the table of each shape, and creates or alters it where the settings allow that.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::error::{Result, code, patch, retry, stop};
 use crate::record::{Action, Change, Shape, TableName};
 use crate::settings::{Evolution, InsertMode, Settings, WriteMode};
 use crate::sql::{Binding, Table, alterations, creation};
-use crate::target::{Likeness, Target, writes_to_source};
+use crate::target::{CopyEvent, Defect, Likeness, Target, writes_to_source};
 use crate::types::Engine;
 
 /// The most bindings that are kept. Records without a schema can have any number of shapes.
@@ -20,22 +20,12 @@ pub(super) struct Tables {
     bindings: HashMap<u64, Arc<Binding>>,
     /// Whether a transaction has committed since a table was described.
     pub(super) may_be_outdated: bool,
-    /// The tables that were dropped in the target and created again, until a snapshot refills them.
-    pub(super) recreated: BTreeSet<TableName>,
-    /// The tables whose snapshot has begun in this run, and not ended.
-    refilling: HashSet<TableName>,
 }
 
 impl Tables {
-    /// Follows the snapshot marks, after their change was bound.
-    pub(super) fn note(&mut self, Change { shape, action, .. }: &Change) {
-        match action {
-            Action::SnapshotBegin => drop(self.refilling.insert(shape.table.clone())),
-            Action::SnapshotEnd if self.refilling.remove(&shape.table) => {
-                self.recreated.remove(&shape.table);
-            }
-            _ => {}
-        }
+    /// Returns true if this run has found or created the table.
+    pub(super) fn has(&self, name: &TableName) -> bool {
+        self.described.contains_key(name)
     }
 
     /// Returns `None` if the change has no effect, because its table is missing or empty.
@@ -52,7 +42,7 @@ impl Tables {
         check_names(engine, shape)?;
         let table = match self.described.get(name) {
             Some(table) => Some(Arc::clone(table)),
-            None => target.describe(name).await?.map(Arc::new),
+            None => find(target, shape, is_open).await?.map(Arc::new),
         };
         let mut is_namesake = false;
         if let Some(source) = shape.provenance.as_ref().filter(|_| settings.checks_source) {
@@ -91,6 +81,9 @@ impl Tables {
                 if is_new && let Some(schema) = &name.schema {
                     target.ensure_schema(schema).await?;
                 }
+                if is_new {
+                    target.note(shape, CopyEvent::Created).await?;
+                }
                 let is_done = |table: &Table| alterations(settings, "", shape, table).is_none();
                 let table = target.define(name, &ddl.unwrap_or_default(), is_done).await?;
                 if restarts {
@@ -107,13 +100,10 @@ impl Tables {
         let is_history = settings.write_mode == WriteMode::History;
         let deletes_rows = settings.sweeps || settings.truncates && !is_history;
         match &shape.source {
-            Some(source) if deletes_rows => {
-                let was_dropped = target.reserve(name, source).await? && is_new;
-                self.recreated.extend(was_dropped.then(|| name.clone()));
-            }
+            Some(source) if deletes_rows => target.reserve(name, source).await?,
             // The table will not be empty at the next start.
             Some(source) if is_namesake => target.remember(name, source).await?,
-            _ => {}
+            _ => target.note(shape, CopyEvent::Written).await?,
         }
         let binding = Arc::new(Binding::new(engine, shape, &table)?);
         if shape.is_complete && settings.insert_mode != InsertMode::Insert && !is_history {
@@ -125,6 +115,31 @@ impl Tables {
         self.bindings.insert(shape.id, Arc::clone(&binding));
         Ok(Some(binding))
     }
+}
+
+/// Describes a table. If the sink has written it and it is gone, that is stored before anything
+/// creates it again.
+async fn find(target: &mut Target, shape: &Shape, is_open: bool) -> Result<Option<Table>> {
+    let name = &shape.table;
+    if let Some(table) = target.describe(name).await? {
+        return Ok(Some(table));
+    }
+    let state = target.copy_state(shape).await?;
+    if !state.is_written && !target.remembers(name).await? {
+        return Ok(None);
+    }
+    // Another task may have created and listed it just now.
+    if let Some(table) = target.describe(name).await? {
+        return Ok(Some(table));
+    }
+    // The fact must outlast a rollback of the open transaction.
+    let restarts = is_open && state.defect != Some(Defect::Dropped);
+    if restarts {
+        target.execute("ROLLBACK").await?;
+    }
+    target.note(shape, CopyEvent::Missing).await?;
+    let what = format!("table {name} was dropped, so the transaction starts again");
+    if restarts { Err(retry(code::INTERRUPTED, what)) } else { Ok(None) }
 }
 
 fn creates_table(settings: &Settings, action: &Action) -> bool {

@@ -7,7 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{
-    Fact, LogRecord, SinkContext, SinkOffsets, SinkRecord, SinkTask, SinkTrouble, TopicPartition,
+    Fact, LogRecord, SinkContext, SinkOffsets, SinkProgress, SinkRecord, SinkTask, SinkTrouble,
+    TopicPartition,
 };
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -20,7 +21,6 @@ use super::writer::{BATCH_BYTES, Parcel, Writer};
 use crate::error::{Result, code, retry};
 use crate::record::{Decoded, Decoder, key_change};
 use crate::settings::Settings;
-use crate::sql::SnapshotKeys;
 use crate::target::{Checkpoints, Target};
 
 /// The time that a call waits for the writer, so that the worker keeps polling its group.
@@ -94,7 +94,7 @@ impl SqlSinkTask {
             if is_recreated {
                 tracing::warn!(%partition, "the topic was recreated; the sink reads it from its beginning");
                 (checkpoint.next_offset, checkpoint.last_record) = (None, None);
-                target.execute(SnapshotKeys::discard_all(&self.settings.connector)).await?;
+                target.void_snapshots().await?;
             }
             checkpoint.topic_id = topic_id;
             let start = checkpoint.last_record.map(|(offset, _)| offset).or(checkpoint.next_offset);
@@ -318,6 +318,17 @@ impl SinkTask for SqlSinkTask {
         let ended = self.run.as_ref().filter(|run| run.writer.is_finished());
         let ended = ended.map(|_| retry(code::INTERRUPTED, "the writer ended unexpectedly"));
         self.progress.borrow().failure.clone().or(ended).map(SinkTrouble::Failed)
+    }
+
+    fn progress(&self, _accepted: &SinkOffsets) -> Option<SinkProgress> {
+        let (progress, queued) =
+            (self.progress.borrow(), self.run.as_ref().map_or(0, |run| run.queued));
+        Some(SinkProgress {
+            confirmed: progress.committed.clone(),
+            unconfirmed: None,
+            steps: progress.batches,
+            is_holding: progress.is_waiting && progress.handled >= queued,
+        })
     }
 
     async fn drain(&mut self, _partitions: &[TopicPartition]) {

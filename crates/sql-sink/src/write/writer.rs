@@ -74,10 +74,12 @@ impl Writer {
 
     async fn write_all(&mut self, mut parcels: mpsc::UnboundedReceiver<Parcel>) -> Result<()> {
         let (mut pending, mut received) = (Vec::new(), 0);
+        self.report_defects().await?;
         loop {
             let count = self.next_batch(&pending);
             if count > 0 {
                 self.write(pending.drain(..count).collect()).await?;
+                self.progress.send_modify(|it| it.batches += u64::from(self.is_open));
             } else {
                 let is_waiting = self.is_open || !pending.is_empty();
                 self.progress
@@ -111,6 +113,7 @@ impl Writer {
                 self.applier.tables.may_be_outdated = true;
                 self.applier.target.confirm(partition, checkpoint).await?;
             }
+            self.report_defects().await?;
         }
         let what = "the rest of a source transaction did not arrive within 5 minutes, so it was rolled back";
         tokio::time::timeout(OPEN_TIMEOUT, parcels.recv())
@@ -130,7 +133,19 @@ impl Writer {
             batch.len() == self.batch_size
                 || batch.iter().map(Entry::bytes).sum::<usize>() >= BATCH_BYTES
         };
-        end.map_or_else(|| if is_full() { batch.len() } else { 0 }, |end| end + 1)
+        let end = end.or_else(|| {
+            let last = batch.len().checked_sub(1).filter(|_| is_full())?;
+            let ends_batch = |entry: &Entry| entry.is_boundary || !entry.needs_next();
+            pending[last..].iter().position(ends_batch).map(|more| last + more)
+        });
+        end.map_or(0, |end| end + 1)
+    }
+
+    /// Reads the stored defects, which another task or an operator may have changed too.
+    async fn report_defects(&mut self) -> Result<()> {
+        let defects = self.applier.target.defects().await?;
+        self.progress.send_modify(|progress| progress.defects = defects);
+        Ok(())
     }
 
     async fn write(&mut self, mut batch: Vec<Entry>) -> Result<()> {
@@ -185,13 +200,16 @@ impl Writer {
         let stored: Vec<_> =
             self.checkpoints.iter().filter(|(at, _)| changed.contains(at)).collect();
         let counts = self.applier.commit(&stored).await?;
+        if std::mem::take(&mut self.applier.target.has_new_defects) {
+            let defects = self.applier.target.defects().await?;
+            self.progress.send_modify(|progress| progress.defects = defects);
+        }
         self.progress.send_modify(|progress| {
             progress.counts += counts;
             progress.transactions += 1;
             progress.committed.extend(
                 stored.iter().filter_map(|(at, it)| Some(((*at).clone(), it.next_offset?))),
             );
-            progress.recreated.clone_from(&self.applier.tables.recreated);
         });
         self.checkpoints
             .iter_mut()

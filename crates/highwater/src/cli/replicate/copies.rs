@@ -8,7 +8,7 @@ use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
 
 use super::checks::OFFSETS;
-use super::{STATEMENT_TIMEOUT, has_snapshot_rows, path, request_snapshots, table_format};
+use super::{STATEMENT_TIMEOUT, has_snapshot_rows, request_snapshots, table_format};
 use crate::cli::api::{Api, segment};
 use crate::cli::endpoint::{Endpoint, selected};
 use crate::error::{CliError, Exit};
@@ -17,6 +17,9 @@ use crate::record_text::printable;
 
 /// The table in which the sink lists the tables that it has written.
 const TABLES: &str = "highwater_tables";
+
+/// The defect of a copy that was dropped, and has had no complete snapshot since.
+const DROPPED: &str = "dropped";
 
 /// The time that a running sink gets to notice that its checkpoint is gone.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
@@ -35,8 +38,10 @@ pub(super) enum Verdict {
 struct Expected {
     table: String,
     is_missing: bool,
-    /// The name of its copy, if the sink has listed it as written.
-    written: Option<String>,
+    /// Whether the sink has listed it as written.
+    is_written: bool,
+    /// The reason that its copy differs, as the sink has stored it.
+    defect: Option<String>,
 }
 
 /// The target of a pipeline.
@@ -78,18 +83,21 @@ impl<'a> Copies<'a> {
             }
             return Ok(Verdict::Behind);
         }
-        let status = api.get(&path(sink, "/status")).await?;
-        let recreated = &status["tasks"][0]["highwater"]["facts"]["tables_recreated"];
-        let recreated = format!(
-            ", {}, ",
-            recreated.as_str().filter(|_| !self.has_refilled).unwrap_or_default()
-        );
         let mut tables = self.expected(api, [connector, sink], source, &mut target).await?;
-        tables.retain(|it| match &it.written {
-            _ if is_lost => true,
-            Some(copy) => it.is_missing || recreated.contains(&format!(", {copy}, ")),
-            None => it.is_missing && may_refill,
+        let differing =
+            tables.iter().filter(|it| it.defect.as_deref().is_some_and(|it| it != DROPPED));
+        let differing: Vec<_> = differing.map(|it| shell_word(&it.table)).collect();
+        tables.retain(|it| {
+            is_lost
+                || it.defect.as_deref() == Some(DROPPED)
+                || it.is_missing && (it.is_written || may_refill)
         });
+        if tables.is_empty() && !differing.is_empty() {
+            output::note(&format!(
+                "warning  some changes could not be applied completely; repair the copy with highwater snapshot {connector} {}",
+                printable(differing.join(" ").as_bytes())
+            ));
+        }
         let tables: Vec<_> = tables.into_iter().map(|it| it.table).collect();
         let Some(first) = tables.first() else {
             return Ok(if is_lost { self.refilled() } else { Verdict::Complete });
@@ -99,10 +107,14 @@ impl<'a> Copies<'a> {
             false => format!("the copy of {first} was dropped in the target"),
         };
         if !may_refill {
-            return Err(incomplete(
-                &what,
-                format!("run highwater snapshot {connector} {}", shell_word(first)),
-            ));
+            let mut remedy = format!("run highwater snapshot {connector} {}", shell_word(first));
+            // A source that skips deletes does not mark the end of a second snapshot.
+            if plain(&self.configs[0]["skipped.operations"]).split(',').any(|it| it.trim() == "d") {
+                remedy += &format!(
+                    "; when it has ended, run the DELETE in the warning of highwater connector show {sink}"
+                );
+            }
+            return Err(incomplete(&what, remedy));
         }
         output::note(&format!(
             "{}; reading {} of the source's tables again",
@@ -135,7 +147,12 @@ impl<'a> Copies<'a> {
         let described: BTreeSet<_> =
             items(&described["tables"]).iter().map(|it| plain(&it["table"])).collect();
         let names = target.target_names(source, table_format(settings).as_deref()).await?;
-        let written = own_rows(target, sink, [TABLES, "source_table, target_table"]).await?;
+        let written =
+            own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
+        // A row without a source table has a copy's state as JSON.
+        let states = written.iter().filter(|row| row.first().is_some_and(String::is_empty));
+        let states: Vec<Value> =
+            states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
         let ignores_case =
             target.engine == Engine::MySql || settings["quote.identifiers"] == "false";
         let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
@@ -162,7 +179,10 @@ impl<'a> Copies<'a> {
             let is_created = is_predictable && !name.table.starts_with("highwater_");
             let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
             let is_missing = copy.is_some_and(|copy| !existing.contains(&folded(&copy)));
-            Some(Expected { table, is_missing, written })
+            let state = states.iter().find(|state| state["source"] == *full);
+            let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
+            let is_written = written.is_some() || state.is_some_and(|it| it["is_written"] == true);
+            Some(Expected { table, is_missing, is_written, defect })
         };
         Ok(selected(config, &source.tables().await?)?
             .iter()

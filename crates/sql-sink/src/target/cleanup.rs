@@ -1,0 +1,268 @@
+//! Removes rows that the source did not delete, without changing any other table (rule R11).
+//!
+//! No catalog says what a trigger writes, so the session's own counters are compared before and
+//! after the statements. The caller's transaction must be open.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
+
+use super::Target;
+use super::checkpoint::TABLES;
+use crate::error::{Result, code, patch, stop};
+use crate::settings::Settings;
+use crate::sql::{Binding, Statement, literal};
+use crate::types::Engine;
+
+/// Statements that delete rows, or mark them as deleted.
+pub(crate) struct Cleanup<'a> {
+    pub(crate) tables: &'a [&'a Binding],
+    pub(crate) statements: &'a [Statement<'a>],
+    /// Whether they remove every row of their tables.
+    pub(crate) empties: bool,
+}
+
+/// A foreign key, trigger, rule or partition through which a delete can reach another table.
+struct Link {
+    description: String,
+    /// The statement that removes it.
+    removal: String,
+    /// The table that it changes. Empty for a trigger or a rule.
+    reaches: String,
+    /// Whether the counters miss its effect, such as that of a trigger which runs at the commit.
+    is_unmeasured: bool,
+    /// Whether `session_replication_role` turns it off.
+    can_suspend: bool,
+}
+
+impl Link {
+    fn read(row: Vec<String>) -> Option<Self> {
+        let [description, removal, reaches, unmeasured, suspends] = row.try_into().ok()?;
+        let [is_unmeasured, can_suspend] = [unmeasured, suspends].map(|flag| flag == "t");
+        Some(Self { description, removal, reaches, is_unmeasured, can_suspend })
+    }
+}
+
+/// The result of one attempt in PostgreSQL.
+enum Outcome<'a> {
+    Removed(u64),
+    RolledBack(&'a Link),
+}
+
+/// The cleaned tables with their partitions, except for partitions that are copies in their own right.
+const OWN: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
+    tree AS (SELECT id FROM named UNION SELECT relid FROM named, pg_partition_tree(id)),
+    copies AS (SELECT id FROM tree JOIN pg_catalog.pg_class c ON c.oid = id
+        JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+        WHERE id NOT IN (TABLE named) AND relkind = 'r' AND EXISTS (SELECT FROM {registry}
+            WHERE target_table IN (relname::text, nspname || '.' || relname))),
+    own AS (TABLE tree EXCEPT TABLE copies)";
+
+/// Bits 8 and 16 of `tgtype` are DELETE and UPDATE. A soft delete is an update.
+const LINKS: &str = "SELECT description, removal, reaches, is_late OR NOT current_setting('track_counts')::boolean,
+    can_suspend FROM (
+    SELECT 1, format('partition %s, which is the copy of another source table,', id),
+        format('ALTER TABLE %s DETACH PARTITION %s', inhparent::regclass, id), id::text, false, false
+    FROM copies JOIN pg_catalog.pg_inherits ON inhrelid = id
+    UNION ALL SELECT 2, format('foreign key %I of table %s', conname, conrelid::regclass),
+        format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname), conrelid::regclass::text, false, true
+    FROM pg_catalog.pg_constraint WHERE confdeltype IN ('c', 'n', 'd') AND conparentid = 0
+        AND current_setting('session_replication_role') <> 'replica'
+        AND confrelid IN (TABLE tree UNION SELECT relid FROM named, pg_partition_ancestors(id))
+    UNION ALL SELECT 3, format('trigger %I of table %s', tgname, tgrelid::regclass),
+        format('ALTER TABLE %s DISABLE TRIGGER %I', tgrelid::regclass, tgname), '', tgdeferrable, tgenabled = 'O'
+    FROM pg_catalog.pg_trigger WHERE tgrelid IN (TABLE tree) AND NOT tgisinternal AND tgtype & 24 <> 0
+        AND tgenabled::text IN ('A', {enabled})
+    UNION ALL SELECT 4, format('rule %I of table %s', rulename, ev_class::regclass),
+        format('ALTER TABLE %s DISABLE RULE %I', ev_class::regclass, rulename), '', false, ev_enabled = 'O'
+    FROM pg_catalog.pg_rewrite WHERE ev_class IN (TABLE named) AND ev_type IN ('2', '4')
+        AND ev_enabled::text IN ('A', {enabled})
+    ) links(rank, description, removal, reaches, is_late, can_suspend) ORDER BY rank, description";
+
+const ENABLED: &str =
+    "CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END";
+
+/// The rows that this transaction has changed in each table. The cleaned tables have an empty name.
+const CHANGED_ROWS: &str = "SELECT CASE WHEN is_own THEN '' WHEN relid IN (TABLE copies) THEN relid::regclass::text
+            ELSE coalesce(pg_partition_root(relid), relid::regclass)::text END,
+        sum(n_tup_upd + n_tup_del + CASE WHEN is_own THEN 0 ELSE n_tup_ins END)
+    FROM (SELECT *, relid IN (TABLE own) AS is_own FROM pg_catalog.pg_stat_xact_user_tables
+        WHERE n_tup_ins + n_tup_upd + n_tup_del > 0 AND schemaname !~ '^pg_temp') counted GROUP BY 1";
+
+/// MySQL counts the statements of triggers too, and a trigger cannot write its own table.
+const WRITES: &str =
+    "SHOW SESSION STATUS WHERE Variable_name IN ('Com_insert', 'Com_insert_select', 'Com_update',
+    'Com_update_multi', 'Com_delete', 'Com_delete_multi', 'Com_replace', 'Com_replace_select')";
+
+const UNDO: &str = "ROLLBACK TO SAVEPOINT cleanup";
+
+impl Target {
+    /// Runs a clean-up, and returns the number of rows that it removed.
+    pub(crate) async fn clean_up(
+        &mut self,
+        settings: &Settings,
+        cleanup: &Cleanup<'_>,
+    ) -> Result<u64> {
+        self.check_descriptions(cleanup.tables, false).await?;
+        match self.engine() {
+            Engine::Postgres if settings.cleanup_cascades => self.removed_rows(cleanup).await,
+            Engine::Postgres => self.clean_up_postgres(settings, cleanup).await,
+            Engine::MySql => {
+                let suspends =
+                    settings.checks_foreign_keys && (cleanup.empties || !settings.cleanup_cascades);
+                if !suspends {
+                    return self.clean_up_mysql(settings, cleanup).await;
+                }
+                self.execute("SET foreign_key_checks = 0").await?;
+                let removed = self.clean_up_mysql(settings, cleanup).await;
+                let restored = self.execute("SET foreign_key_checks = 1").await;
+                removed.and_then(|rows| restored.map(|_| rows))
+            }
+        }
+    }
+
+    async fn removed_rows(&mut self, cleanup: &Cleanup<'_>) -> Result<u64> {
+        Ok(self.run(cleanup.statements).await?.into_iter().sum())
+    }
+
+    async fn counters(&mut self, sql: &str) -> Result<BTreeMap<String, u64>> {
+        let counter = |row: Vec<String>| {
+            let [name, value] = row.try_into().ok()?;
+            Some((name, value.parse().ok()?))
+        };
+        Ok(self.query(sql).await?.into_iter().filter_map(counter).collect())
+    }
+
+    async fn clean_up_mysql(&mut self, settings: &Settings, cleanup: &Cleanup<'_>) -> Result<u64> {
+        let before: u64 = self.counters(WRITES).await?.values().sum();
+        let rows = self.removed_rows(cleanup).await?;
+        let after: u64 = self.counters(WRITES).await?.values().sum();
+        if settings.cleanup_cascades || after <= before + cleanup.statements.len() as u64 {
+            return Ok(rows);
+        }
+        let mut links = Vec::new();
+        for binding in cleanup.tables {
+            let sql = super::mysql::removal_triggers(&binding.table.name);
+            links.extend(self.query(&sql).await?.into_iter().filter_map(Link::read));
+        }
+        // Only a user with the TRIGGER privilege sees the names.
+        let unnamed = Link {
+            description: "a trigger".to_owned(),
+            removal: "drop the trigger that SHOW TRIGGERS lists for an administrator".to_owned(),
+            reaches: String::new(),
+            is_unmeasured: false,
+            can_suspend: false,
+        };
+        Err(reaches_other_table(cleanup, links.first().unwrap_or(&unnamed), ""))
+    }
+
+    /// The first attempt has all constraints and triggers, so those that reject a delete still do.
+    async fn clean_up_postgres(
+        &mut self,
+        settings: &Settings,
+        cleanup: &Cleanup<'_>,
+    ) -> Result<u64> {
+        let list = |item: fn(&Binding) -> String| {
+            cleanup.tables.iter().map(|binding| item(binding)).collect::<Vec<_>>().join(", ")
+        };
+        // The lock keeps others from adding a foreign key or a trigger meanwhile.
+        let locked = list(|binding| binding.rows.clone());
+        self.execute(format!("LOCK TABLE {locked} IN ROW EXCLUSIVE MODE")).await?;
+        let tables = list(|binding| format!("to_regclass({})", literal(&binding.name)));
+        let own = OWN.replace("{registry}", TABLES).replace("{tables}", &tables);
+        let links = self.links(&own).await?;
+        if links.is_empty() {
+            return self.removed_rows(cleanup).await;
+        }
+        self.execute("SAVEPOINT cleanup").await?;
+        let rows = match self.measured(cleanup, &own, &links).await? {
+            Outcome::Removed(rows) => rows,
+            Outcome::RolledBack(link) if link.can_suspend && settings.checks_foreign_keys => {
+                self.suspended(cleanup, &own, link).await?
+            }
+            Outcome::RolledBack(link) => return Err(reaches_other_table(cleanup, link, "")),
+        };
+        self.execute("RELEASE SAVEPOINT cleanup").await.map(|_| rows)
+    }
+
+    async fn links(&mut self, own: &str) -> Result<Vec<Link>> {
+        let sql = format!("{own} {}", LINKS.replace("{enabled}", ENABLED));
+        Ok(self.query(&sql).await?.into_iter().filter_map(Link::read).collect())
+    }
+
+    /// Runs the statements, and rolls them back if they changed anything else.
+    async fn measured<'a>(
+        &mut self,
+        cleanup: &Cleanup<'_>,
+        own: &str,
+        links: &'a [Link],
+    ) -> Result<Outcome<'a>> {
+        let sql = format!("{own} {CHANGED_ROWS}");
+        let before = self.counters(&sql).await?;
+        let rows = self.removed_rows(cleanup).await?;
+        let mut changed = self.counters(&sql).await?;
+        changed.retain(|table, count| {
+            let count = count.saturating_sub(before.get(table).copied().unwrap_or(0));
+            if table.is_empty() { !cleanup.empties && count > rows } else { count > 0 }
+        });
+        let unmeasured = links.iter().find(|link| link.is_unmeasured && rows > 0);
+        let measured = links.iter().find(|link| changed.contains_key(&link.reaches));
+        let indirect = || links.iter().find(|link| link.reaches.is_empty()).or(links.first());
+        match measured.or_else(indirect).filter(|_| !changed.is_empty()).or(unmeasured) {
+            Some(link) => self.execute(UNDO).await.map(|_| Outcome::RolledBack(link)),
+            None => Ok(Outcome::Removed(rows)),
+        }
+    }
+
+    /// Runs the statements without foreign keys, triggers and rules, which needs a privilege.
+    async fn suspended(&mut self, cleanup: &Cleanup<'_>, own: &str, link: &Link) -> Result<u64> {
+        match self.execute("SET LOCAL session_replication_role = replica").await {
+            Err(error) if error.retry == Retry::Never => {
+                self.execute(UNDO).await?;
+                let sql = "SELECT format('GRANT SET ON PARAMETER session_replication_role TO %I',
+                    current_user) WHERE current_setting('server_version_num')::int >= 150000";
+                let grant = self.query(sql).await?.concat().concat();
+                return Err(reaches_other_table(cleanup, link, &grant));
+            }
+            other => other?,
+        };
+        let links = self.links(own).await?;
+        match self.measured(cleanup, own, &links).await? {
+            Outcome::RolledBack(link) => Err(reaches_other_table(cleanup, link, "")),
+            Outcome::Removed(rows) => {
+                tracing::warn!(
+                    connector = self.connector,
+                    "{} was suspended while the sink removed rows of {}",
+                    link.description,
+                    names(cleanup)
+                );
+                self.execute("SET LOCAL session_replication_role = DEFAULT").await.map(|_| rows)
+            }
+        }
+    }
+}
+
+fn names(cleanup: &Cleanup<'_>) -> String {
+    let names = cleanup.tables.iter().map(|binding| binding.table.name.to_string());
+    names.collect::<Vec<_>>().join(", ")
+}
+
+/// `grant` is the statement that lets the sink suspend the link, or empty.
+fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> ConnectorError {
+    let what = format!(
+        "removing old rows of {} would also change other rows, because {} acts on them",
+        names(cleanup),
+        link.description
+    );
+    let restart = format!(", then run highwater connector restart {CONNECTOR_NAME}");
+    let suspend = match grant {
+        "" => String::new(),
+        _ => format!("; or let the sink suspend it: {grant}{restart}"),
+    };
+    let remedy = format!(
+        "remove it: {}{restart}{suspend}; or allow such changes: {}",
+        link.removal,
+        patch("cleanup.cascade.enabled=true")
+    );
+    stop(code::TABLE, what, remedy)
+}

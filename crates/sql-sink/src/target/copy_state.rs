@@ -1,0 +1,191 @@
+//! Stores the reason that a table differs from its source, until a complete snapshot repairs it.
+//!
+//! A state is an extra row of `highwater_tables`, named `#` and the table. Version 0.2.0 ignores
+//! such rows, and an upgrade needs no privilege to create or alter a table.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Target;
+use super::checkpoint::TABLES;
+use crate::error::Result;
+use crate::record::Shape;
+use crate::sql::literal;
+
+/// The reason that a copy differs. A later variant outranks an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Defect {
+    /// The source skipped a change, or a change lacked values or matched no row.
+    MissedChanges,
+    /// The table was dropped in the target.
+    Dropped,
+}
+
+/// The defect of each table that has one.
+pub(crate) type Defects = BTreeMap<String, Defect>;
+
+/// A snapshot of which the table has every row so far.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Snapshot {
+    /// The table is created with the first row.
+    AwaitingTable,
+    Running,
+}
+
+/// Something that happens to a copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CopyEvent {
+    /// The sink writes the table without listing its source.
+    Written,
+    /// The table was written before, and does not exist.
+    Missing,
+    Created,
+    SnapshotBegin {
+        has_table: bool,
+    },
+    SnapshotEnd,
+    /// A record was skipped, so a running snapshot is incomplete.
+    Skipped,
+    MissedChange,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CopyState {
+    /// The source table, by which `highwater replicate` finds the state.
+    source: Option<String>,
+    pub(crate) is_written: bool,
+    pub(crate) defect: Option<Defect>,
+    snapshot: Option<Snapshot>,
+}
+
+impl CopyState {
+    fn after(mut self, event: CopyEvent) -> Self {
+        match event {
+            CopyEvent::Written => self.is_written = true,
+            CopyEvent::Missing => {
+                self.defect = Some(Defect::Dropped);
+                self.snapshot.take_if(|snapshot| *snapshot == Snapshot::Running);
+            }
+            CopyEvent::Created => self.snapshot = self.snapshot.and(Some(Snapshot::Running)),
+            CopyEvent::SnapshotBegin { has_table } => {
+                self.snapshot =
+                    Some(if has_table { Snapshot::Running } else { Snapshot::AwaitingTable });
+            }
+            CopyEvent::SnapshotEnd => {
+                if self.snapshot.take().is_some() {
+                    self.defect = None;
+                }
+            }
+            CopyEvent::Skipped => self.snapshot = None,
+            // A running snapshot still reads the row that such a change did not find.
+            CopyEvent::MissedChange => self.defect = self.defect.max(Some(Defect::MissedChanges)),
+        }
+        self
+    }
+
+    const fn needs_row(&self) -> bool {
+        self.is_written || self.defect.is_some() || self.snapshot.is_some()
+    }
+
+    /// An unreadable state must not pass for a complete copy.
+    fn parse(json: &str) -> Self {
+        serde_json::from_str(json)
+            .unwrap_or_else(|_| Self::default().after(CopyEvent::MissedChange))
+    }
+}
+
+/// Returns the statement with which an operator ends the warning about a table.
+pub(crate) fn dismissal(table: &str) -> String {
+    format!("DELETE FROM {TABLES} WHERE target_table = {}", row_name(table))
+}
+
+fn row_name(table: &str) -> String {
+    literal(&format!("#{table}"))
+}
+
+impl Target {
+    /// Returns this connector's states that meet a condition, by table.
+    async fn copy_states(&mut self, condition: &str) -> Result<BTreeMap<String, CopyState>> {
+        let sql = format!(
+            "SELECT target_table, source_name FROM {TABLES} WHERE connector = {} AND source_table = '' AND {condition}",
+            literal(&self.connector)
+        );
+        let state = |row: Vec<String>| {
+            let [name, json] = row.try_into().ok()?;
+            Some((name.strip_prefix('#')?.to_owned(), CopyState::parse(&json)))
+        };
+        Ok(self.query(&sql).await?.into_iter().filter_map(state).collect())
+    }
+
+    pub(crate) async fn copy_state(&mut self, shape: &Shape) -> Result<CopyState> {
+        let condition = format!("target_table = {}", row_name(&shape.table.to_string()));
+        Ok(self.copy_states(&condition).await?.into_values().next().unwrap_or_default())
+    }
+
+    pub(crate) async fn defects(&mut self) -> Result<Defects> {
+        let states = self.copy_states("source_name NOT LIKE '%\"defect\":null%'").await?;
+        Ok(states.into_iter().filter_map(|(table, state)| Some((table, state.defect?))).collect())
+    }
+
+    /// Stores the effect of an event, in the open transaction if there is one.
+    pub(crate) async fn note(&mut self, shape: &Shape, event: CopyEvent) -> Result<()> {
+        let old = self.copy_state(shape).await?;
+        let new = old.clone().after(event);
+        if new == old {
+            return Ok(());
+        }
+        let source = shape.source.as_ref().map(|(_, table)| table.clone()).or(new.source);
+        self.replace_state(&shape.table.to_string(), &old, &CopyState { source, ..new }).await
+    }
+
+    /// Keeps the running snapshots of all tables from counting as complete.
+    pub(super) async fn note_skipped_records(&mut self) -> Result<()> {
+        for (table, old) in self.copy_states("source_name NOT LIKE '%\"snapshot\":null%'").await? {
+            self.replace_state(&table, &old, &old.clone().after(CopyEvent::Skipped)).await?;
+        }
+        Ok(())
+    }
+
+    async fn replace_state(&mut self, table: &str, old: &CopyState, new: &CopyState) -> Result<()> {
+        self.has_new_defects |= old.defect != new.defect;
+        let (name, json) = (row_name(table), serde_json::to_string(new).unwrap_or_default());
+        let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
+        if !new.needs_row() {
+            return self.execute(format!("DELETE FROM {TABLES} WHERE {row}")).await.map(drop);
+        }
+        let json = literal(&json);
+        let values = format!("{name}, {json}, ''");
+        self.insert_once(TABLES, "target_table, source_name, source_table", &values).await?;
+        self.execute(format!("UPDATE {TABLES} SET source_name = {json} WHERE {row}"))
+            .await
+            .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CopyEvent::{Created, MissedChange, Missing, Skipped, SnapshotEnd};
+    use super::*;
+
+    #[test]
+    fn only_a_whole_snapshot_ends_a_defect() {
+        let defect = |events: &[CopyEvent]| {
+            events.iter().copied().fold(CopyState::default(), CopyState::after).defect
+        };
+        let [begin, early] = [true, false].map(|has_table| CopyEvent::SnapshotBegin { has_table });
+        assert_eq!(defect(&[Missing, Created, begin, MissedChange, SnapshotEnd]), None);
+        assert_eq!(defect(&[Missing, early, Missing, Created, SnapshotEnd]), None);
+        for events in [
+            &[Missing, Created, MissedChange, SnapshotEnd][..],
+            &[begin, Missing, Created, SnapshotEnd],
+            &[Missing, early, Created, Missing, Created, SnapshotEnd],
+            &[Missing, Created, begin, Skipped, SnapshotEnd],
+        ] {
+            assert_eq!(defect(events), Some(Defect::Dropped), "{events:?}");
+        }
+    }
+}
