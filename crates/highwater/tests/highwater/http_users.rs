@@ -1,5 +1,7 @@
 //! The real binary with TLS and users in front of HTTP: who gets in, by what, and what each may do.
 
+mod lists;
+
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -77,6 +79,11 @@ struct Guarded {
 
 impl Guarded {
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// Also creates users with these grants and no role.
+    fn start_with(granted: &[(&str, &[&str])]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::in_file(folder.path(), "ca.pem");
         authority.server(&["localhost"]).write(folder.path(), "host");
@@ -86,6 +93,13 @@ impl Guarded {
             user(&users, &["add", role, "--role", role, "--password-env", "PASSWORD"], role);
             let token = folder.path().join(format!("{role}.token"));
             user(&users, &["token", role, "--to-file", token.to_str().unwrap()], role);
+        }
+        for (name, grants) in granted {
+            let mut add = vec!["add", name, "--no-password"];
+            add.extend(grants.iter().flat_map(|grant| ["--grant", grant]));
+            user(&users, &add, name);
+            let token = folder.path().join(format!("{name}.token"));
+            user(&users, &["token", name, "--to-file", token.to_str().unwrap()], name);
         }
         // Beyond loopback, and not insecure (rule A2).
         let port = std::net::TcpListener::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port();

@@ -1,0 +1,163 @@
+//! A list shows no more than the routes of its items, for each role and for single grants.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::{Guarded, ROLES, body};
+use crate::process::waiting::PATIENCE;
+
+/// The users without a role, and their grants.
+const GRANTED: [(&str, &[&str]); 4] = [
+    ("cluster", &["describe cluster"]),
+    ("describer", &["describe cluster", "describe connector *", "describe stream *"]),
+    (
+        "owner",
+        &[
+            "describe cluster",
+            "all connector connector-1",
+            "read stream stream-1",
+            "read topic topic-1",
+        ],
+    ),
+    ("outsider", &["describe connector connector-2", "describe stream stream-2"]),
+];
+
+/// Every route that reports on several resources, or on more than its own permission covers.
+const LISTS: &[&str] = &[
+    "/connectors",
+    "/connectors/",
+    "/connectors?expand=info",
+    "/connectors?expand=status",
+    "/connectors?expand=status&expand=info",
+    "/health",
+    "/metrics",
+    "/services/v2/stream",
+    "/highwater/v1/streams",
+    "/highwater/v1/topics",
+    "/highwater/v1/doctor",
+    "/highwater/v1/overview",
+    "/highwater/v1/overview/granted",
+    "/console/",
+    "/console/streams",
+    "/console/topics",
+    "/console/dead-letters",
+    "/console/doctor?run=1",
+];
+
+/// The routes of one resource that must not show its configuration. `#` stands for its number.
+const DETAILS: &[&str] = &[
+    "/connectors/connector-#",
+    "/connectors/connector-#/tasks",
+    "/connectors/connector-#/status",
+    "/connectors/connector-#/offsets",
+    "/connectors/connector-#/topics",
+    "/highwater/v1/connectors/connector-#/overview",
+    "/console/connectors/connector-#/configuration",
+    "/services/v2/stream/stream-#/yaml",
+    "/highwater/v1/streams/stream-#",
+    "/console/streams/stream-#",
+];
+
+/// A text, the route that decides who sees it, and a list that then has it.
+const TEXTS: [[&str; 3]; 5] = [
+    ["connector-#", "/connectors/connector-#/status", "/connectors"],
+    ["setting-#", "/connectors/connector-#/config", "/connectors?expand=info"],
+    ["stream-#", "/highwater/v1/streams/stream-#", "/highwater/v1/streams"],
+    ["customer-#", "/services/v2/stream/stream-#", "/services/v2/stream"],
+    ["topic=\"topic-#\"", "/highwater/v1/topics", "/metrics"],
+];
+
+const ADMIN_CLIENT: &str = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n\
+    sasl.username=admin\nsasl.password=secret of admin\n";
+
+impl Guarded {
+    async fn post(&self, path: &str, document: &serde_json::Value) {
+        let login = format!("Bearer {}", self.token("admin"));
+        let sent =
+            self.send("POST", path, &[("Authorization", &login)], &document.to_string()).await;
+        assert_eq!(sent.0, 201, "{path}: {}", sent.1);
+    }
+
+    /// Asks as an open console page does, which may be given another visitor's rendering.
+    async fn get(&self, user: &str, path: &str) -> Option<String> {
+        let login = format!("Bearer {}", self.token(user));
+        let headers = [("Authorization", login.as_str()), ("Highwater-Refresh", "1")];
+        let (status, answer) = self.send("GET", path, &headers, "").await;
+        assert!([200, 403].contains(&status), "{user}: {path}: {answer}");
+        (status == 200).then_some(answer)
+    }
+
+    /// Creates a topic, a connector that fails, and a stream.
+    async fn populate(&self, number: &str) {
+        let (topic, file) = (format!("topic-{number}"), self.path(&format!("files/{number}")));
+        let client = self.path("client.properties");
+        std::fs::write(&client, ADMIN_CLIENT).unwrap();
+        let created = self.server.run(&[
+            "topic",
+            "create",
+            &topic,
+            "--kafka-config",
+            client.to_str().unwrap(),
+        ]);
+        assert!(created.status.success(), "{created:?}");
+        std::fs::write(&file, b"\xff\n").unwrap();
+        let config = json!({
+            "connector.class": "FileStreamSource", "file": file, "topic": topic,
+            "transforms": "a", "transforms.a.type": "HoistField$Value",
+            "transforms.a.field": format!("setting-{number}"),
+        });
+        self.post(
+            "/connectors",
+            &json!({ "name": format!("connector-{number}"), "config": config }),
+        )
+        .await;
+        let status = format!("/connectors/connector-{number}/status");
+        let deadline = Instant::now() + PATIENCE;
+        while !self.get("admin", &status).await.is_some_and(|answer| answer.contains("FAILED")) {
+            assert!(Instant::now() < deadline, "the task does not fail");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let filter = json!({ "columnValues": { "customer": [format!("customer-{number}")] } });
+        let stream = json!({ "source": { "topic": topic }, "rules": [{ "action": "include", "filter": filter }] });
+        self.post(&format!("/services/v2/stream/stream-{number}"), &stream).await;
+    }
+}
+
+#[tokio::test]
+async fn lists_show_what_the_single_routes_show() {
+    let guarded = Guarded::start_with(&GRANTED);
+    let numbers = ["1", "2"];
+    for number in numbers {
+        guarded.populate(number).await;
+    }
+    let mut differences = Vec::new();
+    for user in ROLES.into_iter().chain(GRANTED.map(|(name, _)| name)) {
+        let mut pages = Vec::new();
+        let details =
+            numbers.iter().flat_map(|it| DETAILS.iter().map(|path| path.replace('#', it)));
+        for path in LISTS.iter().map(|path| (*path).to_owned()).chain(details) {
+            if path == "/console/" {
+                guarded.get("view", &path).await;
+            }
+            pages.extend(guarded.get(user, &path).await.map(|page| (path, page)));
+        }
+        for number in numbers {
+            for [text, single, list] in TEXTS.map(|row| row.map(|it| it.replace('#', number))) {
+                let name = text.trim_start_matches("topic=");
+                let may_see = guarded.get(user, &single).await.is_some_and(|it| it.contains(name));
+                for (path, page) in &pages {
+                    let is_shown = page.contains(&text);
+                    if is_shown != may_see && (is_shown || *path == list) {
+                        differences.push(format!("{user}: {path} shows {text}: {is_shown}"));
+                    }
+                }
+            }
+        }
+        if let Some(report) = guarded.get(user, "/highwater/v1/doctor").await {
+            let count = report.matches(r#""severity":"error""#).count();
+            assert_eq!(body(&report)["errors"], count, "{user}");
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
