@@ -63,6 +63,7 @@ async fn an_imported_offset_does_not_skip_transactions_without_gtids() {
     let offset = json!({ "v": 1, "file": file, "pos": pos, "gtids": state[0], "ts_sec": time });
     pipeline.store.0.lock().unwrap().offset = serde_json::from_value(offset).ok();
     pipeline.db.run(&format!("{OFF}; INSERT INTO t VALUES (1); {ON}; INSERT INTO t VALUES (2)"));
-    pipeline.sync().await.unwrap();
-    assert_eq!(pipeline.changes(), ["c t {id:1}", "c t {id:2}"]);
+    // Under gtid_mode=ON, the server refuses to send the first insert.
+    assert_eq!(pipeline.failure().await.code, code::UNREADABLE);
+    assert_eq!(pipeline.changes(), [""; 0]);
 }

@@ -14,9 +14,18 @@ async fn per_table(setup: &str) -> Pipeline {
     Pipeline::started(Server::shared(true), setup, &[("topic.routing", "table")]).await
 }
 
+/// Makes the pipeline's only request, and waits for its outcome in the state topic.
 async fn read_again(pipeline: &mut Pipeline, table: &str) {
     pipeline.request(json!({ "tables": [table] })).await.unwrap();
-    pipeline.sync().await.unwrap();
+    let is_outcome = |value: &[u8]| {
+        let text = String::from_utf8_lossy(value);
+        text.contains(r#""jobs":[]"#) && text.contains(r#""request":""#)
+    };
+    let has_ended = |pipeline: &Pipeline| {
+        let log = pipeline.store.0.lock().unwrap();
+        log.records.iter().any(|record| record.value.as_deref().is_some_and(is_outcome))
+    };
+    pipeline.until(has_ended).await.unwrap();
 }
 
 /// Returns the ids in the keys of all tombstones.
