@@ -14,7 +14,7 @@ pub struct Options {
     pub server: String,
     /// The names of the stream and the consumer.
     pub scope: Scope,
-    /// Where to start if there is no checkpoint.
+    /// The starting point if there is no checkpoint.
     pub begin: Begin,
     /// Ends batches only between source transactions.
     pub whole_transactions: bool,
@@ -26,7 +26,7 @@ pub struct Options {
     pub tls: Tls,
     /// The interval between heartbeats, in whole seconds.
     pub heartbeat: Duration,
-    /// How long the server may be silent, even after a ping, before the connection counts as lost.
+    /// The longest silence of the server, even after a ping, before the connection counts as lost.
     pub silence: Duration,
     /// The longest wait between connection attempts.
     pub max_backoff: Duration,
@@ -78,7 +78,7 @@ pub(crate) fn escaped(text: &str) -> String {
     text.bytes().map(escape).collect()
 }
 
-/// Where a consumer without a checkpoint starts.
+/// The starting point of a consumer without a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Begin {
     /// At the oldest retained record.

@@ -1,4 +1,4 @@
-//! What a store promises. PostgreSQL's, and the protocol, are tried in `testing/streams/libraries`.
+//! The contract of a store. `testing/streams/libraries` tests the PostgreSQL store and the protocol.
 
 use highwater_client::{Checkpoint, Consumer, FileStore, Options, Scope, Store};
 use rusqlite::Connection;
