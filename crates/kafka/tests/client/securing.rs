@@ -39,9 +39,10 @@ async fn there_and_back(bootstrap: &Bootstrap) -> usize {
 }
 
 async fn refusal(bootstrap: Bootstrap) -> String {
-    let reader = reader(bootstrap);
+    let settings = ReaderSettings { retry_for: Duration::from_secs(3600), ..Default::default() };
+    let reader = Reader::with_settings(bootstrap, settings);
     let error = reader.list_offset("trail", 0, highwater_kafka::OffsetSpec::Latest);
-    match timeout(Duration::from_secs(4), error).await.expect("it is tried again").unwrap_err() {
+    match timeout(SOON, error).await.expect("a refused login is not retried").unwrap_err() {
         KafkaError::Authentication { detail } => detail,
         other => panic!("{other}"),
     }
