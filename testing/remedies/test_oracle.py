@@ -107,6 +107,17 @@ class Oracle(PipelineTest):
         self.rest("PATCH", "/config", {"cdc.txjournal.topic": "shared"})
         self.recover("CDC-4002", patch={"cdc.txjournal.topic": "dedicated"})
 
+    def test_takeover_from_archive(self) -> None:
+        self.simulate()
+        self.start({"cdc.capture.mode": "archive_only"})
+        self.stop()
+        [entry] = self.rest("GET", "/offsets")["offsets"]
+        self.rest("DELETE", "/offsets")
+        kept = {name: entry["offset"][name] for name in ("v", "dbid", "resetlogs_scn", "resume_scn")}
+        self.rest("PATCH", "/offsets", {"offsets": [entry | {"offset": kept | {"journal_generation": 7}}]})
+        self.resume()
+        self.recover("CDC-4002", "turn this check off")
+
     def test_old_transaction(self) -> None:
         self.simulate(actions_per_second=10)
         self.start({"cdc.transaction.max.age.ms": "1000"})

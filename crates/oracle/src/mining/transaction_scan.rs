@@ -9,7 +9,7 @@ use super::logs::topology::Topology;
 use super::settings::MiningSettings;
 use super::step_reader;
 use crate::session::{RowQuery, Session};
-use crate::{Cursor, Marks, Operation, RedoRow, Scn};
+use crate::{Cursor, Marks, Operation, OracleError, RedoRow, Scn};
 
 /// A scan that leaves the miner's cursor alone.
 pub(crate) struct TransactionScan<'a> {
@@ -30,6 +30,10 @@ impl TransactionScan<'_> {
     ) -> Result<(), MiningError> {
         let cursor = Cursor { scn: range.start, marks: Marks::None };
         let survey = survey(self.session, self.settings, self.topology, &cursor)?;
+        if survey.inventory.settled() < range.end {
+            // During a log switch, the scan would miss the commits in the newest log.
+            return Err(OracleError::again("the newest redo log is not listed yet").into());
+        }
         let plan = Plan::new(&survey.inventory, &cursor, range.end);
         let start = plan.mining_start(self.topology.is_range_mode);
         let query = RowQuery {

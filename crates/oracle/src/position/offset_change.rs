@@ -66,6 +66,8 @@ fn checked(
         // An earlier position needs fewer chunks. The next start counts them again.
         let kept = (wanted.cursor() == current.cursor()).then(|| current.base.chunks.clone());
         Arc::make_mut(&mut wanted.base).chunks = kept.unwrap_or_default();
+    } else if change.current.is_none() {
+        wanted.mark_as_imported();
     }
     redo_is_there(&wanted, current.as_ref(), available)?;
     Ok(Some(wanted))

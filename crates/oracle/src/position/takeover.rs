@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use highwater_connector::CONNECTOR_NAME;
 
-use super::{Available, CommitPoint, Position, ResumePoint};
+use super::{Acknowledged, Available, CommitMark, CommitPoint, Lane, Position, ResumePoint};
 use crate::mining::logs::topology::Topology;
+use crate::mining::table_filter::TableFilter;
 use crate::mining::transaction_scan::TransactionScan;
 use crate::mining::{CaptureMode, MiningError, MiningSettings, StartFloor};
 use crate::{Code, Operation, OracleError, RedoPoint, RedoRow, Scn, Session, TransactionKey};
@@ -19,10 +20,32 @@ use crate::{Code, Operation, OracleError, RedoPoint, RedoRow, Scn, Session, Tran
 /// The key that turns the check off.
 pub(crate) const CHECK_KEY: &str = "cdc.takeover.check.transactions";
 
+/// The offset field that requests the check at the next start, even if the connector has run before.
+const PENDING_FIELD: &str = "takeover_pending";
+
 impl Position {
     /// Returns true if the position may rely on a journal without listing its transactions.
     pub(crate) fn may_rely_on_foreign_journal(&self) -> bool {
-        self.base.journal_generation > 0 && self.base.journaled.is_empty()
+        let is_unmoved = |lane: &Lane| lane.mark.is_none() && lane.resume.address.is_none();
+        let is_first = self.base.journal_generation == 1 && self.lanes.iter().all(is_unmoved);
+        self.base.journal_generation > 0 && self.base.journaled.is_empty() && !is_first
+    }
+
+    /// Requests the check for an offset that is stored where none was, unless Highwater wrote its last commit.
+    pub(super) fn mark_as_imported(&mut self) {
+        // Only Highwater stores the size of a commit, or a count that stands for all its changes.
+        let is_own = self.lanes.last().is_some_and(|mark| match mark.acknowledged {
+            Acknowledged::First { changes, of: None } => changes == Acknowledged::All.changes(),
+            _ => true,
+        });
+        if self.may_rely_on_foreign_journal() && !is_own {
+            Arc::make_mut(&mut self.base).extras.insert(PENDING_FIELD.to_owned(), true.into());
+        }
+    }
+
+    /// Removes the request for the check. Returns true if there was one.
+    pub(crate) fn take_pending_check(&mut self) -> bool {
+        Arc::make_mut(&mut self.base).extras.shift_remove(PENDING_FIELD).is_some()
     }
 
     /// Returns true if a start from this position delivers any change of a commit.
@@ -30,6 +53,20 @@ impl Position {
         self.reads_again(&commit.at)
             && !self.has_commit(commit)
             && self.floor().is_none_or(|floor| commit.at.scn >= floor.scn)
+    }
+
+    /// Records a commit as acknowledged if the position has passed it. After a forward move, the last
+    /// acknowledged commit lies further back, so moving back would deliver parts of the skipped transactions.
+    fn pass(&mut self, row: &RedoRow) {
+        let commit = CommitPoint { key: row.transaction, at: row.at };
+        let is_passed = row.operation == Operation::Commit
+            && row.at.address.is_some()
+            && !self.reads_again(&row.at)
+            && !self.has_commit(&commit);
+        let mark = self.lanes.get_mut(row.at.thread).and_then(|lane| lane.mark.as_mut());
+        if let Some(mark) = mark.filter(|_| is_passed) {
+            *mark = CommitMark { commit, acknowledged: Acknowledged::All };
+        }
     }
 
     /// Moves the position back to `from`, without delivering any commit that it has passed.
@@ -91,10 +128,15 @@ impl OpenAtPosition<'_> {
 pub(crate) fn rewind(
     session: &mut dyn Session,
     settings: &MiningSettings,
+    tables: &TableFilter,
     position: &Position,
 ) -> Result<Option<Position>, MiningError> {
     let topology = Topology::probe(session, settings, None)?;
     position.check_identity(topology.database.identity)?;
+    // A connector without tables has described none, so each of its restarts looks like a takeover.
+    if !session.table_objects()?.iter().any(|object| tables.captures(&object.table)) {
+        return Ok(None);
+    }
     if topology.is_standby() || settings.capture == CaptureMode::ArchiveOnly {
         let cause = "a standby, or cdc.capture.mode=archive_only, does not show which transactions \
                      were open at the position";
@@ -109,8 +151,12 @@ pub(crate) fn rewind(
 
     let mut found =
         OpenAtPosition { position, started: BTreeMap::new(), committed: BTreeMap::new() };
+    let mut passed = position.clone();
     for window in windows(&available, lowest, available.current.next()) {
-        scan.read(window, &mut |row| found.add(row))?;
+        scan.read(window, &mut |row| {
+            found.add(row);
+            passed.pass(row);
+        })?;
     }
     let mut starts = found.finish();
     let still_open = listed.iter().filter(|open| open.start <= highest);
@@ -118,10 +164,11 @@ pub(crate) fn rewind(
 
     let oldest = available.oldest.values().max().copied().unwrap_or(lowest).min(lowest);
     for window in windows(&available, oldest, lowest).into_iter().rev() {
-        if starts.values().all(Option::is_some) {
+        if starts.values().all(|start| start.is_some_and(|scn| scn >= window.end)) {
             break;
         }
         scan.read(window, &mut |row| {
+            passed.pass(row);
             let start = starts.get_mut(&row.transaction);
             if let Some(start) = start.filter(|_| row.operation == Operation::Start) {
                 start.get_or_insert(row.at.scn);
@@ -136,7 +183,7 @@ pub(crate) fn rewind(
         return Err(incomplete(&cause).into());
     }
     let from = starts.values().flatten().min().copied();
-    Ok(from.map(|from| position.rewound(from, starts.into_keys().collect())))
+    Ok(from.map(|from| passed.rewound(from, starts.into_keys().collect())))
 }
 
 /// Splits a range of SCNs at each log switch, so that no query reads much redo.

@@ -56,25 +56,31 @@ impl OracleTask {
         }
     }
 
-    /// Returns the offset that replaces another connector's, if that one would lose changes.
+    /// Returns the offset that replaces another connector's, or `None` if the stored one stays.
     async fn offset_for_takeover(
         &self,
         start: &Start,
     ) -> Result<Option<SourceOffset>, OracleError> {
-        let is_checked = self.settings.checks_takeover && start.tables.is_empty();
-        let Some(offset) = start.offset.as_ref().filter(|_| is_checked) else { return Ok(None) };
-        let position = crate::position::Position::read(offset)?;
-        if !position.may_rely_on_foreign_journal() {
-            return Ok(None);
+        let Some(offset) = &start.offset else { return Ok(None) };
+        // The engine reports an offset that cannot be read.
+        let Ok(mut position) = crate::position::Position::read(offset) else { return Ok(None) };
+        let is_pending = position.take_pending_check();
+        let unmoved = is_pending.then(|| position.write());
+        let is_takeover =
+            (is_pending || start.tables.is_empty()) && position.may_rely_on_foreign_journal();
+        if !is_takeover || !self.settings.checks_takeover {
+            return Ok(unmoved);
         }
         let (settings, sessions) = (Arc::clone(&self.settings), Arc::clone(&self.sessions));
         let rewind = move || {
-            let rewind =
-                |session: &mut dyn Session| takeover::rewind(session, &settings.mining, &position);
+            let rewind = |session: &mut dyn Session| {
+                takeover::rewind(session, &settings.mining, &settings.tables.tables, &position)
+            };
             session_factory::ask(&*sessions, &settings, rewind).map(|(_, rewound)| rewound)
         };
-        let Some(rewound) = session_factory::aside(rewind).await? else { return Ok(None) };
-        tracing::info!(scn = %rewound.lanes.lowest().scn, "moved the position back to the start of the transactions that were open at the takeover");
+        let Some(rewound) = session_factory::aside(rewind).await? else { return Ok(unmoved) };
+        let scn = rewound.lanes.lowest().scn;
+        tracing::info!(%scn, "moved the position back to the oldest transaction open at the takeover");
         Ok(Some(rewound.write()))
     }
 

@@ -214,3 +214,14 @@ fn removing_is_always_accepted() {
     let change = OffsetChange { current: None, wanted: None, allow_skip: false };
     assert_eq!(judge(&change, &available()), OffsetVerdict::Accepted(None));
 }
+
+#[test]
+fn an_imported_offset_of_another_connector_requests_the_takeover_check() {
+    let own = edited(stored(), json!({"theirs": null}));
+    let foreign = edited(own.clone(), json!({"event_count": null}));
+    let is_pending =
+        |current, wanted| asked(current, wanted, false).unwrap().get("takeover_pending").is_some();
+    assert!(is_pending(None, &foreign));
+    assert!(!is_pending(None, &own));
+    assert!(!is_pending(Some(&foreign), &foreign));
+}

@@ -93,3 +93,130 @@ async fn a_takeover_stops_if_it_cannot_read_an_open_transaction_whole() {
         remedied.start(Some(journaled.clone())).await.unwrap().stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_that_the_old_connector_skipped_stay_skipped() {
+    let mut handover = handover(3, true).await;
+    handover.simulation.run(100);
+    while !handover.simulation.open_now().iter().any(|open| open.changes > 0) {
+        handover.simulation.step();
+    }
+    handover.journaled.set("resume_scn", handover.simulation.scn().0);
+    let skipped = delivered(&handover, &handover.complete, "false").await.len();
+    assert!(skipped > 0);
+    handover.simulation.run(600);
+    let all = delivered(&handover, &handover.complete, "false").await;
+    assert_eq!(delivered(&handover, &handover.journaled, "true").await, all[skipped..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_before_any_table_is_described_is_not_a_takeover() {
+    let Handover { simulation, complete: first, journaled: later } = handover(3, false).await;
+    simulation.run(300);
+    for (offset, tables) in [(first, r"SHOP\..*"), (later, r"SHOP\.NOT_CREATED_YET")] {
+        // A takeover would stop in this mode.
+        let settings = [("cdc.capture.mode", "archive_only"), ("cdc.tables.include", tables)];
+        let bench = Bench::with(Simulated::of(&simulation), &settings);
+        bench.start(Some(offset)).await.unwrap().stop().await;
+    }
+}
+
+/// A running task, with the changes that it has delivered and its last position.
+struct Reader {
+    task: Box<dyn SourceTask>,
+    changes: Vec<String>,
+    offset: SourceOffset,
+    _bench: Bench,
+}
+
+impl Reader {
+    async fn start(
+        simulation: &Simulation,
+        offset: Option<&SourceOffset>,
+    ) -> Result<Self, ConnectorError> {
+        let settings = [
+            ("cdc.txjournal.threshold.events", "1"),
+            ("cdc.heartbeat.interval.ms", "20"),
+            ("cdc.poll.linger.ms", "10"),
+            ("cdc.rac.enabled", "true"),
+            ("cdc.tables.include", r"(.*\.)?SHOP\..*"),
+        ];
+        let bench = Bench::with(Simulated::of(simulation), &settings);
+        let mut attempts = 0..200;
+        let task = loop {
+            match bench.start(offset.cloned()).await {
+                Err(error) if error.retry == Retry::Backoff && attempts.next().is_some() => {
+                    simulation.step();
+                }
+                started => break started?,
+            }
+        };
+        Ok(Self { task, changes: Vec::new(), offset: SourceOffset::default(), _bench: bench })
+    }
+
+    /// Reads every commit up to now.
+    async fn catch_up(&mut self, simulation: &Simulation) -> Result<(), ConnectorError> {
+        let target = simulation.scn().0;
+        let mut beats_after_target = 0;
+        while beats_after_target < 2 {
+            let facts = self.task.facts();
+            let mined_to = facts.iter().find(|(name, _)| *name == "mined_to_scn");
+            let is_reached = mined_to.is_some_and(|(_, scn)| scn.parse::<u64>().unwrap() > target);
+            let records = Vec::from_iter(self.task.poll().await?.into_iter().filter_map(record));
+            let new = changes(&records);
+            beats_after_target += usize::from(is_reached && new.is_empty());
+            self.changes.extend(new);
+            if let Some(last) = records.last() {
+                self.offset = last.position.offset();
+                self.task.committed(&*last.position).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn run_until_readable(simulation: &Simulation, actions: u64) {
+    simulation.run(actions);
+    while !simulation.is_readable() {
+        simulation.step();
+    }
+}
+
+/// Takes over from a connector whose offset does not list its journal. Returns the changes that only one of
+/// the two delivers afterwards.
+async fn differences(
+    settings: SimulationSettings,
+    downtime: u64,
+) -> Result<Vec<String>, ConnectorError> {
+    let simulation = Simulation::at(settings, 200);
+    simulation.advance_scn_on_read();
+    run_until_readable(&simulation, 0);
+    let mut old = Reader::start(&simulation, None).await?;
+    while old.offset.text("journaled_chunks").is_none() {
+        run_until_readable(&simulation, 150);
+        old.catch_up(&simulation).await?;
+    }
+    let mut offset = old.offset.clone();
+    offset.0.retain(|field, _| !field.starts_with("journaled_") && field != "event_count");
+    old.changes.clear();
+
+    simulation.run(downtime);
+    let mut new = Reader::start(&simulation, Some(&offset)).await?;
+    simulation.calm();
+    run_until_readable(&simulation, 400);
+    for reader in [&mut old, &mut new] {
+        reader.catch_up(&simulation).await?;
+        reader.task.stop().await;
+    }
+    assert!(!old.changes.is_empty());
+    let [old, new] = [old, new].map(|reader| BTreeSet::from_iter(reader.changes));
+    Ok(old.symmetric_difference(&new).cloned().collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_takeover_delivers_the_same_changes_as_the_old_connector() {
+    for (threads, downtime) in [(1, 0), (2, 200)] {
+        let settings = SimulationSettings { threads, ..SimulationSettings::seeded(5) };
+        assert_eq!(differences(settings, downtime).await.unwrap(), Vec::<String>::new());
+    }
+}
