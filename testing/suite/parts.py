@@ -129,6 +129,7 @@ BUILT = [
     commands("oracle-tools", script("demo/oracle_tools.py")),
     commands("oracle-snapshot", script("demo/oracle_snapshot.py")),
     commands("oracle-recovery", unit_tests("oracle/tests", "test_offsets_and_recovery.py")),
+    commands("oracle-takeover", unit_tests("oracle/tests", "test_takeover.py")),
     commands("oracle-debezium", unit_tests("oracle/tests", "test_debezium.py")),
     commands("sqlserver", script("sqlserver/check.py", "--short")),
     commands("servicenow", script("servicenow/check.py")),

@@ -114,6 +114,7 @@ class Debezium(PipelineTest):
             "snapshot.include.collection.list": "PDB1.SHOP.ORDERS,SHOP.MISSPELT",
             "snapshot.select.statement.overrides": "SHOP.ORDERS",
             "snapshot.select.statement.overrides.SHOP.ORDERS": f"SELECT * FROM SHOP.ORDERS WHERE ID < {ids[5]}",
+            "cdc.snapshot.select.override.SHOP.GONE": "ID > 1",
             "signal.enabled.channels": "kafka",
             "signal.kafka.topic": "signals",
             "notification.enabled.channels": "sink",
@@ -141,3 +142,4 @@ class Debezium(PipelineTest):
         self.assertEqual(len(completed()), 2)
         self.until("the query has failed", lambda: "ORA-00942" in str(self.facts().get("warnings")))
         self.assertIn("SHOP.MISSPELT matches no captured table", str(self.facts()["warnings"]))
+        self.assertIn("override.SHOP.GONE matches no captured table", str(self.facts()["warnings"]))

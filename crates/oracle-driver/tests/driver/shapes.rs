@@ -87,6 +87,8 @@ async fn a_standby_is_read_from_its_archive_and_its_dictionary_built_on_the_prim
     task.until(is_event("snapshot-complete")).await;
     task.until(is_change_in("PDB1")).await;
     assert!(primary.instance.heard().contains("DBMS_LOGMNR_D.BUILD"));
+    let facts = format!("{:?}", task.task.facts());
+    assert!(facts.contains("does not list the primary's open transactions"), "{facts}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,6 +25,9 @@ use crate::transaction::lob::assembler::LobAssembler;
 use crate::transaction::orphans::OrphanWatch;
 use crate::{OracleError, RedoThread};
 
+const STANDBY_WARNING: &str = "a standby does not list the primary's open transactions, so one that was \
+    open at this first start arrives without its earlier changes; request a snapshot after such transactions have ended";
+
 /// What an engine begins with.
 #[derive(Clone, Debug, Default)]
 pub struct EngineStart {
@@ -109,6 +112,9 @@ impl<O: Outlet> Engine<O> {
         engine.say_startup();
         if start.offset.is_none() {
             engine.notify_progress("STARTED", Vec::new());
+            if engine.miner.topology().is_standby() {
+                engine.warn_until_restart(STANDBY_WARNING.to_owned());
+            }
         }
         Ok(engine)
     }

@@ -46,11 +46,27 @@ impl<O: Outlet> Engine<O> {
             self.check_redo(&version, described.contains(&version.table))?;
             self.check_national_text(&version)?;
         }
-        for warning in self.unmatched_settings() {
-            tracing::warn!("{warning}");
-            self.warnings.insert(warning.clone(), warning);
+        for warning in self.unmatched_settings().into_iter().chain(self.unmatched_conditions()) {
+            self.warn_until_restart(warning);
         }
         Ok(())
+    }
+
+    /// Logs a warning, and shows it in the status for as long as the task runs.
+    pub(super) fn warn_until_restart(&mut self, warning: String) {
+        tracing::warn!("{warning}");
+        self.warnings.insert(warning.clone(), warning);
+    }
+
+    /// Describes the snapshot conditions that name no captured table (rule U5).
+    fn unmatched_conditions(&self) -> Vec<String> {
+        let is_captured = |name: &str| {
+            self.captured().any(|version| name.eq_ignore_ascii_case(&version.table.to_string()))
+        };
+        let unmatched = self.settings.snapshot.conditions.keys().filter(|name| !is_captured(name));
+        unmatched
+            .map(|name| format!("cdc.snapshot.select.override.{name} matches no captured table"))
+            .collect()
     }
 
     /// Updates the warning about a table that was created or altered while the task runs.
