@@ -12,7 +12,7 @@ from links import DOCS, REPOSITORY, files_below, read
 
 PAGE = os.path.join("..", "testing", "docs", "promises.md")
 PROOF = re.compile(r"`([\w/.-]+\.(?:rs|py))::(\w+)`")
-RULE = re.compile(r"\b[PLRSAUT]\d\b")
+RULE = re.compile(r"\b[PLRSAUT]\d{1,2}\b")
 TEST = r"#\[(?:tokio::)?test[^\n]*\](?:\s*#\[[^\n]*\])*\s*(?:async )?fn {}\("
 PROPERTY = r"proptest! \{{.*?^\s+fn {}\("
 
