@@ -3,14 +3,14 @@
 use highwater_connector::{ConfigKey, KeyType};
 
 /// The start of the documentation of a key that is accepted only for compatibility.
-const IGNORED: &str = "Ignored: ";
+pub(super) const IGNORED_PREFIX: &str = "Ignored: ";
 
 /// Returns a table of the keys, followed by a list of those that have no effect.
 pub(super) fn table(keys: &[ConfigKey]) -> String {
     let mut rows = String::new();
     let mut ignored = Vec::new();
     for key in keys {
-        match key.documentation.strip_prefix(IGNORED) {
+        match key.documentation.strip_prefix(IGNORED_PREFIX) {
             Some(reason) => ignored.push((key.name, reason.to_owned())),
             None => rows.push_str(&row(key)),
         }
@@ -72,7 +72,16 @@ fn default(key: &ConfigKey) -> String {
 fn description(key: &ConfigKey) -> String {
     let mut text = key.documentation.replace('|', "\\|");
     if key.name.ends_with(".ms") || key.name.ends_with("_ms") {
-        text = text.replace(", in milliseconds", "").replace(", milliseconds", "");
+        for unit in [", in milliseconds", ", milliseconds", " in milliseconds", " In milliseconds."]
+        {
+            text = text.replace(unit, "");
+        }
+    }
+    if key.name.ends_with("bytes") {
+        text = text.replace(", in bytes", "").replace(" in bytes", "");
+    }
+    if key.default == Some("") {
+        text = text.replace(" Empty: none.", "");
     }
     let KeyType::Int { min, max } = key.key_type else { return text };
     text.replace(&format!(", {min} to {max}."), ".").replace(&format!("; at least {min}."), ".")

@@ -10,7 +10,7 @@ use highwater_connector::{ConfigKey, SinkConnector as _, SourceConnector as _};
 use highwater_log::{TOPIC_SETTINGS, TopicSetting};
 use highwater_worker::{CLIENT_SETTINGS, ClientSettings, Fate};
 
-use super::key_tables::{defaults_table, group_names, is_listed, table, without};
+use super::key_tables::{IGNORED_PREFIX, defaults_table, group_names, is_listed, table, without};
 
 fn page() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md")
@@ -75,10 +75,13 @@ fn client_table(fate: Fate) -> String {
             |text: &&str| if text.is_empty() { "empty".to_owned() } else { format!("`{text}`") };
         texts.iter().map(code).collect::<Vec<_>>().join(", ")
     };
+    let mut previous_reason = "";
     let row = |group: &ClientSettings| {
+        let reason = if group.reason == previous_reason { "as above" } else { group.reason };
+        previous_reason = group.reason;
         let clients: Vec<_> = group.clients.iter().map(|client| client.name()).collect();
         let (names, met) = (coded(group.names), coded(group.met));
-        format!("| {names} | {} | {met} | {} |\n", clients.join(", "), group.reason)
+        format!("| {names} | {} | {met} | {reason} |\n", clients.join(", "))
     };
     let rows: String = CLIENT_SETTINGS.iter().filter(|group| group.fate == fate).map(row).collect();
     let head = match fate {
@@ -143,8 +146,12 @@ fn holds_unimplemented(name: &str, (restricted, ignored): (&[Restricted], &[Igno
         "| key | accepted values | reason and alternative |\n|---|---|---|\n{}",
         rejected.collect::<String>()
     );
-    let ignored: String =
-        ignored.iter().map(|(keys, why)| format!("| {} | {why} |\n", quoted(keys))).collect();
+    let ignored: String = ignored
+        .iter()
+        .map(|(keys, why)| {
+            format!("| {} | {} |\n", quoted(keys), why.trim_start_matches(IGNORED_PREFIX))
+        })
+        .collect();
     let path = page().with_file_name(name);
     let fresh = with_section(
         &std::fs::read_to_string(&path).expect("the page is there"),

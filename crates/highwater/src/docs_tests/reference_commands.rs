@@ -13,17 +13,25 @@ const HEAD: &str = "\
 
 This page lists the `--help` output of every command. A command also accepts the options of the commands that it belongs
 to, such as `--url` and `--output`. Errors are written to standard error in the form that [Error codes](errors.md)
-describes, or as JSON with `--output json`.
+describes, or as JSON with `--output json`. An argument without a description, such as `<NAME>`, names the connector,
+stream, topic or user that the command works on.
 
 ";
 
 /// A repeated description with more words than this becomes a reference to its first use.
-const MAX_REPEATED_WORDS: usize = 8;
+const MAX_REPEATED_WORDS: usize = 4;
+
+/// Descriptions of arguments that only repeat the usage line.
+const OBVIOUS: [&str; 4] =
+    ["The connector name", "The stream name", "The topic name", "The user name"];
+
+/// The start of a description under its option or argument.
+const INDENT: &str = "\n          ";
 
 /// The page so far.
 struct Reference {
     text: String,
-    /// The command under which each option, with its description, was first printed.
+    /// The command under which each option with its description, or each note, was first printed.
     first_use: HashMap<String, String>,
 }
 
@@ -36,12 +44,13 @@ impl Reference {
         let help = shown.render_long_help().to_string();
         let help = help.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
         let mut paragraphs = Vec::new();
-        for paragraph in help.split("\n\n") {
+        for paragraph in without_obvious_arguments(&help).split("\n\n") {
             // Subcommands have their own sections. The top-level list stays, as an overview.
             if name == "highwater" || !paragraph.starts_with("Commands:") {
                 paragraphs.push(self.abbreviate(paragraph, name));
             }
         }
+        paragraphs.dedup();
         let help = paragraphs.join("\n\n");
         self.text.push_str(&format!("## {name}\n\n```text\n{}\n```\n\n", help.trim_end()));
         for child in command.get_subcommands().filter(|child| child.get_name() != "help") {
@@ -49,22 +58,36 @@ impl Reference {
         }
     }
 
-    /// Replaces a long description of an option or argument that an earlier command also has.
+    /// Replaces a long description or note that an earlier command also has.
     fn abbreviate(&mut self, paragraph: &str, command: &str) -> String {
-        const INDENT: &str = "\n          ";
-        let Some((head, description)) = paragraph.split_once(INDENT) else {
-            return paragraph.to_owned();
-        };
+        let (head, description) = paragraph.split_once(INDENT).unwrap_or(("", paragraph));
         let option = head.lines().last().unwrap_or_default().trim();
-        let is_long = description.split_whitespace().count() > MAX_REPEATED_WORDS;
         let first = self.first_use.entry(format!("{option} {description}"));
         let first = first.or_insert_with(|| command.to_owned());
-        if is_long && option.starts_with(['-', '<', '[']) && first.as_str() != command {
+        if first.as_str() == command || description.split_whitespace().count() <= MAX_REPEATED_WORDS
+        {
+            paragraph.to_owned()
+        } else if option.starts_with(['-', '<', '[']) {
             format!("{head}{INDENT}See {first}")
+        } else if head.is_empty() && !paragraph.starts_with(' ') {
+            format!("See also the notes of {first}")
         } else {
             paragraph.to_owned()
         }
     }
+}
+
+/// Removes a first argument whose description is obvious, and its heading if no other follows.
+fn without_obvious_arguments(help: &str) -> String {
+    let Some((before, arguments)) = help.split_once("\n\nArguments:\n") else {
+        return help.to_owned();
+    };
+    let (first, rest) = arguments.split_once("\n\n").unwrap_or((arguments, ""));
+    if !first.split_once(INDENT).is_some_and(|(_, description)| OBVIOUS.contains(&description)) {
+        return help.to_owned();
+    }
+    let heading = if rest.starts_with(' ') { "Arguments:\n" } else { "" };
+    format!("{before}\n\n{heading}{rest}")
 }
 
 #[test]
