@@ -58,6 +58,12 @@ class AnyServer(SourceTest):
         found = [it.op for it in self.connector.records() if it.value["source"]["table"] == "t"]
         self.assertEqual(found, ["snapshot_begin", "r", "r", "snapshot_end", "r"])
 
+    def test_repeated_rows_cause_a_warning(self) -> None:
+        self.table("t", "n int", "(1)")
+        self.start({"skipped.operations": "d"})
+        self.read_again("t")
+        self.warns("its new snapshot repeated rows")
+
     def test_a_wildcard_does_not_capture_a_work_table(self) -> None:
         for name in ("t", "Tmp_t", "tmp_ms_xx_t"):
             self.table(name, "id int PRIMARY KEY, card varchar(9)", "(1, 'secret')")

@@ -444,7 +444,8 @@ impl Engine {
         let Batch { table: Table { name, layout, .. }, job, position, .. } = batch;
         let (removal, has_key) = (job.removal(&self.settings), !layout.definition.key.is_empty());
         let sweeps = removal == Removal::Tombstones && has_key;
-        if is_last && !has_key && !job.is_first && self.settings.skipped.delete {
+        let was_delivered = !job.is_first || job.is_returning;
+        if is_last && !has_key && was_delivered && self.settings.skipped.delete {
             self.warn(format!(
                 "{name} has no key and deletes are skipped, so its new snapshot repeated rows"
             ));

@@ -108,6 +108,18 @@ async fn no_second_read_removes_the_rows_whose_deletes_are_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_returning_table_without_a_key_warns_of_repeated_rows() {
+    let (setup, settings) =
+        ("CREATE TABLE t (n INT); INSERT INTO t VALUES (1)", [("skipped.operations", "d")]);
+    let mut pipeline = Pipeline::started(Server::shared(true), setup, &settings).await;
+    for (excluded, warns) in [("$DB.t", false), ("", true)] {
+        pipeline.set("table.exclude.list", excluded);
+        pipeline.sync().await.unwrap();
+        assert_eq!(pipeline.fact("warnings").contains("repeated rows"), warns);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_online_schema_change_delivers_no_excluded_value() {
     let setup = "CREATE TABLE t (id INT PRIMARY KEY, card TEXT); INSERT INTO t VALUES (1, 'secret'); \
                  CREATE TABLE _t_old LIKE t; INSERT INTO _t_old SELECT * FROM t; \

@@ -75,8 +75,8 @@ pub(crate) struct Engine {
     signals: Vec<(String, Signals)>,
     /// Warnings about the tables, as of the last change of the catalog.
     warnings: Vec<String>,
-    /// Warnings about the tables that were dropped during this run.
-    dropped: Vec<String>,
+    /// Warnings about events of this run, such as a dropped table.
+    notices: Vec<String>,
     /// The reason that the capture job appears to be stopped.
     stall: Option<String>,
     has_backlog: bool,

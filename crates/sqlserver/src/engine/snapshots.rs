@@ -328,6 +328,12 @@ impl Engine {
             true => Clock::read(&mut self.session.connection, &self.settings).await?.now,
             false => self.session.clock.now,
         };
+        if table.layout.key.is_empty() && chunk.job.has_old_keys && self.settings.skipped.delete {
+            self.warn(format!(
+                "{} has no key and deletes are skipped, so its new snapshot repeated rows",
+                table.id
+            ));
+        }
         self.complete(&table, now);
         let point = self.offset.lsn.to_string();
         self.mark(chunk, Op::SnapshotEnd(&point))

@@ -47,7 +47,7 @@ impl Engine {
             channels,
             signals: Vec::new(),
             warnings: Vec::new(),
-            dropped: Vec::new(),
+            notices: Vec::new(),
             stall: None,
             has_backlog: false,
             blocked: BTreeMap::new(),

@@ -17,6 +17,13 @@ pub(crate) struct Status {
 }
 
 impl Engine {
+    /// Logs a warning, and keeps it in the status until the task restarts.
+    pub(super) fn warn(&mut self, warning: String) {
+        tracing::warn!("{warning}");
+        self.notices.retain(|it| *it != warning);
+        self.notices.push(warning);
+    }
+
     pub(super) fn report(&self) {
         let (lsn, database) = (self.offset.lsn, &self.session.database);
         let committed = self.offset.anchor.map(|it| self.session.clock.utc(it.time));
@@ -50,7 +57,7 @@ impl Engine {
             .chain(self.session.connection.is_downgraded.then(|| NO_TLS.to_owned()))
             .chain(self.output.topics.warnings())
             .chain(stale)
-            .chain(self.warnings.iter().chain(&self.dropped).cloned());
+            .chain(self.warnings.iter().chain(&self.notices).cloned());
         let warnings: Vec<String> = warnings.take(MAX_WARNINGS).collect();
         match warnings.len() {
             0 => {}

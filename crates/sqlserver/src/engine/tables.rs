@@ -169,11 +169,9 @@ impl Engine {
             Some(true) => {}
             Some(false) => self.state.remove(name),
             None => {
-                let warning =
-                    format!("{name} was dropped or renamed; its last changes may be missing");
-                tracing::warn!("{warning}");
-                self.dropped.retain(|it| *it != warning);
-                self.dropped.push(warning);
+                self.warn(format!(
+                    "{name} was dropped or renamed; its last changes may be missing"
+                ));
                 self.state.remove(name);
             }
         }
