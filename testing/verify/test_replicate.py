@@ -175,6 +175,21 @@ class Replicate(unittest.TestCase):
         self.shell(re.search("highwater snapshot .*", self.replicate(source, target, exit_code=1))[0])
         self.paste("Verify", self.replicate(source, target), "--recheck 0s --tables orders")
 
+    def test_a_dropped_archive_is_not_refilled_on_every_run(self):
+        source, target = self.pair("mysql", "postgres")
+        source.run("CREATE TABLE bag (n int); INSERT INTO bag VALUES (1)")
+        flags, bag = "--until-caught-up --set skipped.operations=d", f"{source.name}.bag"
+        self.replicate(source, target, flags)
+        target.run(f"DROP TABLE {bag}")
+        source.run("INSERT INTO bag VALUES (2)")
+        printed = self.replicate(source, target, flags, 1)
+        self.assertEqual(target.run(f"TABLE {bag}").split(), ["2"])
+        target.run(f"DELETE FROM {bag}")
+        self.shell(re.search(r"highwater snapshot \S+ \S+ --wait", printed)[0])
+        target.run(re.search("DELETE FROM .*'", self.shell(f"highwater connector show {source.name}-sink"))[0])
+        self.replicate(source, target, flags)
+        self.assertEqual(target.run(f"TABLE {bag} ORDER BY n").split(), ["1", "2"])
+
     def test_the_source_is_never_its_own_target(self):
         for engine in ("postgres", "mysql"):
             source, target = self.pair(engine, engine)

@@ -98,6 +98,12 @@ impl<'a> Copies<'a> {
                 printable(differing.join(" ").as_bytes())
             ));
         }
+        // Without snapshot marks a refill never counts as complete, and repeats rows that have no key.
+        let skipped = plain(&self.configs[0]["skipped.operations"]);
+        let is_archive = skipped.split(',').any(|it| it.trim() == "d")
+            && !is_lost
+            && tables.iter().any(|it| it.is_written);
+        tables.retain(|it| it.is_written || !is_archive);
         let tables: Vec<_> = tables.into_iter().map(|it| it.table).collect();
         let Some(first) = tables.first() else {
             return Ok(if is_lost { self.refilled() } else { Verdict::Complete });
@@ -106,12 +112,12 @@ impl<'a> Copies<'a> {
             true => "the target has lost the sink's checkpoint".to_owned(),
             false => format!("the copy of {first} was dropped in the target"),
         };
-        if !may_refill {
+        if !may_refill || is_archive {
             let mut remedy = format!("run highwater snapshot {connector} {}", shell_word(first));
-            // A source that skips deletes does not mark the end of a second snapshot.
-            if plain(&self.configs[0]["skipped.operations"]).split(',').any(|it| it.trim() == "d") {
-                remedy += &format!(
-                    "; when it has ended, run the DELETE in the warning of highwater connector show {sink}"
+            if is_archive {
+                remedy = format!(
+                    "only a backup has the rows that the source deleted. For the others, empty the copy if it \
+                     has no key, and {remedy} --wait; then run the DELETE in the warning of highwater connector show {sink}"
                 );
             }
             return Err(incomplete(&what, remedy));
