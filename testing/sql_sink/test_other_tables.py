@@ -201,6 +201,13 @@ class Postgres(Behaviour, Linked):
         self.shows(" UNION ALL ".join(f"TABLE {name}" for name in names), "0")
         self.shows("TABLE other", "9")
 
+    def test_a_trigger_that_truncates_is_suspended(self):
+        self.target(f"""{PARENT} INSERT INTO parent VALUES (9, 'stale'); CREATE TABLE other AS SELECT 9;
+            CREATE FUNCTION clear() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN TRUNCATE other; RETURN OLD; END $$;
+            CREATE TRIGGER clear AFTER DELETE ON parent FOR EACH ROW EXECUTE FUNCTION clear()""")
+        self.copy_parent()
+        self.assertEqual(self.target("TABLE other").split(), ["9"])
+
     def test_a_new_inheriting_table_is_kept(self):
         self.copy_parent()
         self.target("CREATE TABLE archive () INHERITS (parent); INSERT INTO archive VALUES (1), (9)")

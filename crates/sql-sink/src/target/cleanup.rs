@@ -83,11 +83,17 @@ const ENABLED: &str =
     "CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END";
 
 /// The rows that this transaction has changed in each table. The cleaned tables have an empty name.
-const CHANGED_ROWS: &str = "SELECT CASE WHEN is_own THEN '' WHEN relid IN (TABLE copies) THEN relid::regclass::text
+/// TRUNCATE and writes to a foreign table are not counted, so their locks stand in for them.
+const CHANGED_ROWS: &str =
+    "SELECT CASE WHEN is_own THEN '' WHEN relid IN (TABLE copies) THEN relid::regclass::text
             ELSE coalesce(pg_partition_root(relid), relid::regclass)::text END,
         sum(n_tup_upd + n_tup_del + CASE WHEN is_own THEN 0 ELSE n_tup_ins END)
     FROM (SELECT *, relid IN (TABLE own) AS is_own FROM pg_catalog.pg_stat_xact_user_tables
-        WHERE n_tup_ins + n_tup_upd + n_tup_del > 0 AND schemaname !~ '^pg_temp') counted GROUP BY 1";
+        WHERE n_tup_ins + n_tup_upd + n_tup_del > 0 AND schemaname !~ '^pg_temp') counted GROUP BY 1
+    UNION ALL SELECT 'lock on ' || relation, 1 FROM pg_catalog.pg_locks
+        JOIN pg_catalog.pg_class c ON c.oid = relation
+    WHERE pid = pg_backend_pid() AND relpersistence <> 't'
+        AND (relkind::text, mode) IN (('r', 'AccessExclusiveLock'), ('f', 'RowExclusiveLock'))";
 
 /// MySQL counts the statements of triggers too, and a trigger cannot write its own table.
 const WRITES: &str =
