@@ -2,6 +2,8 @@
 
 use highwater_cdc::snapshot::check_condition;
 
+use crate::table_name::quoted;
+
 /// Adds PostgreSQL's own ways of quoting to the checks that keep a condition inside its parentheses.
 pub(crate) fn check_quoting(condition: &str) -> Result<(), &'static str> {
     check_condition(condition)?;
@@ -20,6 +22,14 @@ pub(crate) fn check_quoting(condition: &str) -> Result<(), &'static str> {
         before = letter;
     }
     Ok(())
+}
+
+/// Returns true if a condition has the identifier `name` outside its literals.
+pub(crate) fn mentions(condition: &str, name: &str) -> bool {
+    condition.split('\'').step_by(2).any(|text| {
+        let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+        text.contains(&quoted(name)) || words.any(|word| word.eq_ignore_ascii_case(name))
+    })
 }
 
 #[cfg(test)]

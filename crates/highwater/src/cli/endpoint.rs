@@ -197,6 +197,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_exclusion_reaches_partitions_and_a_work_table_needs_its_name() {
+        let name = |text: &str| {
+            let (schema, table) = text.split_once('.').unwrap();
+            TableName { schema: schema.into(), table: table.into() }
+        };
+        let tables = [("a.leaf", Some("b.root")), ("a._t_gho", None), ("repack.log_1", None)].map(
+            |(table, parent)| Listed {
+                name: name(table),
+                is_partitioned: false,
+                ancestors: parent.map(name).into_iter().collect(),
+            },
+        );
+        for (key, list, expected) in [
+            ("table.include.list", ".*", "leaf _t_gho"),
+            ("table.include.list", "b.root,repack.log_1", "leaf log_1"),
+            ("table.exclude.list", "b.root", "_t_gho"),
+            ("schema.exclude.list", "b", "_t_gho"),
+            ("database.include.list", "a", "leaf"),
+        ] {
+            let found = selected(&serde_json::json!({ key: list }), &tables).unwrap();
+            let found: Vec<&str> = found.iter().map(|it| it.name.table.as_str()).collect();
+            assert_eq!(found.join(" "), expected, "{key}={list}");
+        }
+    }
+
+    #[test]
     fn a_printed_url_is_complete_and_has_no_password() {
         let environment = |name: &str| (name == "PGSSLMODE").then(|| "require".to_owned());
         for (given, expected) in [

@@ -6,7 +6,7 @@ use highwater_connector::{ConnectorError, Retry};
 use tokio_postgres::Row;
 
 use super::server::QueryPoint;
-use super::{Catalog, HIDES_ROWS, KEYS};
+use super::{Catalog, HIDES_ROWS, IS_ORIGINAL, KEYS};
 use crate::inventory::{
     Attribute, Creation, Inventory, Member, Publication, Storage, Table, TypeParts,
 };
@@ -36,9 +36,8 @@ impl Catalog {
         }
         let needs_all = publication.is_none()
             && matches!(settings.autocreate, Autocreate::AllTables | Autocreate::AllIfSafe);
-        let rows = self
-            .rows("reading the tables", &TABLES.replace("{hides rows}", HIDES_ROWS), &[])
-            .await?;
+        let sql = TABLES.replace("{hides rows}", HIDES_ROWS).replace("{is original}", IS_ORIGINAL);
+        let rows = self.rows("reading the tables", &sql, &[]).await?;
         let tables = rows.iter().map(table).collect::<Result<_, _>>()?;
         let mut inventory = Inventory::new(tables, publication, &settings.filter);
         let parents = inventory.tables.values().flat_map(|it| it.inherits.iter().copied());
@@ -166,8 +165,7 @@ const TABLES: &str = "
                      AND d.objid = c.oid AND d.refclassid = 2615), 0)::oid,
            c.relfilenode, c.reltoastrelid, c.xmin::text::oid, born.xmin::text::oid,
            t.xmin = born.xmin AND t.cmin = born.cmin AND age(n.xmin) > age(born.xmin),
-           EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
-                   AND a.xmin = born.xmin AND a.cmin = born.cmin),
+           EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND {is original}),
            ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition)
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_type t ON t.oid = c.reltype
     JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
@@ -177,7 +175,12 @@ const TABLES: &str = "
 
 const ATTRIBUTES: &str = "
     SELECT attrelid, attnum, attname::text, atttypid, xmin::text::oid, atthasmissing,
-           attgenerated = 's', attgenerated = 'v'
+           attgenerated = 's', attgenerated = 'v',
+           CASE WHEN attgenerated <> 's' THEN '{}' ELSE ARRAY(
+               SELECT d.refobjsubid::int2 FROM pg_attrdef f
+               JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
+               WHERE f.adrelid = attrelid AND f.adnum = attnum AND d.refclassid = 1259
+                 AND d.refobjid = attrelid AND d.refobjsubid <> attnum) END
     FROM pg_attribute WHERE attrelid IN (SELECT unnest($1::oid[])) AND attnum > 0 AND NOT attisdropped
     ORDER BY attrelid, attnum";
 
@@ -265,6 +268,7 @@ fn attribute(row: &Row) -> Attribute {
         has_missing_value: row.get(5),
         is_stored_generated: row.get(6),
         is_virtual: row.get(7),
+        computed_from: row.get(8),
     }
 }
 

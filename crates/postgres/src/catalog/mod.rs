@@ -212,3 +212,10 @@ const KEYS: &str = "
       AND CASE WHEN $2 THEN k.is_required WHEN c.relreplident = 'i' THEN i.indisreplident
                ELSE i.indisprimary END
     ORDER BY i.indrelid, i.indisprimary DESC, x.relname";
+
+/// Whether the column `a` is as the transaction that created its table defined it. `born` is the table's
+/// column `ctid`. Storing a default updates a column too, in the command that stores the default.
+const IS_ORIGINAL: &str = "
+    (a.xmin = born.xmin AND (a.cmin = born.cmin OR EXISTS (
+        SELECT FROM pg_attrdef f WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum
+        AND f.xmin = a.xmin AND f.cmin = a.cmin)))";

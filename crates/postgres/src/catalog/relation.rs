@@ -4,7 +4,7 @@ use highwater_cdc::filter::{Engine, WorkTable};
 use highwater_connector::ConnectorError;
 use tokio_postgres::Row;
 
-use super::{Catalog, KEYS};
+use super::{Catalog, IS_ORIGINAL, KEYS};
 use crate::lineage::Lineage;
 use crate::pgoutput::Relation;
 use crate::schema::column_type::{ColumnFacts, type_id};
@@ -72,8 +72,9 @@ impl Catalog {
         let index = self.rows(doing, KEYS, &[&&[relation.oid][..], &has_modes]).await?.pop();
         let key: Vec<String> = index.as_ref().map(|row| row.get(2)).unwrap_or_default();
         let table = self.table_facts(relation.oid, &key, has_modes).await?;
+        let sql = RELATION.replace("{is original}", IS_ORIGINAL);
         // This comes last, so that it shows a drop or a detach that emptied the lineage.
-        let Some(row) = self.rows(doing, RELATION, &[&relation.oid]).await?.pop() else {
+        let Some(row) = self.rows(doing, &sql, &[&relation.oid]).await?.pop() else {
             return Ok(RelationFacts { type_names, rebuilt_table, ..RelationFacts::default() });
         };
         Ok(RelationFacts {
@@ -103,7 +104,7 @@ const RELATION: &str = "
     FROM pg_class c JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     CROSS JOIN LATERAL (
         SELECT array_agg(a.attname::text) AS names, array_agg(a.attnum) AS numbers,
-               CASE WHEN NOT bool_or(a.xmin = born.xmin AND a.cmin = born.cmin)
+               CASE WHEN NOT bool_or({is original})
                     THEN min(a.xmin::text::int8)::oid END AS changed_by
         FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) own
     WHERE c.oid = $1";

@@ -13,6 +13,7 @@ use super::server::QueryPoint;
 use super::{Catalog, HIDES_ROWS, KEYS};
 use crate::checks::preflight::row_security;
 use crate::client::replication_connection::silent;
+use crate::condition::mentions;
 use crate::error::{code, from_query};
 use crate::schema::column_type::{json_type, type_id};
 use crate::schema::key_order::{Key, KeyColumn, KeyOrder};
@@ -37,6 +38,15 @@ impl Target {
     /// Returns the table for a `FROM` clause, without tables that merely inherit from it.
     fn sql(&self) -> String {
         format!("{}{}", if self.is_partitioned { "" } else { "ONLY " }, self.name.sql())
+    }
+
+    /// Returns a `FROM` clause and its `WHERE`. A condition that was written for a partitioned table may
+    /// qualify columns with that table's name, so the partition then takes that name.
+    fn filtered(&self, condition: &str) -> String {
+        let mut names = [&self.name].into_iter().chain(&self.ancestors);
+        let alias = names.find(|it| mentions(condition, &it.table)).filter(|it| **it != self.name);
+        let alias = alias.map(|it| format!(" AS {}", quoted(&it.table))).unwrap_or_default();
+        format!("FROM {}{alias} WHERE ({condition})", self.sql())
     }
 
     fn doing(&self) -> String {
@@ -164,9 +174,9 @@ impl Catalog {
         let texts: Vec<String> = names.iter().map(|name| format!("format('%s', {name})")).collect();
         let (names, texts, skipped) = (names.join(", "), texts.join(", "), rows.saturating_sub(1));
         let sql = format!(
-            "SELECT ARRAY[{texts}] FROM (SELECT {names} FROM {} WHERE {condition}
+            "SELECT ARRAY[{texts}] FROM (SELECT {names} {}
              ORDER BY {names} OFFSET {skipped} LIMIT 1) last",
-            table.sql()
+            table.filtered(condition)
         );
         let row = self.once(&table.doing(), &sql).await?.pop();
         Ok(row.map(|row| {
@@ -180,7 +190,7 @@ impl Catalog {
         table: &Target,
         condition: &str,
     ) -> Result<bool, ConnectorError> {
-        let sql = format!("SELECT FROM {} WHERE {condition} LIMIT 1", table.sql());
+        let sql = format!("SELECT {} LIMIT 1", table.filtered(condition));
         Ok(!self.once(&table.doing(), &sql).await?.is_empty())
     }
 
@@ -201,11 +211,7 @@ impl Catalog {
     ) -> Result<(), ConnectorError> {
         self.open_current(table).await?;
         self.use_search_path(table).await?;
-        self.once(
-            &table.doing(),
-            &format!("SELECT FROM {} WHERE ({condition}) LIMIT 0", table.sql()),
-        )
-        .await?;
+        self.once(&table.doing(), &format!("SELECT {} LIMIT 0", table.filtered(condition))).await?;
         self.end().await
     }
 
@@ -224,8 +230,8 @@ impl Catalog {
         // Unconverted bytes reach the check for UTF-8, which can name and skip the one row.
         let encoding = if self.is_raw { " (ENCODING 'SQL_ASCII')" } else { "" };
         let sql = format!(
-            "COPY (SELECT {columns} FROM {} WHERE {condition}{}) TO STDOUT{encoding}",
-            table.sql(),
+            "COPY (SELECT {columns} {}{}) TO STDOUT{encoding}",
+            table.filtered(condition),
             order.unwrap_or_default()
         );
         let doing = table.doing();

@@ -27,6 +27,8 @@ pub(crate) struct Attribute {
     pub(crate) has_missing_value: bool,
     pub(crate) is_stored_generated: bool,
     pub(crate) is_virtual: bool,
+    /// The numbers of the columns that a stored generated column reads, from release 15 on.
+    pub(crate) computed_from: Vec<i16>,
 }
 
 impl Attribute {

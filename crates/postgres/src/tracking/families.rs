@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use super::Tracker;
 use super::compare::Files;
+use crate::error::code;
 use crate::inventory::{Inventory, Table};
 use crate::lineage::{Families, Family, Lineage};
 use crate::settings::Settings;
@@ -33,7 +34,13 @@ impl Files {
         for table in tables().filter(|it| self.may_be_detached(it)) {
             let columns = table.columns.iter().map(|it| &it.name).collect();
             let others = families.0.iter_mut().filter(|(name, _)| **name != table.name);
-            for (_, family) in others.filter(|(_, family)| family.fits(&columns)) {
+            for (parent, family) in others.filter(|(_, family)| family.fits(&columns)) {
+                tracing::warn!(
+                    code = code::TABLE_CHANGED,
+                    "{} appears to have been a partition of {parent}, so that table's exclusions and \
+                     masks apply to it",
+                    table.name
+                );
                 family.members.insert(table.oid);
             }
         }

@@ -169,7 +169,7 @@ async fn keys_snapshot_settings_and_signals_reach_the_partitions() {
         ("snapshot.select.statement.overrides", "vault.people"),
         (
             "snapshot.select.statement.overrides.vault.people",
-            "select * from vault.people where id > 1",
+            "select * from vault.people where people.id > 1 and name <> 'p1'",
         ),
         ("signal.data.collection", "public.signals"),
     ];
@@ -217,4 +217,19 @@ async fn state_that_names_no_families_still_hides_a_dropped_partition() {
     run(&mut rig, DEPARTURES).await;
     assert_eq!(ids(&rig, "ru"), [1, 2, 4, 5]);
     assert_no_leak(&rig, "old state");
+}
+
+#[tokio::test]
+async fn defaults_do_not_make_a_new_table_look_like_a_detached_partition() {
+    let tables = "alter table vault.people alter name set default '', alter ssn set default '';;
+                  create table p4 partition of vault.people for values in (4);
+                  alter table vault.people detach partition p4; insert into p4 values (4, 'd', 'hidden-4');;
+                  create table staff(id serial primary key, name text default '', ssn text default '');
+                  insert into staff values (9, 'i', 'shown')";
+    for settings in [vec![NO_PEOPLE], vec![NO_SSN, ALL_TABLES]] {
+        let mut rig = streaming(PEOPLE, &settings).await;
+        run_while_stopped(&mut rig, tables).await;
+        assert_no_leak(&rig, &settings);
+        assert_eq!(rig.copies()["staff"], [r#"id=9 name="i" ssn="shown""#], "{settings:?}");
+    }
 }
