@@ -6,6 +6,7 @@ use highwater_kafka::KafkaError;
 
 use super::validate_topic::ends;
 use crate::resource::Resource;
+use crate::resource::masks::SO_FAR;
 use crate::source::log::{Log, decode};
 use crate::source::schema_cache::SchemaCache;
 
@@ -39,6 +40,6 @@ async fn find(
     }
     let tables = schema_topic.all().await?;
     let masks = resource.masks.iter().filter_map(|mask| mask.unmatched(&tables));
-    let warnings = masks.chain(resource.rules.unmatched(&tables));
-    Ok(warnings.map(|warning| format!("{warning} that the source has delivered so far")).collect())
+    let rules = resource.rules.unmatched(&tables).into_iter();
+    Ok(masks.chain(rules.map(|warning| format!("{warning} {SO_FAR}"))).collect())
 }

@@ -1,5 +1,6 @@
 //! Columns whose values no reader of a stream gets: the attribute `masks`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_connector::TableDescription;
@@ -8,6 +9,12 @@ use serde_json::Value;
 
 use super::fields::Fields;
 use super::rules::fits;
+
+/// Ends the warning about a pattern that matches nothing.
+pub(crate) const SO_FAR: &str = "that the source has delivered so far";
+
+/// The tables that a warning names.
+const NAMED: usize = 5;
 
 /// Hides the values of the columns that fit, in the tables that fit. Its serialised form is hashed into the contract.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -57,9 +64,26 @@ impl Mask {
             self.covers_table(name)
                 && table.columns.iter().any(|it| self.covers_column(name, &it.name))
         };
+        if tables.iter().any(covers) {
+            return None;
+        }
         let Self { table, column, .. } = self;
-        (!tables.iter().any(covers))
-            .then(|| format!("the mask for column {column} of table {table} matches no column"))
+        let warning =
+            format!("the mask for column {column} of table {table} matches no column {SO_FAR}");
+        // A description does not name the parent of a partition, so any of these tables may be one.
+        let exposed = tables
+            .iter()
+            .filter(|it| it.columns.iter().any(|it| self.covers_column(None, &it.name)));
+        let names: BTreeSet<&str> = exposed.map(|it| it.table.as_str()).collect();
+        if names.is_empty() {
+            return Some(warning);
+        }
+        let more = if names.len() > NAMED { " and others" } else { "" };
+        let names = Vec::from_iter(names.into_iter().take(NAMED)).join(", ");
+        Some(format!(
+            "{warning}; it does not hide that column in {names}{more}, even if they are partitions of its \
+             table; to hide it there, give the mask only the column's name"
+        ))
     }
 
     /// What stands for a value, which is given as JSON. Nothing is kept where that would be more than its half.
@@ -71,5 +95,26 @@ impl Mask {
         let length = text.chars().count();
         let kept = if length >= 2 * self.keep_last { self.keep_last } else { 0 };
         "****".chars().chain(text.chars().skip(length - kept)).collect::<String>().into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::trails::orders;
+
+    #[test]
+    fn an_unmatched_mask_names_the_tables_that_show_its_column() {
+        let tables = [Arc::new(orders(1))];
+        let warning = |table: &str, column: &str| {
+            Mask { table: table.into(), column: column.into(), keep_last: 0 }.unmatched(&tables)
+        };
+        for (table, column) in [("public.parent", "total"), ("*", "public.parent.total")] {
+            assert!(
+                warning(table, column).unwrap().contains("not hide that column in public.orders")
+            );
+        }
+        assert!(warning("public.parent", "card").unwrap().ends_with(SO_FAR));
+        assert_eq!(warning("*", "total"), None);
     }
 }
