@@ -32,14 +32,17 @@ class Transforms(HttpSinkTest):
         cls.cluster.run(f"""CREATE TABLE t (id int PRIMARY KEY, card text, note text);
             ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, '{CARD}', 'first')""")
 
-    def capture(self, settings: dict[str, str]) -> None:
-        """Fills the test's trail with a snapshot row and an update."""
+    def start_source(self, settings: dict[str, str]) -> None:
         self.topic = f"{self.name}-trail"
         config = {"connector.class": "postgres", "topic.prefix": self.topic, "slot.name": self.name}
         config |= {"database.hostname": "127.0.0.1", "database.port": self.cluster.port}
         config |= {"database.user": "open", "database.dbname": "postgres"}
         self.server.rest("PUT", f"/connectors/{self.topic}/config", config | settings)
         self.addCleanup(self.highwater, "connector", "delete", self.topic, "--drop-slot", check=False)
+
+    def capture(self, settings: dict[str, str]) -> None:
+        """Fills the test's trail with a snapshot row and an update."""
+        self.start_source(settings)
         self.wait("the snapshot", lambda: '"op":"r"' in self.trail())
         self.cluster.run(f"UPDATE t SET note = '{self.name} done'")
         self.wait("the update", lambda: f"{self.name} done" in self.trail())
@@ -68,10 +71,32 @@ class Transforms(HttpSinkTest):
         self.capture(transform("ReplaceField$Value", exclude="card"))
         self.assertNotIn('"card"', self.trail())
 
+    def test_source_masks_key_change_and_passes_decimals(self) -> None:
+        self.cluster.run(f"""CREATE TABLE keyed (card text PRIMARY KEY, price numeric);
+            INSERT INTO keyed VALUES ('{CARD}', 1.5)""")
+        self.addCleanup(self.cluster.run, "DROP TABLE keyed")
+        settings = PLAIN_JSON | {"topic.routing": "table", "decimal.handling.mode": "precise"}
+        settings |= {"time.precision.mode": "adaptive", "binary.handling.mode": "bytes"}
+        settings |= transform("MaskField$Key", fields="card") | {"transforms": "a,row,b"}
+        settings |= {"transforms.row.type": "ExtractNewRecordState", "transforms.b.type": "MaskField$Value"}
+        self.start_source(settings | {"transforms.b.fields": "card,value"})
+        self.topic += ".public.keyed"
+        self.wait("the snapshot", lambda: '"scale":1' in self.trail())
+        self.cluster.run("UPDATE keyed SET card = card || '-new'")
+
+        def records() -> str:
+            return self.highwater("topic", "read", self.topic, "--output", "json")
+
+        self.wait("the key change", lambda: "__debezium.oldkey" in records())
+        self.assertNotIn(CARD, records())
+
     def test_rejected(self) -> None:
         self.capture({})
         self.is_rejected(PLAIN_JSON | transform("ExtractNewRecordState"), r"ExtractField\$Value with field=after")
         self.is_rejected(PLAIN_JSON | transform("MaskField$Value", fields="CARD"), "cannot hide CARD")
+        renamed = transform("MaskField$Value", fields="card") | {"transforms": "r,a"}
+        renamed |= {"transforms.r.type": "ReplaceField$Value", "transforms.r.renames": "after:row"}
+        self.is_rejected(PLAIN_JSON | renamed, "list this transform before")
         text = {"value.converter": "StringConverter"}
         self.is_rejected(text | transform("MaskField$Value", fields="card"), "values without fields")
         self.create(PLAIN_JSON | transform("ExtractField$Value", field="after"))

@@ -56,11 +56,12 @@ impl Link {
             return Ok(Some(record));
         }
         let before = self.observer.receive(&record);
+        self.note_dropped_table(&record);
         let applied = match &self.hiding {
-            Some(hiding) => match hiding.missed(&record) {
-                Some(field) => return Err(self.leak(field)),
-                None => hiding.apply(&*self.transform, record)?,
-            },
+            Some(hiding) => {
+                self.check_hiding(hiding, &record)?;
+                hiding.apply(&*self.transform, record)?
+            }
             None => self.transform.apply(record)?,
         };
         if let Some(before) = before {
@@ -72,21 +73,38 @@ impl Link {
     fn applies_to(&self, record: &Record) -> bool {
         let Some(condition) = &self.condition else { return true };
         // A mask for one table's topic must not let that table pass in a trail.
-        let holds_for_table = || {
-            let is_topic = matches!(condition.predicate, Predicate::TopicNameMatches(_));
-            let mut topics = table_topics(record).into_iter().map(Record::new);
-            is_topic && !condition.negate && topics.any(|table| condition.holds(&table))
-        };
-        condition.holds(record) || self.hiding.is_some() && holds_for_table()
+        condition.holds(record)
+            || self.hiding.is_some() && !condition.negate && condition.table(record).is_some()
     }
 
-    fn leak(&self, field: &str) -> DataError {
-        let what = format!(
-            "cannot hide {field}: a record has that field only below the top level, in unparsed text or in \
-             another spelling; list the exact name of a top-level field, or of a column of a change event"
-        );
+    /// A filter that is meant to keep one table's topic drops a whole trail.
+    fn note_dropped_table(&self, record: &Record) {
+        if let Some(condition) = self.condition.as_ref().filter(|it| it.negate)
+            && self.profile.kind == "Filter"
+            && self.observer.dropped_table.get().is_none()
+            && let Some(table) = condition.table(record)
+        {
+            self.observer.dropped_table.get_or_init(|| table);
+        }
+    }
+
+    fn check_hiding(&self, hiding: &Hiding, record: &Record) -> Result<(), DataError> {
+        let what = if let Some(field) = hiding.copied(record) {
+            format!(
+                "cannot hide {field}: an earlier transform has renamed or copied the row; list this \
+                 transform before that one"
+            )
+        } else if let Some(field) = hiding.missed(record) {
+            format!(
+                "cannot hide {field}: a record has that field only below the top level, in unparsed text or in \
+                 another spelling; list the exact name of a top-level field, or of a column of a change event, \
+                 or limit the transform to its topics with a predicate"
+            )
+        } else {
+            return Ok(());
+        };
         self.observer.leak.get_or_init(|| what.clone());
-        DataError::unfit(what)
+        Err(DataError::unfit(what))
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -106,6 +124,12 @@ impl Link {
             warnings
                 .push(format!("has not run so far: predicate {name} has excluded every record"));
         }
+        if let Some(table) = self.observer.dropped_table.get() {
+            warnings.push(format!(
+                "also drops the records of {table}, because its predicate is compared with the trail's name; \
+                 select tables in the source, or set topic.routing=table there"
+            ));
+        }
         let subject = format!("transform {} ({})", self.name, self.profile.kind);
         warnings.into_iter().map(|warning| format!("{subject} {warning}")).collect()
     }
@@ -124,6 +148,15 @@ struct Condition {
 }
 
 impl Condition {
+    /// Returns the topic that the table of a trail's record would have, if the predicate matches it.
+    fn table(&self, record: &Record) -> Option<String> {
+        if !matches!(self.predicate, Predicate::TopicNameMatches(_)) {
+            return None;
+        }
+        let matches = |topic: &String| self.holds(&Record::new(topic.as_str())) != self.negate;
+        table_topics(record).into_iter().find(matches)
+    }
+
     fn holds(&self, record: &Record) -> bool {
         self.predicate.holds(record) != self.negate
     }
@@ -161,6 +194,12 @@ impl Chain {
             links.iter().map(|it| (it.profile.place, it.profile.hidden.clone())).collect();
         for link in &mut links {
             hidden.iter().for_each(|(place, names)| link.observer.hidden_by_chain(*place, names));
+        }
+        let mut rest = links.as_mut_slice();
+        while let [earlier, later @ ..] = rest {
+            let hidings = later.iter_mut().filter_map(|link| link.hiding.as_mut());
+            hidings.for_each(|hiding| hiding.follow(&earlier.profile));
+            rest = later;
         }
         let conditions = || links.iter().filter_map(|link| link.condition.as_ref());
         let unused = predicates.into_keys().filter(|name| conditions().all(|it| it.name != *name));

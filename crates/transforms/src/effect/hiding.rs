@@ -9,11 +9,16 @@ use highwater_data::{
     DataError, Fields, Map, Schema, SchemaAndValue, SchemaMemo, Struct, Type, Value,
 };
 
-use super::members::{ROWS, any_member, at_path, is_change_event, member, rows};
-use super::profile::Profile;
+use super::members::{
+    ROWS, any_member, at_path, is_change_event, is_source_structure, member, rows,
+};
+use super::profile::{Profile, RowCopy};
 use crate::place::{Place, name, new_struct};
 use crate::record::Record;
 use crate::transform::{Applied, Transform};
+
+/// The headers in which a key change carries the row's other key.
+const KEY_HEADERS: [&str; 2] = ["__debezium.newkey", "__debezium.oldkey"];
 
 /// The fields that one transform hides.
 #[derive(Debug)]
@@ -24,6 +29,8 @@ pub(crate) struct Hiding {
     masks: bool,
     /// Envelope schemas without the removed columns.
     envelopes: SchemaMemo,
+    /// The rows that earlier transforms put beyond the reach of this one.
+    row_copies: Vec<RowCopy>,
 }
 
 /// A column of a change event, and the name under which the transform lists it.
@@ -45,7 +52,30 @@ impl Hiding {
             fields: profile.hidden.clone(),
             masks: profile.kind == "MaskField",
             envelopes: SchemaMemo::default(),
+            row_copies: Vec::new(),
         })
+    }
+
+    /// Notes a transform that runs before this one.
+    pub(crate) fn follow(&mut self, earlier: &Profile) {
+        if self.place == Place::Value {
+            self.row_copies.extend_from_slice(&earlier.row_copies);
+        }
+    }
+
+    /// Returns a listed field whose value would pass in a row that was renamed or copied earlier.
+    pub(crate) fn copied(&self, record: &Record) -> Option<&str> {
+        let mut rows = self.row_copies.iter().filter_map(|copy| match copy {
+            RowCopy::Value(name) => member(&record.value.value, name).filter(|_| !self.lists(name)),
+            RowCopy::Key(name) => member(&record.key.value, name),
+            RowCopy::Header(name) => {
+                record.headers.iter().rfind(|it| *it.name == **name).map(|it| &it.value.value)
+            }
+        });
+        let field = rows.find_map(|row| {
+            self.fields.iter().find(|it| member(row, column_of(it)).is_some_and(|it| !it.is_null()))
+        });
+        field.map(String::as_str)
     }
 
     /// Returns a listed field whose value would pass, because the record has it at another level or in
@@ -82,10 +112,12 @@ impl Hiding {
     /// Searches the members that the transform leaves as they are.
     fn contains(&self, value: &Value, field: &str) -> bool {
         any_member(value, |name, value| !self.lists(name) && is_or_has(name, value, field))
+            && !is_source_structure(value)
     }
 
     /// Applies the transform, and hides the columns of a change event too.
     pub(crate) fn apply(&self, transform: &dyn Transform, record: Record) -> Applied {
+        let record = self.hide_other_key(transform, record)?;
         let event = &self.place.of(&record).value;
         // `MaskField` fails on null, but a trail's marks have no key and a tombstone has no value.
         if event.is_null() {
@@ -110,6 +142,29 @@ impl Hiding {
         };
         let record = self.place.put(record, SchemaAndValue { schema, value: hidden });
         if is_done { Ok(Some(record)) } else { transform.apply(record) }
+    }
+
+    /// Hides the fields in the other key of a key change, or removes a header that was not parsed.
+    fn hide_other_key(
+        &self,
+        transform: &dyn Transform,
+        mut record: Record,
+    ) -> Result<Record, DataError> {
+        let has_field = |key: &Value| self.fields.iter().any(|it| member(key, it).is_some());
+        if self.place != Place::Key || !has_field(&record.key.value) {
+            return Ok(record);
+        }
+        for mut header in std::mem::take(&mut record.headers) {
+            if KEY_HEADERS.contains(&&*header.name) {
+                if !has_field(&header.value.value) {
+                    continue;
+                }
+                let hidden = transform.apply(Record { key: header.value, ..Record::new("") })?;
+                header.value = hidden.map(|it| it.key).unwrap_or_default();
+            }
+            record.headers.push(header);
+        }
+        Ok(record)
     }
 
     /// Hides columns where that changes no schema.
@@ -211,7 +266,10 @@ fn is_or_has(name: &str, value: &Value, field: &str) -> bool {
         Value::Null => false,
         _ if is_field => true,
         Value::Array(items) => items.iter().any(|item| is_or_has("", item, field)),
-        _ => has_json_key(value, field) || any_member(value, |name, it| is_or_has(name, it, field)),
+        Value::String(_) | Value::Bytes(_) => has_json_key(value, field),
+        _ => {
+            any_member(value, |name, it| is_or_has(name, it, field)) && !is_source_structure(value)
+        }
     }
 }
 

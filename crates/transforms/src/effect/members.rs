@@ -39,6 +39,16 @@ pub(super) fn is_change_event(value: &Value) -> bool {
         && ["source", "after", "before"].into_iter().any(has_object)
 }
 
+/// Recognises the decimals, geometries and schema changes that a source builds. Their members, such as
+/// `value` or `name`, are not columns.
+pub(super) fn is_source_structure(value: &Value) -> bool {
+    let has = |field| member(value, field).is_some();
+    let has_only = |fields: &[&str]| !any_member(value, |name, _| !fields.contains(&name));
+    has("scale") && has_only(&["scale", "value"])
+        || has("wkb") && has_only(&["wkb", "srid", "x", "y"])
+        || ["source", "ddl", "tableChanges"].into_iter().all(has)
+}
+
 /// Returns the rows of a change event.
 pub(super) fn rows(event: &Value) -> impl Iterator<Item = &Value> {
     ROWS.into_iter().filter_map(|field| member(event, field)).filter(|row| !row.is_null())

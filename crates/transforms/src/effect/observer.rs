@@ -38,6 +38,10 @@ struct NamedField {
     is_hidden_elsewhere: bool,
     /// A change event has both an envelope field and a column of this name.
     ambiguous: Seen,
+    /// For a hidden `after.card`, the name `before.card`, unless a transform hides that too.
+    old_name: Option<String>,
+    /// A flattened change event has a value under `old_name`.
+    has_old_value: Seen,
 }
 
 /// The observations about one transform.
@@ -57,6 +61,8 @@ pub(crate) struct Observer {
     has_events: Seen,
     /// The first reason why a record was rejected for a field that could not be hidden.
     pub(crate) leak: OnceLock<String>,
+    /// The first table of a trail whose records were dropped although the predicate names it.
+    pub(crate) dropped_table: OnceLock<String>,
 }
 
 impl Observer {
@@ -68,6 +74,10 @@ impl Observer {
             exposed: Seen::default(),
             is_hidden_elsewhere: false,
             ambiguous: Seen::default(),
+            old_name: (name.strip_prefix("after"))
+                .filter(|rest| is_hidden && rest.starts_with(|it: char| it.is_ascii_punctuation()))
+                .map(|rest| format!("before{rest}")),
+            has_old_value: Seen::default(),
         };
         let hidden = profile.hidden.iter().map(|name| field(name, true));
         Self {
@@ -81,14 +91,19 @@ impl Observer {
             changed: Seen::default(),
             has_events: Seen::default(),
             leak: OnceLock::new(),
+            dropped_table: OnceLock::new(),
         }
     }
 
     /// Notes that a transform of the same chain hides these fields.
     pub(crate) fn hidden_by_chain(&mut self, place: Place, names: &[String]) {
-        for field in self.fields.iter_mut().filter(|_| place != self.place) {
-            let column = column_of(&field.name);
-            field.is_hidden_elsewhere |= names.iter().any(|name| column_of(name) == column);
+        for field in &mut self.fields {
+            if place == self.place {
+                field.old_name.take_if(|old| names.contains(old));
+            } else {
+                let column = column_of(&field.name);
+                field.is_hidden_elsewhere |= names.iter().any(|name| column_of(name) == column);
+            }
         }
     }
 
@@ -116,6 +131,10 @@ impl Observer {
             let hides_columns = field.is_hidden && self.place == Place::Value;
             field.found.note(|| in_part() || hides_columns && in_rows());
             field.ambiguous.note(|| hides_columns && !self.masks && in_part() && in_rows());
+            if let Some(old) = field.old_name.as_ref().filter(|_| !is_event) {
+                let has_value = |name| member(part, name).is_some_and(|it| !it.is_null());
+                field.has_old_value.note(|| has_value(old) && has_value("op"));
+            }
             if field.is_hidden && is_event && !field.is_hidden_elsewhere {
                 field.exposed.note(|| match self.place {
                     Place::Key => in_rows(),
@@ -161,6 +180,9 @@ impl Observer {
                 warnings.push(format!(
                     "does not hide {name} in the record's {other}; add the transform's {class} form too"
                 ));
+            }
+            if let Some(old) = field.old_name.as_ref().filter(|_| field.has_old_value.get()) {
+                warnings.push(format!("hides {name}, but not the old value {old}; list that too"));
             }
             if field.ambiguous.get() {
                 warnings.push(format!(

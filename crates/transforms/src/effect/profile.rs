@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::members::ROWS;
 use crate::catalog::identify;
 use crate::place::Place;
 
@@ -20,6 +21,14 @@ pub enum Shape {
 const NEED_SCHEMA: [&str; 4] =
     ["EventRouter", "ExtractChangedRecordState", "ExtractNewRecordState", "TimezoneConverter"];
 
+/// The name under which a transform puts a whole row of a change event elsewhere.
+#[derive(Clone, Debug)]
+pub(crate) enum RowCopy {
+    Value(String),
+    Key(String),
+    Header(String),
+}
+
 /// A transform's class, and the fields that its options name.
 #[derive(Debug)]
 pub(crate) struct Profile {
@@ -32,6 +41,7 @@ pub(crate) struct Profile {
     pub(super) read: Vec<String>,
     /// Whether the names in `read` are dot-separated paths.
     pub(super) has_paths: bool,
+    pub(crate) row_copies: Vec<RowCopy>,
 }
 
 impl Profile {
@@ -55,7 +65,22 @@ impl Profile {
         read.retain(|name| !name.is_empty() && (!has_paths || !name.contains('`')));
         let [hidden, read] =
             [hidden, read].map(|names| names.into_iter().map(str::to_owned).collect());
-        Some(Self { kind, place, hidden, read, has_paths })
+        let is_row = |field: &str| place == Place::Value && ROWS.contains(&field.trim());
+        let row_copies = match kind {
+            "ReplaceField" => list("renames")
+                .filter_map(|pair| pair.split_once(':').filter(|(old, _)| is_row(old)))
+                .map(|(_, new)| RowCopy::Value(new.to_owned()))
+                .collect(),
+            "ValueToKey" => {
+                list("fields").filter(|it| is_row(it)).map(|it| RowCopy::Key(it.into())).collect()
+            }
+            "HeaderFrom" => (list("fields").zip(list("headers")))
+                .filter(|(field, _)| is_row(field))
+                .map(|(_, header)| RowCopy::Header(header.to_owned()))
+                .collect(),
+            _ => Vec::new(),
+        };
+        Some(Self { kind, place, hidden, read, has_paths, row_copies })
     }
 
     /// Returns the reason why the transform can never work in a sink with keys or values of this shape.

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use highwater_data::{Schema, SchemaAndValue, Struct, Type, Value};
+use highwater_data::{Header, Schema, SchemaAndValue, Struct, Type, Value};
 use serde_json::json;
 
 use crate::{Chain, Record, Shape};
@@ -115,6 +115,57 @@ fn a_record_fails_if_a_hidden_field_would_pass() {
 }
 
 #[test]
+fn a_row_must_be_masked_before_it_is_renamed_or_copied() {
+    for line in [
+        "ReplaceField$Value renames=after:row",
+        "ValueToKey fields=after",
+        "HeaderFrom$Value fields=op,before headers=op,row operation=copy",
+    ] {
+        let error = chain(&[line, MASK]).apply(order()).unwrap_err().to_string();
+        assert!(error.contains("list this transform before"), "{line}: {error}");
+        let masked = chain(&[MASK, line]).apply(order()).unwrap();
+        assert!(!format!("{masked:?}").contains(CARD), "{line}");
+    }
+    let renamed = ["ReplaceField$Value renames=after:row", "ReplaceField$Value exclude=row,card"];
+    assert!(!format!("{:?}", chain(&renamed).apply(order()).unwrap()).contains(CARD));
+}
+
+#[test]
+fn members_of_decimals_geometries_and_schema_changes_are_not_hidden_fields() {
+    let chain = chain(&["ReplaceField$Value exclude=value,x,name"]);
+    for json in [
+        json!({ "price": { "scale": 1, "value": "Dw==" } }),
+        json!({ "place": { "x": 1, "y": 2, "wkb": "AQ==", "srid": null } }),
+        json!({ "source": { "name": "shop" }, "ddl": "DROP TABLE t", "tableChanges": [] }),
+    ] {
+        assert_eq!(chain.apply(record(&json)), Ok(Some(record(&json))));
+    }
+    assert!(chain.apply(record(&json!({ "price": { "value": CARD } }))).is_err());
+}
+
+#[test]
+fn hiding_only_the_new_value_of_a_flattened_event_warns() {
+    for (lines, count) in [
+        (["Flatten$Value", "MaskField$Value fields=after.card"], 1),
+        (["Flatten$Value delimiter=_", "ReplaceField$Value exclude=after_card"], 1),
+        (["Flatten$Value", "MaskField$Value fields=after.card,before.card"], 0),
+    ] {
+        let chain = chain(&lines);
+        chain.apply(order()).unwrap();
+        assert_eq!(chain.warnings().len(), count, "{lines:?}: {:?}", chain.warnings());
+    }
+}
+
+#[test]
+fn a_filter_that_drops_the_table_it_should_keep_warns() {
+    for (pattern, count) in [("shop.public.orders", 1), ("other", 0)] {
+        let chain = chain(&[&format!("Filter negate=true topic={pattern}")]);
+        assert_eq!(chain.apply(order()), Ok(None));
+        assert_eq!(chain.warnings().len(), count, "{:?}", chain.warnings());
+    }
+}
+
+#[test]
 fn a_field_at_the_top_level_is_hidden_only_there() {
     let nested = record(&json!({ "card": CARD, "gift_card": "a", "b": { "card": "c" } }));
     let expected = record(&json!({ "gift_card": "a", "b": { "card": "c" } }));
@@ -165,6 +216,25 @@ fn a_hidden_column_that_is_also_the_key_warns() {
         let chain = chain(lines);
         chain.apply(keyed()).unwrap();
         assert_eq!(chain.warnings().len(), count, "{:?}", chain.warnings());
+    }
+}
+
+#[test]
+fn the_other_key_of_a_key_change_is_hidden_too() {
+    let key = json!({ "card": CARD });
+    for line in ["MaskField$Key fields=card", "ReplaceField$Key exclude=card"] {
+        let headers = [
+            Header { name: "__debezium.newkey".into(), value: record(&key).value },
+            Header {
+                name: "__debezium.oldkey".into(),
+                value: record(&json!(key.to_string())).value,
+            },
+        ];
+        let change =
+            Record { key: record(&key).value, headers: headers.into(), ..Record::new("t") };
+        let hidden = chain(&[line]).apply(change).unwrap().unwrap();
+        assert!(!format!("{hidden:?}").contains(CARD), "{line}");
+        assert_eq!(Vec::from_iter(hidden.headers.into_iter().map(|it| it.value)), [hidden.key]);
     }
 }
 
