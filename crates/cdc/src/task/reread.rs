@@ -47,6 +47,11 @@ impl TableRead {
     }
 }
 
+/// Returns the warning for a second read that neither replaces nor overwrites the earlier rows.
+pub fn repeated_rows(table: &impl std::fmt::Display) -> String {
+    format!("{table} has no key and deletes are skipped, so its new snapshot repeated rows")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

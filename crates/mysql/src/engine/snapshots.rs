@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::decode::TABLE_HEADER;
-use highwater_cdc::task::reread::Removal;
+use highwater_cdc::task::reread::{Removal, repeated_rows};
 use highwater_cdc::task::{Background, now_us, vanished};
 use highwater_cdc::{Cell, Op, Origin, SnapshotMark};
 use highwater_connector::{ConnectorError, Position, Retry};
@@ -446,9 +446,7 @@ impl Engine {
         let sweeps = removal == Removal::Tombstones && has_key;
         let was_delivered = !job.is_first || job.is_returning;
         if is_last && !has_key && was_delivered && self.settings.skipped.delete {
-            self.warn(format!(
-                "{name} has no key and deletes are skipped, so its new snapshot repeated rows"
-            ));
+            self.warn(repeated_rows(name));
         }
         self.state
             .change_job(&name, |stored| *stored = Job { intent: None, is_read: is_last, ..job });

@@ -1,6 +1,6 @@
 //! Writes the records of snapshots and of the table state, between transactions.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -51,6 +51,8 @@ pub(crate) struct Delivery {
     pub(crate) must_store: bool,
     /// The notifications that the next flush writes.
     pub(super) notifications: Vec<Notification>,
+    /// Warnings about the snapshots of this run that repeated the rows of a table without a key.
+    pub(crate) repeats: BTreeSet<String>,
     /// Reused space for the record of one row.
     parts: Vec<SourceRecord>,
 }
@@ -58,8 +60,18 @@ pub(crate) struct Delivery {
 impl Delivery {
     pub(crate) fn new(output: Output, tracker: Tracker) -> Self {
         let (at, index) = ((tracker.offset.lsn, tracker.offset.partial), tracker.header().index);
-        let (delivered, notifications, parts) = Default::default();
-        Self { output, tracker, at, index, delivered, must_store: false, notifications, parts }
+        let (delivered, notifications, repeats, parts) = Default::default();
+        Self {
+            output,
+            tracker,
+            at,
+            index,
+            delivered,
+            must_store: false,
+            notifications,
+            repeats,
+            parts,
+        }
     }
 
     /// Appends the changes of the table state. The last record's position covers them.

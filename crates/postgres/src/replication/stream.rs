@@ -410,6 +410,7 @@ impl Stream {
         self.notices
             .iter()
             .chain(&self.stale)
+            .chain(self.engine.delivery.repeats.iter().take(NOTICES))
             .cloned()
             .chain(self.engine.delivery.output.topics.warnings().take(NOTICES))
             .chain(self.heartbeat.as_ref().and_then(Heartbeat::warning))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use highwater_cdc::task::reread::{Removal, TableRead};
+use highwater_cdc::task::reread::{Removal, TableRead, repeated_rows};
 use highwater_cdc::task::vanished::{Search, Vanished};
 use highwater_cdc::{Op, SnapshotMark};
 use highwater_connector::{ConnectorError, Fact, Generation, Retry, SourceItem, TaskStore};
@@ -427,6 +427,14 @@ impl Incremental {
         let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
         let description = delivery.output.history.newest(&active.name.to_string());
         let removal = removal(delivery, &active.name, job);
+        let is_keyless =
+            description.as_ref().is_some_and(|table| table.key_columns().next().is_none());
+        if is_keyless && job.is_read && job.is_repeat == Some(true) && self.settings.skipped.delete
+        {
+            let warning = repeated_rows(&active.name);
+            tracing::warn!("{warning}");
+            delivery.repeats.insert(warning);
+        }
         let Some(mut description) = description.filter(|_| removal != Removal::Nothing) else {
             return Ok(complete(active, turn));
         };

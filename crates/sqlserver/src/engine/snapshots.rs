@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::decode::TABLE_HEADER;
-use highwater_cdc::task::reread::{Removal, TableRead};
+use highwater_cdc::task::reread::{Removal, TableRead, repeated_rows};
 use highwater_cdc::task::{Background, now_us, vanished};
 use highwater_cdc::{Op, Origin, SnapshotMark};
 use highwater_connector::{Position, SourceOffset};
@@ -329,10 +329,7 @@ impl Engine {
             false => self.session.clock.now,
         };
         if table.layout.key.is_empty() && chunk.job.has_old_keys && self.settings.skipped.delete {
-            self.warn(format!(
-                "{} has no key and deletes are skipped, so its new snapshot repeated rows",
-                table.id
-            ));
+            self.warn(repeated_rows(&table.id));
         }
         self.complete(&table, now);
         let point = self.offset.lsn.to_string();

@@ -56,3 +56,13 @@ async fn a_second_read_keeps_the_rows_whose_deletes_are_skipped() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_second_read_of_an_archive_without_a_key_warns_of_repeated_rows() {
+    let schema = "create table log(n int); alter table log replica identity full; insert into log values (1)";
+    let mut rig = streaming(schema, &[("skipped.operations", "d")]).await;
+    assert!(!rig.warnings().contains("repeated rows"), "{}", rig.warnings());
+    rig.order("snapshot", json!({ "tables": ["log"] })).await.unwrap();
+    rig.until("the warning", |rig| rig.warnings().contains("public.log has no key and deletes"))
+        .await;
+}
