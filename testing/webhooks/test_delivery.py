@@ -124,6 +124,18 @@ class Delivery(HttpSinkTest):
         ids = [request.headers["webhook-id"] for request in self.receiver.requests]
         self.assertEqual(len(set(ids)), len(ids))
 
+    def test_a_sink_that_only_skips_is_not_moving(self) -> None:
+        self.respond(lambda request: 422 if request.records[0]["value"]["note"] == "bad" else 200)
+        self.write([(1, "bad")])
+        self.create({"errors.tolerance": "all"})
+
+        def status_after(note: str) -> str:
+            self.write([(1, note)])
+            return self.highwater("status", check=False)
+
+        self.wait("the skips are shown", lambda: "Skipping bad records and delivering none" in status_after("bad"))
+        self.wait("it is moving", lambda: re.search(rf"^{self.name} +moving", status_after("good"), re.M))
+
     def test_slow_and_endless_responses_end(self) -> None:
         release = threading.Event()
         self.addCleanup(release.set)

@@ -26,6 +26,10 @@ pub struct ConnectorSummary {
     pub lag_records: Option<i64>,
     /// Bad records that were skipped since the tasks were created.
     pub skipped: u64,
+    /// The Unix time in milliseconds at which a sink last skipped a record.
+    pub last_skipped_ms: Option<i64>,
+    /// The Unix time in milliseconds at which a sink's target last took a record.
+    pub last_written_ms: Option<i64>,
     /// The topic with the descriptions of a source's tables.
     pub schema_topic: Option<String>,
     /// The topic that receives skipped records.
@@ -49,6 +53,8 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
         lag_ms: levels(|it| it.lag.get()).max(),
         lag_records: levels(|it| it.lag_records.get()).reduce(i64::saturating_add),
         skipped: meters.iter().map(|it| it.skipped.get()).sum(),
+        last_skipped_ms: levels(|it| it.last_skipped.get()).max(),
+        last_written_ms: levels(|it| it.last_written.get()).max(),
         schema_topic: plan.as_ref().and_then(|it| it.topics.as_ref()?.schema.clone()),
         dead_letter_topic: plan.as_deref().and_then(dead_letter_topic),
         status,

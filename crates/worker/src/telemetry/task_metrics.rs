@@ -152,6 +152,10 @@ pub(crate) struct TaskMetrics {
     pub(crate) record_failures: Count,
     /// Those of them that were gone on without.
     pub(crate) skipped: Count,
+    /// The Unix time in milliseconds at which a sink last skipped a record.
+    pub(crate) last_skipped: Level,
+    /// The Unix time in milliseconds at which a sink's target last confirmed a record that was not skipped.
+    pub(crate) last_written: Level,
     pub(crate) dead_letters: Count,
     pub(crate) dead_letter_failures: Count,
     /// Times that a sink reads on elsewhere, since the log lacks the offset.

@@ -77,6 +77,13 @@ pub(super) fn facts<'a>(
     tasks.filter_map(move |task| task["highwater"]["facts"][name].as_str())
 }
 
+/// Returns true if a sink has skipped all its recent records. That is not progress (rule U7).
+fn only_skips(connector: &ConnectorSummary, now: Timestamp) -> bool {
+    let is_recent = |at: i64| now.as_millisecond() - at < RECENT_MS;
+    connector.last_skipped_ms.is_some_and(is_recent)
+        && !connector.last_written_ms.is_some_and(is_recent)
+}
+
 fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -> bool {
     connector.last_record_ms.is_some_and(|at| now.as_millisecond() - at < within_ms)
 }
@@ -98,6 +105,13 @@ pub(super) fn decide(connector: &ConnectorSummary, trend: Trend, now: Timestamp)
         (None, _) => of_part(State::Waiting, own),
         (_, Some(task)) => of_part(State::Snapshot, task),
         (Some(task), _) if connector.records.is_none() => of_part(State::Remote, task),
+        (Some(task), _) if only_skips(connector, now) => Verdict {
+            sentence: format!(
+                "Skipping bad records and delivering none; {} skipped so far",
+                connector.skipped
+            ),
+            ..of_part(State::Waiting, task)
+        },
         (Some(task), _) if !has_delivered(connector, RECENT_MS, now) => {
             let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
             let verdict = of_part(State::Idle, task);

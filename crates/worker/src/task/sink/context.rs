@@ -64,6 +64,7 @@ impl WorkerSinkContext {
         self.log(record, stage, error);
         self.meter.record_failures.one();
         self.meter.skipped.one();
+        self.meter.last_skipped.set(Some(jiff::Timestamp::now().as_millisecond()));
         let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
         self.tracker().dead_letter_sent(&record.from, record.offset);
         let (connector, task) = (self.connector.as_str(), self.task);

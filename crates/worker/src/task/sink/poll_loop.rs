@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
+use super::progress::SkipCount;
 use super::unconfirmed::Unconfirmed;
 use crate::config::{Stage, Verdict};
 use crate::plan::ConversionChain;
@@ -57,6 +58,7 @@ pub(crate) struct RunningSink {
     pub(super) unconfirmed: Unconfirmed,
     /// The sink's last `SinkProgress::steps`.
     pub(super) steps: u64,
+    pub(super) skips: SkipCount,
     /// Whether this run has received a record.
     pub(super) has_read: bool,
 }

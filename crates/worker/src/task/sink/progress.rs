@@ -7,6 +7,26 @@ use jiff::Timestamp;
 
 use super::poll_loop::RunningSink;
 
+/// Tells written records from skipped ones, which a sink also confirms.
+#[derive(Debug, Default)]
+pub(super) struct SkipCount {
+    /// The task's number of skipped records at the previous call.
+    seen: u64,
+    /// Skipped records that the sink has not confirmed yet.
+    unconfirmed: u64,
+}
+
+impl SkipCount {
+    /// Returns true if any of the newly confirmed records was written. `skipped` is the task's total.
+    fn has_written(&mut self, confirmed: u64, skipped: u64, is_all_confirmed: bool) -> bool {
+        let pending = self.unconfirmed + skipped.saturating_sub(self.seen);
+        // A record that failed before it reached the sink is never confirmed.
+        self.unconfirmed = if is_all_confirmed { 0 } else { pending.saturating_sub(confirmed) };
+        self.seen = skipped;
+        confirmed > pending
+    }
+}
+
 impl RunningSink {
     /// Counts the newly confirmed records, and updates the times since which the rest have waited.
     /// Call it after a batch was offered, so that the records still in the batch are refused ones.
@@ -24,6 +44,14 @@ impl RunningSink {
         meter.moved_on(amount.records);
         meter.bytes.add(amount.bytes);
         meter.batches.add(amount.batches);
+        let is_all_confirmed = self.unconfirmed.len() == 0;
+        if self.skips.has_written(
+            amount.records.try_into().unwrap_or(u64::MAX),
+            meter.skipped.get(),
+            is_all_confirmed,
+        ) {
+            meter.last_written.set(Some(now.as_millisecond()));
+        }
         if amount.records > 0 {
             self.status.send_if_modified(|status| {
                 status.last_record = Some(now);

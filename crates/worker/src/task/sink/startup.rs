@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
 use super::poll_loop::RunningSink;
+use super::progress::SkipCount;
 use super::reporter::Reporter;
 use super::unconfirmed::Unconfirmed;
 use crate::plan::SinkPipeline;
@@ -76,6 +77,7 @@ pub(crate) async fn open(
         used: None,
         unconfirmed: Unconfirmed::default(),
         steps: 0,
+        skips: SkipCount::default(),
         has_read: false,
     })
 }
