@@ -1,7 +1,7 @@
-//! A load for `make bench-log`, by librdkafka: writes or reads so many records of one size, over all
-//! partitions of a topic, and says how long that took.
+//! Load generator for `make bench-log`, built on librdkafka. It produces or consumes a given number
+//! of equal-sized records across all partitions of a topic and prints the elapsed time.
 //!
-//! `load produce|consume BROKER TOPIC PARTITIONS RECORDS BYTES [RECORDS OF A BATCH]`
+//! `load produce|consume BROKER TOPIC PARTITIONS RECORDS BYTES [RECORDS PER BATCH]`
 #![allow(clippy::print_stdout, reason = "what it says is its result")]
 
 use std::error::Error;
@@ -21,11 +21,12 @@ struct Load {
     partitions: i32,
     records: u64,
     bytes: usize,
-    /// Records of a batch at most.
+    /// Maximum number of records per batch.
     batch: String,
 }
 
-/// Ends the program when a record is not stored: a load with losses measures nothing.
+/// Producer context that exits the program when a delivery fails, because lost records invalidate
+/// the measurement.
 struct Strict;
 
 impl ClientContext for Strict {}
@@ -48,7 +49,8 @@ impl Load {
         config
     }
 
-    /// A millisecond a record, up to now: the last one of all is the latest.
+    /// Returns the first timestamp. Records are one millisecond apart, and the last one has the
+    /// current time.
     fn first_timestamp(&self) -> Result<i64, Box<dyn Error>> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
         Ok(i64::try_from(now.as_millis())? - i64::try_from(self.records)?)
@@ -60,7 +62,7 @@ impl Load {
         config.set("queue.buffering.max.messages", "1000000");
         config.set("batch.num.messages", &self.batch);
         let producer: ThreadedProducer<Strict> = config.create_with_context(Strict)?;
-        // Known before the clock runs: who leads the partitions.
+        // Fetch the partition leaders before the timer starts.
         producer.client().fetch_metadata(Some(&self.topic), PATIENCE)?;
         let payload = vec![b'x'; self.bytes];
         let mut timestamp = self.first_timestamp()?;
@@ -87,7 +89,7 @@ impl Load {
         let mut config = self.config();
         config.set("group.id", "load").set("enable.auto.commit", "false");
         config.set("fetch.message.max.bytes", "1048576").set("check.crcs", "false");
-        // A full queue would pause for a second, which would be the figure.
+        // By default a full queue pauses fetching for a second, which would dominate the result.
         config.set("fetch.queue.backoff.ms", "1");
         let reader: BaseConsumer = config.create()?;
         let mut all = TopicPartitionList::new();

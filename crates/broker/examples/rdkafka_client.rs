@@ -1,4 +1,4 @@
-//! The program of rdkafka in `make compat`; testing/compat/cells.py says what is asked.
+//! The rdkafka client for `make compat`. testing/compat/cells.py defines the checks.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "what it says is its result")]
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 type Outcome = Result<(), Box<dyn Error>>;
 
-/// The client cannot do it; bears its own words.
+/// Error for a feature that the client does not support, with the client's own message.
 #[derive(Debug)]
 struct Unsupported(String);
 
@@ -38,7 +38,8 @@ impl Error for Unsupported {}
 
 struct Client {
     broker: String,
-    /// Milliseconds, young enough for retention; the record of number n bears `start` + n.
+    /// Base timestamp in milliseconds, recent enough to survive retention. Record n has the
+    /// timestamp `start` + n.
     start: i64,
 }
 
@@ -77,7 +78,7 @@ fn text(message: &BorrowedMessage<'_>) -> String {
     String::from_utf8_lossy(message.payload().unwrap_or_default()).into_owned()
 }
 
-/// The partitions that a member of a group has.
+/// Returns the partitions assigned to a group member.
 fn partitions(reader: &BaseConsumer) -> Result<BTreeSet<i32>, Box<dyn Error>> {
     Ok(reader.assignment()?.elements().iter().map(|element| element.partition()).collect())
 }
@@ -123,7 +124,7 @@ impl Client {
         check("offsets", &offsets, &(0..RECORDS).collect())
     }
 
-    /// All values of partition 0, to the end that this isolation level has.
+    /// Reads all values of partition 0, up to the end offset for the given isolation level.
     fn read(&self, topic: &str, isolation: &str) -> Result<Vec<String>, Box<dyn Error>> {
         let reader = self.consumer("none", isolation)?;
         reader.assign(&at(topic, Offset::Beginning)?)?;
@@ -263,7 +264,7 @@ impl Client {
     }
 }
 
-/// Runs a cell and says what came of it.
+/// Runs one check of the compatibility matrix and prints the result as JSON.
 async fn run(cell: &str, what: impl Future<Output = Outcome>) {
     let (result, reason) = match what.await {
         Ok(()) => ("passed", String::new()),

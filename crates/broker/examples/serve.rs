@@ -1,4 +1,5 @@
-//! A broker to try things with: `cargo run -p highwater-broker --example serve -- DIR PORT`.
+//! A standalone broker for experiments:
+//! `cargo run -p highwater-broker --example serve -- DIR PORT`.
 
 use std::error::Error;
 use std::net::SocketAddr;

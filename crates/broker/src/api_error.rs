@@ -1,16 +1,16 @@
-//! What a client is told when something fails.
+//! The error type that handlers return to clients.
 
 use highwater_log::LogError;
 use highwater_protocol::ErrorCode;
 
-/// An error for a client: Kafka's code and a text, where the API carries one.
+/// A Kafka error code with a message. The message is sent only if the API has a field for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ApiError {
     pub(crate) code: ErrorCode,
     pub(crate) text: String,
-    /// Where the log begins that refused an append, or -1.
+    /// The log start offset of the partition that rejected an append, or -1.
     pub(crate) log_start_offset: i64,
-    /// The records to blame, by their place in a batch that was refused.
+    /// The indexes of the invalid records in a rejected batch.
     pub(crate) records: Vec<i32>,
 }
 
@@ -23,7 +23,7 @@ impl ApiError {
         Self::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("topic {name} does not exist"))
     }
 
-    /// A topic or partition that does not exist.
+    /// Returns the error for a topic or partition that does not exist.
     pub(crate) fn unknown_partition(topic: &str, index: i32) -> Self {
         let text = format!("partition {index} of topic {topic} does not exist");
         Self::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, text)

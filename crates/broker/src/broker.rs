@@ -28,11 +28,11 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Listens and answers Kafka clients from `log` and its coordinators, which all brokers in front of one
-    /// log share.
+    /// Starts a listener that serves Kafka clients from `log`. All brokers in front of one log must
+    /// share its `coordinator`.
     ///
     /// # Errors
-    /// When the address is taken, cannot be listened on, or may not be.
+    /// Fails if the address is in use, cannot be bound, or is not allowed by the configuration.
     pub async fn start(
         config: BrokerConfig,
         log: Log,
@@ -59,12 +59,12 @@ impl Broker {
         Ok(Self { local_addr, stop, listening, patience })
     }
 
-    /// The address that is listened on.
+    /// Returns the address that the broker listens on.
     pub const fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// Stops listening, lets answers that are under way out, and closes every connection, within
+    /// Stops listening, sends the pending responses and closes every connection, within
     /// [`Limits::shutdown`](crate::Limits::shutdown).
     pub async fn shutdown(mut self) {
         let _ = self.stop.send(true);

@@ -1,4 +1,4 @@
-//! What a broker is told when it starts.
+//! Broker configuration.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,35 +11,35 @@ use highwater_net::tls::ServerTls;
 /// Settings of a broker. [`BrokerConfig::local`] has the defaults.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// Where to listen; port 0 takes a free one.
+    /// The listen address. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// What Metadata tells clients to connect to; the address listened on when absent.
+    /// The address that Metadata responses advertise to clients. None means the listen address.
     pub advertise: Option<Endpoint>,
-    /// Whether an address beyond loopback may be listened on without TLS and authentication.
+    /// Controls whether a non-loopback address is allowed without TLS and authentication.
     pub reach: Reach,
-    /// Who may come in, and what each may do.
+    /// The users and their permissions.
     pub access: Arc<Access>,
-    /// How clients log in, where they have to.
+    /// SASL settings, used when authentication is required.
     pub sasl: SaslSettings,
-    /// TLS, if there is to be any.
+    /// The TLS configuration, or None for plaintext.
     pub tls: Option<Arc<ServerTls>>,
-    /// Which user a client certificate stands for.
+    /// Rules that map a client certificate's subject to a user.
     pub subjects: SubjectRules,
-    /// The one broker's id.
+    /// The broker id.
     pub node_id: i32,
-    /// Bounds on what clients may ask for.
+    /// Limits on client connections and requests.
     pub limits: Limits,
-    /// Whether topics come into being by being named.
+    /// The policy for creating topics automatically.
     pub auto_create: AutoCreate,
-    /// Partitions of a topic whose creator leaves their number to the broker.
+    /// The partition count of a new topic that does not specify one.
     pub default_partitions: i32,
-    /// Settings that a topic gets when its creator leaves them out.
+    /// Default settings for new topics.
     pub topic_defaults: Overrides,
 }
 
 impl BrokerConfig {
-    /// The defaults, listening on `listen`: for a log that a program embeds, in which everybody who
-    /// connects is the program itself.
+    /// Returns the default configuration with the address `listen`. All clients are trusted, which
+    /// suits a log embedded in the program that uses it.
     pub fn new(listen: SocketAddr) -> Self {
         Self {
             listen,
@@ -57,23 +57,25 @@ impl BrokerConfig {
         }
     }
 
-    /// The defaults, on a free port of the loopback address.
+    /// Returns the default configuration with a free loopback port.
     pub fn local() -> Self {
         Self::new(SocketAddr::from(([127, 0, 0, 1], 0)))
     }
 }
 
-/// How clients log in at a listener.
+/// The SASL settings of a listener.
 #[derive(Clone, Debug)]
 pub struct SaslSettings {
-    /// The mechanisms that are offered.
+    /// The enabled mechanisms.
     pub mechanisms: Vec<Mechanism>,
-    /// Whether PLAIN, which shows the password to whoever listens in, is offered without TLS to
-    /// peers beyond loopback, too.
+    /// If true, PLAIN is also offered to non-loopback clients without TLS. This exposes passwords
+    /// to eavesdroppers.
     pub plain_in_clear: bool,
-    /// After which time a client has to log in again. Kafka's `connections.max.reauth.ms`.
+    /// The time after which a client must reauthenticate, or None for never. Kafka's
+    /// `connections.max.reauth.ms`.
     pub lifetime: Option<Duration>,
-    /// How long a refusal waits. Kafka's `connection.failed.authentication.delay.ms`.
+    /// The delay before a failed login is reported. Kafka's
+    /// `connection.failed.authentication.delay.ms`.
     pub failure_delay: Duration,
 }
 
@@ -93,63 +95,64 @@ impl Default for SaslSettings {
 pub struct Endpoint {
     /// Host name or address.
     pub host: String,
-    /// Port.
+    /// TCP port.
     pub port: u16,
 }
 
-/// From where a listener without TLS and authentication may be reached (rule A2).
+/// The addresses that a listener without TLS and authentication may bind (rule A2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reach {
     /// Loopback addresses only.
     Loopback,
-    /// Any address: whoever can connect may read and write everything.
+    /// Any address. Anyone who can connect may read and write everything.
     Anywhere,
 }
 
-/// What happens when a client names a topic that does not exist.
+/// The policy for a Metadata request that names a nonexistent topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AutoCreate {
-    /// It gets an error.
+    /// The client receives an error.
     Never,
-    /// The topic is made when the request allows it, too.
+    /// The topic is created if the request also allows auto-creation.
     WhenAsked,
 }
 
 /// Bounds on connections, memory and time.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Connections open at once. Kafka's `max.connections`; here the oldest one that has not
-    /// brought a request yet makes room for a new one.
+    /// Maximum number of open connections. Like Kafka's `max.connections`, except that a new
+    /// connection evicts the oldest one that has not yet sent a request.
     pub connections: usize,
-    /// Connections of one address open at once. Kafka's `max.connections.per.ip`; here the oldest
-    /// one of the address that has not brought a request yet makes room for a new one.
+    /// Maximum number of open connections per IP address. Like Kafka's `max.connections.per.ip`,
+    /// except that a new connection evicts that address's oldest one that has not yet sent a
+    /// request.
     pub connections_per_address: usize,
-    /// Requests of one connection that are begun and not yet answered.
+    /// Maximum number of in-flight requests per connection.
     pub in_flight: usize,
-    /// Bytes of a frame whose header names no API and version that we answer.
+    /// Maximum size in bytes of a frame with an unknown API key or version.
     pub unknown_frame_bytes: usize,
-    /// Bytes of a request that carries no records: 30,000 partitions of a Fetch, or more.
+    /// Maximum size in bytes of any request other than Produce. The default fits a Fetch of at
+    /// least 30,000 partitions.
     pub request_bytes: usize,
-    /// Bytes of a Produce request. Kafka's `socket.request.max.bytes`.
+    /// Maximum size in bytes of a Produce request. Kafka's `socket.request.max.bytes`.
     pub produce_bytes: usize,
-    /// Bytes of records in a Fetch response. Kafka's `fetch.max.bytes` of a broker.
+    /// Maximum bytes of records in a Fetch response. Kafka's broker setting `fetch.max.bytes`.
     pub fetch_bytes: usize,
-    /// Bytes that all large requests and responses together may hold.
+    /// Total memory in bytes for the large requests and responses of all connections.
     pub memory_bytes: usize,
-    /// Partitions that a topic may be made with.
+    /// Maximum number of partitions per topic.
     pub partitions_per_topic: i32,
-    /// How long a connection may be silent between requests. Kafka's `connections.max.idle.ms`.
+    /// Maximum idle time between requests. Kafka's `connections.max.idle.ms`.
     pub idle: Duration,
-    /// How long TLS and the login of a connection may take together.
+    /// Timeout for the TLS handshake and authentication together.
     pub login: Duration,
-    /// How long a peer may send or take no byte in the middle of a request or a response.
+    /// Maximum time without progress while a request is read or a response is written.
     pub stall: Duration,
-    /// Bytes a second at which, beyond the time of one stall, a request must come and a response
-    /// be taken.
+    /// Minimum average transfer rate of a request or response, after a grace period of `stall`.
     pub bytes_per_second: usize,
-    /// How long a Fetch may wait for data, whatever it asks for.
+    /// Upper limit on the time that a Fetch waits for data, regardless of its `max_wait_ms`.
     pub fetch_wait: Duration,
-    /// How long a shutdown waits for answers that are under way.
+    /// Maximum time that a shutdown waits for pending responses.
     pub shutdown: Duration,
 }
 

@@ -1,10 +1,10 @@
-//! What the broker counts, through the `metrics` facade.
+//! Broker metrics, recorded through the `metrics` facade.
 
 use std::time::Instant;
 
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the broker's and the coordinators' metrics.
 pub fn describe_metrics() {
     highwater_coordinator::describe_metrics();
     describe_gauge!("highwater_kafka_connections", "Open connections");
@@ -34,13 +34,13 @@ pub fn describe_metrics() {
         metrics::Unit::Seconds,
         "Time from request to response, by API; includes the time a Fetch waits for data"
     );
-    // There from the start, so that the first of them is an increase.
+    // Initialize to zero so that monitoring sees the first event as an increase.
     for counter in ["refused", "closed", "replaced"] {
         counter!(format!("highwater_kafka_connections_{counter}_total")).absolute(0);
     }
 }
 
-/// A connection that is counted as open until dropped.
+/// A guard that counts a connection as open until it is dropped.
 pub(crate) struct OpenConnection(());
 
 impl OpenConnection {
@@ -57,44 +57,44 @@ impl Drop for OpenConnection {
     }
 }
 
-/// A connection was turned away because as many are open as may be.
+/// Counts a connection that was rejected at the connection limit.
 pub(crate) fn turned_away() {
     counter!("highwater_kafka_connections_refused_total").increment(1);
 }
 
-/// A connection without a request made room for a new one.
+/// Counts a connection that was evicted for a new one before its first request.
 pub(crate) fn replaced() {
     counter!("highwater_kafka_connections_replaced_total").increment(1);
 }
 
-/// A login came to an end.
+/// Counts a finished login attempt by mechanism and outcome.
 pub(crate) fn login(mechanism: &'static str, outcome: &'static str) {
     counter!("highwater_kafka_logins_total", "mechanism" => mechanism, "outcome" => outcome)
         .increment(1);
 }
 
-/// A connection was closed because of what its peer sent or did not do.
+/// Counts a connection that was closed because of invalid input or a timeout.
 pub(crate) fn closed_for_cause() {
     counter!("highwater_kafka_connections_closed_total").increment(1);
 }
 
-/// A request came, its length field left out.
+/// Counts received request bytes, excluding the length prefix.
 pub(crate) fn received(bytes: usize) {
     counter!("highwater_kafka_received_bytes_total").increment(bytes as u64);
 }
 
-/// A response goes out, its length field included.
+/// Counts sent response bytes, including the length prefix.
 pub(crate) fn sent(bytes: usize) {
     counter!("highwater_kafka_sent_bytes_total").increment(bytes as u64);
 }
 
-/// A request of an API was answered; `began` is when it was read.
+/// Counts an answered request and records its latency. `began` is the time at which it was read.
 pub(crate) fn answered(api: &'static str, began: Instant) {
     counter!("highwater_kafka_requests_total", "api" => api).increment(1);
     histogram!("highwater_kafka_request_seconds", "api" => api).record(began.elapsed());
 }
 
-/// An answer of an API holds an error.
+/// Counts an error code in a response.
 pub(crate) fn failed(api: &'static str, error: &'static str) {
     counter!("highwater_kafka_errors_total", "api" => api, "error" => error).increment(1);
 }

@@ -1,47 +1,47 @@
-//! Why a broker does not start.
+//! Broker startup errors.
 
 use std::net::SocketAddr;
 
-/// Why a broker does not start.
+/// An error that prevents a broker from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
-    /// Another process listens there.
+    /// Another process is listening on the address.
     #[error(
         "address {address} is already in use; choose another address or stop the process that listens on it"
     )]
     AddressTaken {
-        /// The address asked for.
+        /// The configured listen address.
         address: SocketAddr,
     },
-    /// The address cannot be listened on.
+    /// The address could not be bound.
     #[error("could not listen on {address}: {source}")]
     Listen {
-        /// The address asked for.
+        /// The configured listen address.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Clients could not be told where to connect (rule L9).
+    /// The listen address is a wildcard, and no advertised address is set (rule L9).
     #[error(
         "a broker that listens on {address} requires an advertised host and port for its clients to connect to"
     )]
     AdvertiseMissing {
-        /// The wildcard address asked for.
+        /// The configured wildcard address.
         address: SocketAddr,
     },
-    /// The address lies beyond loopback and nothing guards it (rule A2).
+    /// The address is not loopback, and TLS and authentication are not both enabled (rule A2).
     #[error(
         "address {address} is reachable from other machines, but TLS and authentication are not both enabled; \
          enable both, listen on a loopback address, or explicitly allow insecure access"
     )]
     Unguarded {
-        /// The address asked for.
+        /// The configured listen address.
         address: SocketAddr,
     },
 }
 
 impl BrokerError {
-    /// A code that stays the same from release to release.
+    /// Returns an error code that is stable across releases.
     pub const fn code(&self) -> &'static str {
         match self {
             Self::AddressTaken { .. } => "KAFKA_ADDRESS_TAKEN",
@@ -51,7 +51,7 @@ impl BrokerError {
         }
     }
 
-    /// Of a system that does not let an address be listened on.
+    /// Converts the I/O error from binding `address`.
     pub fn listening(address: SocketAddr, source: std::io::Error) -> Self {
         match source.kind() {
             std::io::ErrorKind::AddrInUse => Self::AddressTaken { address },

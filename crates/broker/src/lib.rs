@@ -1,10 +1,10 @@
 //! The Kafka protocol in front of the embedded log.
 //!
-//! A [`Broker`] is the one node of a cluster: it leads every partition and is its own controller.
-//! Requests of a connection are begun in order and answered in order; what changes the log happens
-//! when a request is begun, what waits (an fsync, a long poll) happens afterwards and holds nobody
-//! else up. Whatever a stranger sends, memory and time stay within [`Limits`], and the worst that
-//! happens is that this one connection is closed.
+//! A [`Broker`] is the only node of its cluster: it leads every partition and is its own
+//! controller. A connection's requests are started in order and answered in order. Changes to the
+//! log happen when a request starts. Waiting (for an fsync or a long poll) happens afterwards and
+//! does not block other requests. Whatever an untrusted client sends, memory and time stay within
+//! [`Limits`], and at worst its own connection is closed.
 //!
 //! A request passes from `network` (connections and logins) through `auth` (the access filter) to
 //! its handler in `api`. All three share the `node` state, and `wire` moves the bytes.

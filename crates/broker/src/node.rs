@@ -10,17 +10,17 @@ use crate::api_error::ApiError;
 use crate::config::{BrokerConfig, Endpoint};
 use crate::wire::memory_pool::MemoryPool;
 
-/// So many at once, whoever sends passwords: hashing is for the processor alone.
+/// Maximum number of concurrent password hashes across all connections. Hashing is CPU-bound.
 pub(crate) const HASHED_AT_ONCE: usize = 2;
 
-/// The one broker of the cluster.
+/// The shared state of the cluster's single broker.
 pub(crate) struct Node {
     pub(crate) log: Log,
     pub(crate) coordinator: Coordinator,
     pub(crate) config: BrokerConfig,
     pub(crate) advertised: Endpoint,
     pub(crate) memory: MemoryPool,
-    /// Passwords that are hashed at once.
+    /// Limits the number of concurrent password hashes.
     pub(crate) hashing: Semaphore,
     /// True once the broker shuts down.
     pub(crate) stopping: watch::Receiver<bool>,
@@ -32,7 +32,7 @@ impl Node {
         let _ = self.stopping.clone().wait_for(|stop| *stop).await;
     }
 
-    /// A partition that exists.
+    /// Returns a partition, or `UNKNOWN_TOPIC_OR_PARTITION` if it does not exist.
     pub(crate) fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ApiError> {
         self.log.partition(topic, index).ok_or_else(|| ApiError::unknown_partition(topic, index))
     }

@@ -1,18 +1,19 @@
-//! Time, as it is passed to the state machines.
+//! The time that is passed to the state machines.
 
 use highwater_log::now_ms;
 use tokio::time::Instant;
 
-/// A moment: time-outs go by the one clock, what is stored bears the other.
+/// A point in time on two clocks: a monotonic one for timeouts, and the wall clock for stored
+/// timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// Milliseconds since the coordinator began; never goes back.
+    /// Monotonic milliseconds since the coordinator started.
     pub tick_ms: i64,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub wall_ms: i64,
 }
 
-/// The clocks of a coordinator.
+/// A coordinator's source of monotonic and wall-clock time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     began: Instant,
@@ -28,7 +29,7 @@ impl Clock {
         Now { tick_ms: i64::try_from(ticks).unwrap_or(i64::MAX), wall_ms: now_ms() }
     }
 
-    /// When it will be this tick.
+    /// Converts a tick to an `Instant`.
     pub(crate) fn instant(self, tick_ms: i64) -> Instant {
         self.began + std::time::Duration::from_millis(u64::try_from(tick_ms).unwrap_or(0))
     }

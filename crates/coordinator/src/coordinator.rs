@@ -1,4 +1,4 @@
-//! Both coordinators of a log, made once and handed to every broker in front of it.
+//! The group and transaction coordinators of a log, created once and shared by all its brokers.
 
 use std::sync::Arc;
 
@@ -15,16 +15,17 @@ pub fn describe_metrics() {
     crate::group::counters::describe();
 }
 
-/// Bounds of both coordinators.
+/// Limits of both coordinators.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CoordinatorConfig {
-    /// Of groups.
+    /// Settings of the group coordinator.
     pub groups: GroupSettings,
-    /// Of transactions.
+    /// Settings of the transaction coordinator.
     pub transactions: TransactionsConfig,
 }
 
-/// The coordinators of one log. Clones share them; what they do by themselves ends with the last one.
+/// The coordinators of one log. Clones share them. Their background tasks stop when the last clone
+/// is dropped.
 #[derive(Clone, Debug)]
 pub struct Coordinator {
     groups: GroupCoordinator,
@@ -32,8 +33,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Starts the coordinators of a log, within a tokio runtime. They read their state back in the
-    /// background, and tell clients to come again until they have.
+    /// Starts a log's coordinators. Must be called within a Tokio runtime. They load their state in
+    /// the background and return retriable errors until then.
     pub fn start(log: &Log, config: CoordinatorConfig) -> Self {
         describe_metrics();
         let groups = GroupCoordinator::start(log.clone(), config.groups);
@@ -42,19 +43,19 @@ impl Coordinator {
         Self { groups, transactions }
     }
 
-    /// Ends what they do by themselves, where it is; the next start goes on from there. Requests are told
-    /// to come again.
+    /// Stops the background tasks. The next start resumes unfinished work. Later requests receive a
+    /// retriable error.
     pub async fn shutdown(&self) {
         self.transactions.tasks.shutdown().await;
         self.groups.shutdown().await;
     }
 
-    /// The coordinator of groups.
+    /// Returns the group coordinator's registry.
     pub fn groups(&self) -> &Arc<GroupRegistry> {
         self.groups.groups()
     }
 
-    /// The coordinator of transactions.
+    /// Returns the transaction coordinator.
     pub fn transactions(&self) -> &TransactionCoordinator {
         &self.transactions
     }

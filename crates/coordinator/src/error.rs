@@ -1,37 +1,38 @@
-//! Why a coordinator cannot do something.
+//! Coordinator errors.
 
 use highwater_log::LogError;
 use highwater_protocol::ErrorCode;
 
-/// An error of a coordinator's own state. [`CoordinatorError::code`] is stable; the text is for people.
+/// An error in reading or writing coordinator state. [`CoordinatorError::code`] is stable, but the
+/// message is not.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CoordinatorError {
-    /// The log did not take or give the records in which the state is kept.
+    /// Reading or writing the state topic failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The state is still being read back; clients ask again.
+    /// The state is still loading. Clients should retry.
     #[error("coordinator state is still loading from {topic}; retry the request")]
     Loading {
-        /// The topic that is read.
+        /// The state topic being loaded.
         topic: &'static str,
     },
-    /// A record of the state is broken where the log itself is whole.
+    /// A state record is invalid although the log itself is intact.
     #[error(
         "{topic} contains invalid coordinator state at offset {offset}: {reason}; restore the topic from a \
          backup, or stop the server and delete the topic's directory, which loses its contents"
     )]
     Unreadable {
-        /// The topic that is read.
+        /// The state topic being loaded.
         topic: &'static str,
-        /// Where in it.
+        /// Offset of the invalid record.
         offset: i64,
-        /// What is wrong there.
+        /// Description of the defect.
         reason: String,
     },
 }
 
 impl CoordinatorError {
-    /// The stable code, to be used in scripts and in the documentation.
+    /// Returns the stable error code, for scripts and the documentation.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Log(error) => error.code(),
@@ -40,7 +41,8 @@ impl CoordinatorError {
         }
     }
 
-    /// What a Kafka client is told: all but a batch that is too large is worth asking again.
+    /// Returns the error code for Kafka clients. Every error except an oversized batch is
+    /// retriable.
     pub fn kafka_code(&self) -> ErrorCode {
         match self {
             Self::Log(LogError::RecordTooLarge { .. }) => ErrorCode::UNKNOWN_SERVER_ERROR,

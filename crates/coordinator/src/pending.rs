@@ -1,13 +1,13 @@
-//! An answer that may take a while.
+//! A response that is produced later.
 
 use tokio::sync::oneshot;
 
-/// An answer to come.
+/// A handle to a response that may not be ready yet.
 #[derive(Debug)]
 pub struct Pending<T>(oneshot::Receiver<T>);
 
 impl<T> Pending<T> {
-    /// One that is there.
+    /// Creates a handle whose response is already available.
     pub(crate) fn ready(answer: T) -> Self {
         let (sender, waiting) = Self::channel();
         let _ = sender.send(answer);
@@ -19,7 +19,7 @@ impl<T> Pending<T> {
         (sender, Self(receiver))
     }
 
-    /// Waits for it. None if the coordinator has stopped.
+    /// Waits for the response. Returns `None` if the coordinator has stopped.
     pub async fn answer(self) -> Option<T> {
         self.0.await.ok()
     }

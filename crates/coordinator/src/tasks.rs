@@ -1,4 +1,4 @@
-//! What goes on behind the requests, and ends with the coordinator.
+//! Background tasks that stop with the coordinator.
 
 use std::sync::{Arc, Weak};
 
@@ -6,11 +6,12 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-/// Tasks that end when this is dropped.
+/// A set of tasks that are aborted when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Tasks(Mutex<Option<JoinSet<()>>>);
 
-/// Starts tasks as long as their owner is there. A task may hold one: it does not keep itself alive.
+/// A weak handle that spawns tasks while their owner exists. A task can hold one without keeping
+/// itself alive.
 #[derive(Clone, Debug)]
 pub(crate) struct Spawner(Weak<Tasks>);
 
@@ -19,7 +20,7 @@ impl Tasks {
         Arc::new(Self(Mutex::new(Some(JoinSet::new()))))
     }
 
-    /// Ends all tasks where they are, and starts no more.
+    /// Aborts all tasks and prevents new ones.
     pub(crate) async fn shutdown(&self) {
         let tasks = self.0.lock().take();
         if let Some(mut tasks) = tasks {
@@ -33,7 +34,7 @@ impl Tasks {
 }
 
 impl Spawner {
-    /// Starts a task, if its owner is still there.
+    /// Spawns a task, unless the owner has been dropped or shut down.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let Some(tasks) = self.0.upgrade() else { return };
         let mut tasks = tasks.0.lock();
@@ -46,8 +47,8 @@ impl Spawner {
         tasks.spawn(task);
     }
 
-    /// Does work to its end also if nobody waits for it any more: a client that goes away in the middle
-    /// leaves no half-done change. None: the coordinator is gone.
+    /// Runs `work` to completion even if the caller is cancelled, so a client disconnect leaves no
+    /// partial change. Returns `None` if the coordinator has stopped.
     pub(crate) async fn finish<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,

@@ -1,4 +1,4 @@
-//! The threads that work by themselves, and how they are ended out of whatever wait.
+//! Background threads and the signal that stops them.
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -8,27 +8,27 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::LogError;
 
-/// The longest that a thread sleeps at once; a sleep is not to end behind the end of time.
+/// Upper bound on one sleep, so that computing its deadline cannot overflow.
 const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Whether a thread is to end, and the call to wake it.
+/// A stop signal that also wakes sleeping threads.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Stop(Arc<(Mutex<bool>, Condvar)>);
 
 impl Stop {
-    /// Ends who waits on it, now and later.
+    /// Sets the signal and wakes all waiting threads.
     pub(crate) fn stop(&self) {
         let (stopped, wake) = &*self.0;
         *stopped.lock() = true;
         wake.notify_all();
     }
 
-    /// Waits so long; false as soon as the thread is to end.
+    /// Sleeps for `time`, at most one day. Returns false as soon as the stop signal is set.
     pub(crate) fn pause(&self, time: Duration) -> bool {
         self.pause_until(Instant::now() + time.min(LONGEST_PAUSE))
     }
 
-    /// As [`Stop::pause`], until then.
+    /// Like [`Stop::pause`], but sleeps until a deadline.
     pub(crate) fn pause_until(&self, until: Instant) -> bool {
         let (stopped, wake) = &*self.0;
         let mut stopped = stopped.lock();
@@ -39,7 +39,7 @@ impl Stop {
     }
 }
 
-/// The threads of a log.
+/// The background threads of a log.
 #[derive(Debug, Default)]
 pub(crate) struct Background {
     stop: Stop,
@@ -47,7 +47,7 @@ pub(crate) struct Background {
 }
 
 impl Background {
-    /// Starts one more. It has to end once it is told to stop.
+    /// Spawns a named thread. `work` must return once the stop signal is set.
     pub(crate) fn start(
         &self,
         name: &str,
@@ -62,7 +62,7 @@ impl Background {
         Ok(())
     }
 
-    /// Ends them all and waits for that; not for the caller's own.
+    /// Signals all threads to stop and joins them, except for the calling thread.
     pub(crate) fn end(&self) {
         self.stop.stop();
         let me = thread::current().id();

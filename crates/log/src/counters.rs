@@ -1,4 +1,4 @@
-//! What the log measures, through the `metrics` facade.
+//! The log's metrics, reported through the `metrics` facade.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const COMPACTION_FAILURES: &str = "highwater_log_compaction_failures_total";
 const DIRTIEST: &str = "highwater_log_max_dirty_ratio";
 const UNCLEANABLE: &str = "highwater_log_uncleanable_partitions";
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the log's metrics and initializes the counters and gauges to zero.
 pub fn describe_metrics() {
     describe_histogram!(SYNC, Unit::Seconds, "Time taken to sync a partition's data to disk");
     describe_histogram!(
@@ -46,7 +46,7 @@ pub fn describe_metrics() {
         UNARCHIVED,
         "Segments that were removed without being archived, because the log was full"
     );
-    // There from the start, so that an alert on one can tell none from unknown.
+    // Publish zeros at startup, so that alerts can distinguish zero from missing data.
     let compaction = [COMPACTION_READ, COMPACTION_WRITTEN, COMPACTION_REMOVED, COMPACTION_FAILURES];
     for counter in
         [HOLDS_BROKEN, ARCHIVED, ARCHIVE_FAILURES, UNARCHIVED].into_iter().chain(compaction)
@@ -58,32 +58,32 @@ pub fn describe_metrics() {
     }
 }
 
-/// A hold was broken to make room.
+/// Counts a retention hold that was broken to free space.
 pub(crate) fn hold_broken() {
     counter!(HOLDS_BROKEN).increment(1);
 }
 
-/// A segment is in the archive.
+/// Counts the bytes of an archived segment.
 pub(crate) fn archived(bytes: u64) {
     counter!(ARCHIVED).increment(bytes);
 }
 
-/// A segment could not be archived.
+/// Counts a failed attempt to archive a segment.
 pub(crate) fn archive_failed() {
     counter!(ARCHIVE_FAILURES).increment(1);
 }
 
-/// Segments went that are not in the archive.
+/// Counts segments that were deleted without being archived.
 pub(crate) fn unarchived(segments: usize) {
     counter!(UNARCHIVED).increment(segments as u64);
 }
 
-/// A sync went well.
+/// Records the duration of a successful sync.
 pub(crate) fn synced(took: Duration) {
     histogram!(SYNC).record(took);
 }
 
-/// A compaction pass went well, or as far as it was to go.
+/// Records a compaction pass that completed or was abandoned without an error.
 pub(crate) fn cleaned(bytes_read: u64, bytes_written: u64, records_removed: u64, took: Duration) {
     histogram!(COMPACTION).record(took);
     counter!(COMPACTION_READ).increment(bytes_read);
@@ -91,12 +91,12 @@ pub(crate) fn cleaned(bytes_read: u64, bytes_written: u64, records_removed: u64,
     counter!(COMPACTION_REMOVED).increment(records_removed);
 }
 
-/// A compaction pass failed.
+/// Counts a failed compaction pass.
 pub(crate) fn clean_failed() {
     counter!(COMPACTION_FAILURES).increment(1);
 }
 
-/// The partitions were looked at for what to compact.
+/// Records the result of a search for partitions to compact.
 pub(crate) fn looked_for_dirt(greatest_ratio: f64, uncleanable: u32) {
     gauge!(DIRTIEST).set(greatest_ratio);
     gauge!(UNCLEANABLE).set(f64::from(uncleanable));

@@ -1,4 +1,4 @@
-//! The error of the log: what happened, to what, what to do; with a stable code.
+//! The log's error type and its stable codes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,25 +10,25 @@ use thiserror::Error;
 /// An error of the log. [`LogError::code`] is stable; the text is for people.
 #[derive(Clone, Debug, Error)]
 pub enum LogError {
-    /// The operating system refused.
+    /// A file system operation failed.
     #[error("could not {action} {}: {source}; check the disk and the permissions", path.display())]
     Io {
-        /// What was tried, such as `sync`.
+        /// The operation that failed, such as `sync`.
         action: &'static str,
         /// The file or folder.
         path: PathBuf,
-        /// The system's own error.
+        /// The operating system's error.
         source: Arc<io::Error>,
     },
-    /// The disk is full. Nothing was written; the partition stays readable and takes records again
-    /// once there is space.
+    /// The disk is full. Nothing was written. The partition stays readable and accepts records
+    /// again once there is space.
     #[error("no space left for {}; free disk space, lower a topic's retention.ms or delete a topic, then retry", path.display())]
     NoSpace {
         /// The file that could not grow.
         path: PathBuf,
     },
-    /// The log holds as much as it may. Nothing was written; the partition stays readable and takes
-    /// records again once something went.
+    /// The log has reached its total size limit. Nothing was written. The partition stays readable
+    /// and accepts records again once space is freed.
     #[error(
         "the log contains {held} bytes and log.total_max_bytes is {most}; lower a topic's retention.ms, delete \
          a topic, or raise the limit"
@@ -36,7 +36,7 @@ pub enum LogError {
     TotalLimit {
         /// Bytes held by all partitions.
         held: u64,
-        /// Bytes allowed.
+        /// The limit, in bytes.
         most: u64,
     },
     /// Another process holds the data directory.
@@ -44,7 +44,7 @@ pub enum LogError {
     Locked {
         /// The data directory.
         path: PathBuf,
-        /// The number of that process, as far as it is known.
+        /// The id of that process, if known.
         process: Option<u32>,
     },
     /// The data directory was written in a format that this program does not know.
@@ -57,31 +57,31 @@ pub enum LogError {
         /// The format this program writes.
         known: u32,
     },
-    /// A stored file is broken where recovery may not cut.
+    /// A file is corrupt at a position where recovery must not truncate.
     #[error("{} is corrupt at position {position}: {reason}; nothing was changed; restore the file from a backup or delete the topic", path.display())]
     Damaged {
-        /// The broken file.
+        /// The corrupt file.
         path: PathBuf,
-        /// Where in the file, in bytes.
+        /// Byte position of the corruption.
         position: u64,
-        /// What is wrong there.
+        /// Description of the corruption.
         reason: String,
     },
-    /// A partition could not be opened; others go on.
+    /// A partition could not be opened. Other partitions are unaffected.
     #[error("partition {partition} is offline: {reason}")]
     Offline {
-        /// Topic and number, as its folder is named.
+        /// The partition, as `topic-index`.
         partition: String,
-        /// Why, with what to do.
+        /// The cause and its remedy.
         reason: String,
     },
-    /// An fsync failed. The partition reopens by itself; what was not acknowledged is to be sent again.
+    /// An fsync failed. The partition reopens automatically. Unacknowledged records must be resent.
     #[error(
         "partition {partition} could not be synced ({reason}); it will reopen automatically; resend any \
          unacknowledged records"
     )]
     Poisoned {
-        /// Topic and number, as its folder is named.
+        /// The partition, as `topic-index`.
         partition: String,
         /// The system's error.
         reason: String,
@@ -89,33 +89,33 @@ pub enum LogError {
     /// The log was closed.
     #[error("the log is closed; restart the server")]
     Closed,
-    /// No topic or partition of this name.
+    /// The topic or partition does not exist.
     #[error("topic or partition {name} does not exist; create it or correct the name")]
     UnknownPartition {
-        /// What was asked for.
+        /// The requested name.
         name: String,
     },
-    /// The topic is there already.
+    /// The topic already exists.
     #[error("topic {name} already exists")]
     TopicExists {
-        /// Its name.
+        /// The topic's name.
         name: String,
     },
-    /// Not a name that Kafka allows.
+    /// The topic name violates Kafka's naming rules.
     #[error(
         "{name:?} is not a valid topic name: use 1 to 249 letters, digits, dots, underscores or hyphens, and \
          not . or .."
     )]
     InvalidTopic {
-        /// The name refused.
+        /// The rejected name.
         name: String,
     },
-    /// Not a number of partitions.
+    /// The partition count is out of range.
     #[error("a topic must have 1 to {most} partitions, not {asked}")]
     InvalidPartitions {
-        /// The number refused.
+        /// The requested count.
         asked: i32,
-        /// The greatest number.
+        /// The maximum count.
         most: i32,
     },
     /// A topic setting that is unknown or out of range.
@@ -123,62 +123,63 @@ pub enum LogError {
     InvalidConfig {
         /// The setting.
         name: String,
-        /// The value refused.
+        /// The rejected value.
         value: String,
-        /// What it may be.
+        /// The reason for the rejection, usually the allowed values.
         reason: String,
     },
     /// The offset is below the log start or above the log end.
     #[error("offset {offset} is outside the range {log_start} to {log_end}")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
-        /// The first offset kept.
+        /// The log start offset.
         log_start: i64,
-        /// The next offset to be given.
+        /// The log end offset.
         log_end: i64,
     },
-    /// A data directory into which a backup was restored in part.
+    /// The data directory contains an incomplete restore.
     #[error("{} contains an incomplete restore; remove the directory and restore again", path.display())]
     RestoreUnfinished {
         /// The data directory.
         path: PathBuf,
     },
-    /// Records that must be archived before they are removed, and could not be.
+    /// Records cannot be deleted because archiving them failed.
     #[error(
         "partition {partition} retains records until they are archived: {reason}; fix the archive, then retry"
     )]
     ArchiveWaits {
-        /// Topic and number, as its folder is named.
+        /// The partition, as `topic-index`.
         partition: String,
-        /// Why they could not be archived.
+        /// The archiving error.
         reason: String,
     },
-    /// Records that a hold keeps (rule L7).
+    /// A retention hold prevents the deletion of the records (rule L7).
     #[error(
         "partition {partition} is held from offset {from} by {hold}; release the hold with `highwater topic \
          release` or keep the held records"
     )]
     Held {
-        /// Topic and number, as its folder is named.
+        /// The partition, as `topic-index`.
         partition: String,
-        /// The name of the hold that reaches furthest back.
+        /// Name of the hold with the lowest offset.
         hold: String,
-        /// The first offset it holds.
+        /// The first held offset.
         from: i64,
     },
-    /// Bytes that are no whole batch, or whose checksum is wrong: damaged on the way, send again.
+    /// The batch is incomplete or has a wrong checksum. It was damaged in transit and should be
+    /// resent.
     #[error("the batch is corrupt: {reason}; resend the batch")]
     CorruptBatch {
-        /// What is wrong.
+        /// Description of the corruption.
         reason: String,
     },
-    /// A batch that must not be in the log.
+    /// The batch failed validation.
     #[error("the batch was rejected: {reason}")]
     InvalidRecord {
-        /// What is wrong.
+        /// The reason for the rejection.
         reason: String,
-        /// The records to blame, by their place in the batch, the first hundred; none if it is the batch.
+        /// Indexes in the batch of up to 100 invalid records. Empty if the batch itself is invalid.
         records: Vec<i32>,
     },
     /// The batch is larger than `max.message.bytes`.
@@ -186,12 +187,12 @@ pub enum LogError {
         "the batch has {size} bytes, but max.message.bytes is {most}; raise the limit or send smaller batches"
     )]
     RecordTooLarge {
-        /// Bytes of the batch.
+        /// Size of the batch, in bytes.
         size: usize,
-        /// Bytes allowed.
+        /// The limit, in bytes.
         most: usize,
     },
-    /// A record's time lies further from now than the topic allows.
+    /// A record's timestamp is further from the current time than the topic allows.
     #[error(
         "a record has timestamp {timestamp}, which is outside the range {least} to {most}; correct the clock, \
          or set message.timestamp.{which}.max.ms"
@@ -199,19 +200,19 @@ pub enum LogError {
     InvalidTimestamp {
         /// The record's time, in milliseconds since 1970.
         timestamp: i64,
-        /// The least time allowed now.
+        /// The earliest timestamp currently allowed.
         least: i64,
-        /// The greatest time allowed now.
+        /// The latest timestamp currently allowed.
         most: i64,
         /// `before` or `after`, as the setting is named.
         which: &'static str,
-        /// The records to blame, by their place in the batch, the first hundred.
+        /// Indexes in the batch of up to 100 invalid records.
         records: Vec<i32>,
     },
-    /// A batch says that its times are the log's, where only the log says that.
+    /// A client's batch has timestamp type `LogAppendTime`, which only the broker may set.
     #[error("the batch has timestamp type LogAppendTime, which only the broker can set")]
     ClaimedTimestamp {
-        /// The records to blame, by their place in the batch, the first hundred.
+        /// Indexes in the batch of up to 100 invalid records.
         records: Vec<i32>,
     },
     /// A gap in a producer's sequence.
@@ -219,12 +220,12 @@ pub enum LogError {
     OutOfOrderSequence {
         /// The producer.
         producer_id: i64,
-        /// The sequence number that was due.
+        /// The expected sequence number.
         expected: i32,
-        /// The sequence number that came.
+        /// The received sequence number.
         found: i32,
     },
-    /// A producer with an epoch that a newer one has replaced.
+    /// The producer was fenced by a newer epoch.
     #[error(
         "producer {producer_id} sent epoch {found}, but the current epoch is {current}; another instance \
          replaced this producer"
@@ -234,20 +235,20 @@ pub enum LogError {
         producer_id: i64,
         /// The newest epoch seen.
         current: i16,
-        /// The epoch that came.
+        /// The received epoch.
         found: i16,
     },
-    /// A batch that does not belong to the transaction its producer has open, or to none that is.
+    /// The batch is inconsistent with its producer's transaction state.
     #[error(
         "a batch from producer {producer_id} was rejected: {reason}; abort the transaction and start a new one"
     )]
     InvalidTxnState {
         /// The producer.
         producer_id: i64,
-        /// What is wrong.
+        /// The reason for the rejection.
         reason: String,
     },
-    /// A marker of a transaction coordinator that a newer one has replaced.
+    /// The marker comes from a transaction coordinator that was fenced by a newer one.
     #[error(
         "a marker for producer {producer_id} has coordinator epoch {found}, but the current epoch is \
          {current}; another coordinator replaced the sender"
@@ -257,29 +258,29 @@ pub enum LogError {
         producer_id: i64,
         /// The newest epoch seen.
         current: i32,
-        /// The epoch that came.
+        /// The received epoch.
         found: i32,
     },
     /// The client's leader epoch is older than the partition's.
     #[error("leader epoch {asked} is older than the current epoch {current}; refresh the metadata")]
     FencedLeaderEpoch {
-        /// The client's.
+        /// The client's leader epoch.
         asked: i32,
-        /// The partition's.
+        /// The partition's leader epoch.
         current: i32,
     },
     /// The client's leader epoch is newer than the partition's.
     #[error("leader epoch {asked} is newer than the current epoch {current}; refresh the metadata")]
     UnknownLeaderEpoch {
-        /// The client's.
+        /// The client's leader epoch.
         asked: i32,
-        /// The partition's.
+        /// The partition's leader epoch.
         current: i32,
     },
 }
 
 impl LogError {
-    /// The stable code, to be used in scripts and in the documentation.
+    /// Returns the stable error code, for use in scripts and documentation.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Io { .. } => "LOG_IO",
@@ -314,10 +315,10 @@ impl LogError {
         }
     }
 
-    /// What a Kafka client is told.
+    /// Returns the error code that a Kafka client receives.
     pub fn kafka_code(&self) -> ErrorCode {
         match self {
-            // The one storage error that clients try again after.
+            // This is the only storage error that clients retry.
             Self::Io { .. }
             | Self::NoSpace { .. }
             | Self::TotalLimit { .. }
@@ -334,7 +335,7 @@ impl LogError {
             Self::InvalidPartitions { .. } => ErrorCode::INVALID_PARTITIONS,
             Self::InvalidConfig { .. } => ErrorCode::INVALID_CONFIG,
             Self::OffsetOutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
-            // Clients try again after it.
+            // Clients retry this error.
             Self::ArchiveWaits { .. } => ErrorCode::REQUEST_TIMED_OUT,
             Self::Held { .. } => ErrorCode::POLICY_VIOLATION,
             Self::CorruptBatch { .. } => ErrorCode::CORRUPT_MESSAGE,
@@ -352,7 +353,7 @@ impl LogError {
         }
     }
 
-    /// True where the same request may succeed later without anybody changing it.
+    /// Returns true if the same request may succeed later.
     pub fn is_retriable(&self) -> bool {
         matches!(
             self,
@@ -367,7 +368,7 @@ impl LogError {
         )
     }
 
-    /// The records to blame, by their place in the batch that was refused.
+    /// Returns the indexes of the invalid records in the rejected batch.
     pub fn records(&self) -> &[i32] {
         match self {
             Self::InvalidRecord { records, .. }
@@ -377,7 +378,7 @@ impl LogError {
         }
     }
 
-    /// What went wrong below, without what to do about it.
+    /// Returns the underlying cause. For an I/O error, the advice is omitted.
     pub(crate) fn cause(&self) -> String {
         match self {
             Self::Io { action, path, source } => format!("{action} {}: {source}", path.display()),
@@ -390,7 +391,8 @@ impl LogError {
         Self::Damaged { path: path.to_owned(), position: 0, reason: reason.into() }
     }
 
-    /// Gives a system error its place; a full disk becomes [`LogError::NoSpace`].
+    /// Returns a function that adds the action and path to an I/O error. A full disk becomes
+    /// [`LogError::NoSpace`].
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| match source.kind() {

@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets, one per parser, run by `testing/fuzz` (rule T5). Each accepts arbitrary bytes. A
+//! panic, or a large allocation for a small input, is a bug.
 
 use std::io;
 use std::path::Path;
@@ -20,10 +20,10 @@ use crate::segment::transaction_index::TransactionIndex;
 use crate::topic::catalog;
 use crate::{EndMarker, Overrides, TopicConfig};
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// All fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("epoch-checkpoint", epochs),
     ("producer-snapshot", producers),
@@ -38,7 +38,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("file-name", name),
 ];
 
-/// The one file of a file system that can only be read.
+/// A read-only file system in which every path opens the same file.
 #[derive(Clone, Debug)]
 struct Only(Arc<[u8]>);
 
@@ -52,7 +52,7 @@ fn epochs(input: &[u8]) {
     assert_eq!(LeaderEpochs::parse(&epochs.to_text()).as_ref(), Ok(&epochs), "after a change");
 }
 
-/// The snapshot as it is, and with the checksum that it should have.
+/// Decodes the input as a producer snapshot, both unchanged and with a corrected checksum.
 fn producers(input: &[u8]) {
     let mut mended = input.to_vec();
     if let Some((head, body)) = mended.split_at_mut_checked(6) {
@@ -65,7 +65,7 @@ fn producers(input: &[u8]) {
     }
 }
 
-/// What is read is what was written: no other content says the same.
+/// Checks that a recovery point has exactly one valid encoding.
 fn point(input: &[u8]) {
     let Some(offset) = recovery_point::parse(input) else { return };
     assert_eq!(recovery_point::to_text(offset).as_bytes(), input);
@@ -113,7 +113,7 @@ fn transactions(input: &[u8]) {
     }
 }
 
-/// What is read says the same when it is written.
+/// Checks that a parsed marker survives a round trip.
 fn marker(input: &[u8]) {
     let Ok(batch) = Batch::parse(&Bytes::copy_from_slice(input)) else { return };
     let Some(marker) = EndMarker::parse(&batch) else { return };
@@ -121,7 +121,7 @@ fn marker(input: &[u8]) {
     assert_eq!(again.and_then(|batch| EndMarker::parse(&batch)), Some(marker));
 }
 
-/// Every walk ends, and goes forward.
+/// Checks that a segment scan only moves forward and terminates.
 fn segment(input: &[u8]) {
     let file = Only(input.into());
     for depth in [Depth::Headers, Depth::Checksums] {

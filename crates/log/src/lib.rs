@@ -1,14 +1,14 @@
-//! The storage engine: Apache Kafka's log on one machine's disk, and what is true after a crash.
+//! The storage engine: a single-node, crash-safe implementation of Apache Kafka's log.
 //!
-//! A [`Log`] is a data directory; a topic is one folder a partition, in exactly Kafka's layout: segments
-//! of v2 record batches, offset, time and transaction index, producer snapshots, the leader-epoch
-//! checkpoint. A
-//! [`Partition`] takes batches as a client sends them, checks each once, gives it offsets and writes it.
-//! Nothing is visible under `flush=durable` before it was fsynced (rule L1); writers share the fsync.
+//! A [`Log`] is a data directory with one folder per partition, in exactly Kafka's layout: segments
+//! of v2 record batches, offset, time and transaction indexes, producer snapshots and the leader
+//! epoch checkpoint. A [`Partition`] accepts batches as a client sends them, validates each once,
+//! assigns offsets and writes it. With `flush=durable`, no record is visible before it is fsynced
+//! (rule L1). Concurrent writers share an fsync.
 //!
-//! The code is synchronous; only the wait for a watermark is a future. From the bottom up, the
-//! modules are `disk`, `topic`, `segment`, `producer`, `partition`, `retention` and
-//! `compaction`, then `log`, which owns the topics and the threads, and `backup`.
+//! The code is synchronous, except for waiting on a watermark. From the bottom up, the modules are
+//! `disk`, `topic`, `segment`, `producer`, `partition`, `retention` and `compaction`, then `log`,
+//! which owns the topics and the threads, and `backup`.
 //!
 //! ```
 //! use std::sync::Arc;

@@ -1,10 +1,11 @@
-//! Mutations (rule T3): each sync and each cut of the log has a name, by which a test run leaves it out to
-//! see that a test notices.
+//! Mutation testing (rule T3). Every sync and truncation in the log has a name. A test run can skip
+//! one by name, to check that a test detects the omission.
 //!
-//! `testing/mutants_log.py` finds the calls, asks for a name at each, and runs them one by one.
+//! `testing/mutants_log.py` finds the calls, requires a name on each, and runs the mutants one at a
+//! time.
 
-/// A sync or a cut, under its name. With the feature `mutants` the one that `HW_MUTANT` names is not
-/// made and reports success; without the feature this is the call and nothing else.
+/// Wraps a named sync or truncation. With the `mutants` feature, the call that `HW_MUTANT` names is
+/// skipped and reports success. Without the feature, the macro expands to the plain call.
 #[cfg(not(feature = "mutants"))]
 macro_rules! site {
     ($name:literal, $call:expr) => {

@@ -9,33 +9,34 @@ use crate::segment::Segment;
 use crate::wall_clock::now_ms;
 use crate::{LogError, TopicConfig};
 
-/// What retention has to know of a segment.
+/// The size and age of a segment, for retention decisions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Kept {
     size: u64,
-    /// Milliseconds, -1 if no record bears a time.
+    /// Maximum timestamp in milliseconds, or -1 if no record has one.
     greatest: i64,
 }
 
-/// What retention leaves where it is, though time or size is over.
+/// The segments that retention keeps although they exceed its time or size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Spare {
-    /// What a hold keeps, and what is not archived yet.
+    /// Held and unarchived segments. This is the normal case.
     HeldAndUnarchived,
-    /// What a hold keeps: the log is full, and the archive does not work.
+    /// Only held segments. Used when the log is full and the archive is failing.
     Held,
-    /// What is not archived yet: the log is full.
+    /// Only unarchived segments. Used to break holds when the log is full.
     Unarchived,
-    /// Nothing: the log is full, and the archive does not work.
+    /// No segments. Used to break holds when the log is full and the archive is failing.
     Nothing,
 }
 
 impl Partition {
-    /// Removes segments that are over time or size; answers how many. Where all of them are, the active one
-    /// ends and goes too, as in Kafka. A topic that is only compacted loses nothing. Blocks on the disk.
+    /// Deletes the segments that exceed the retention time or size, and returns their number. If
+    /// all segments qualify, the active one is rolled and deleted too, as in Kafka. A topic that is
+    /// only compacted is left unchanged. Blocks on disk I/O.
     ///
     /// # Errors
-    /// Of the disk.
+    /// An I/O error.
     pub(crate) fn retain(&self, spare: Spare, now_ms: i64) -> Result<usize, LogError> {
         let config = self.config();
         if !config.cleanup.delete {
@@ -50,14 +51,16 @@ impl Partition {
         }
         let expired = self.going(&segments, spare, &config, now_ms);
         let Some(next) = segments.get(expired).filter(|_| expired > 0) else { return Ok(0) };
-        // Segments below the log start are left where their removal failed.
+        // Segments can remain below the log start if their removal failed. The log start must not
+        // move back.
         self.raise_log_start(next.base_offset.max(self.positions().log_start))?;
         drop(writer);
         Ok(expired)
     }
 
-    /// Whether all segments are over time or size and nothing in the active one is held: then it ends, so
-    /// that it can be archived and can go. Records that somebody cannot see yet stay.
+    /// Returns true if all segments, including the active one, exceed retention. The active segment
+    /// is then rolled, so that it can be archived and deleted. Returns false if any record is held
+    /// or not yet visible to all readers.
     fn all_go(&self, segments: &[Arc<Segment>], config: &TopicConfig, now_ms: i64) -> bool {
         let positions = self.positions();
         let held = crate::topic::hold::held_from(config, now_ms, self.place.index);
@@ -71,7 +74,7 @@ impl Partition {
         expired(&kept, config, now_ms) == segments.len()
     }
 
-    /// How many segments, from the oldest on, are to go.
+    /// Returns the number of segments to delete, counted from the oldest.
     fn going(
         &self,
         segments: &[Arc<Segment>],
@@ -94,7 +97,7 @@ impl Partition {
         ends.take_while(|next| next.base_offset <= bound).count()
     }
 
-    /// Bytes that would go if nothing were held, sparing what else is to be spared.
+    /// Returns the bytes that retention with `spare` would free by breaking the holds.
     pub(crate) fn kept_by_holds(&self, spare: Spare, now_ms: i64) -> u64 {
         let config = self.config();
         if !config.cleanup.delete || config.holds.is_empty() || self.check_usable().is_err() {
@@ -110,12 +113,12 @@ impl Partition {
         kept.iter().map(|segment| segment.segment_end().size).sum()
     }
 
-    /// DeleteRecords: moves the log start up to `before` (-1: to the high watermark) and returns it.
-    /// Blocks on the disk.
+    /// Implements DeleteRecords: advances the log start offset to `before` and returns the
+    /// resulting log start. -1 means the high watermark. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`LogError::OffsetOutOfRange`] above the high watermark, [`LogError::Held`] above what a hold keeps,
-    /// [`LogError::ArchiveWaits`] where what would go cannot be archived.
+    /// [`LogError::OffsetOutOfRange`] above the high watermark, [`LogError::Held`] if a hold covers
+    /// the records, or [`LogError::ArchiveWaits`] if they cannot be archived.
     pub fn delete_records(&self, before: i64) -> Result<i64, LogError> {
         self.archive_first(before)?;
         let _writer = self.writer.lock();
@@ -133,7 +136,8 @@ impl Partition {
         Ok(offset.max(log_start))
     }
 
-    /// Archives what a removal below `before` would take, before the writer is held.
+    /// Archives the segments that a deletion below `before` would remove. Runs before the writer
+    /// lock is taken.
     fn archive_first(&self, before: i64) -> Result<(), LogError> {
         self.check_usable()?;
         let positions = self.positions();
@@ -145,7 +149,7 @@ impl Partition {
         self.archive_below(offset)
     }
 
-    /// Refuses to remove records below `offset` that a hold keeps.
+    /// Rejects the deletion of the records below `offset` if a hold covers any of them.
     pub(crate) fn check_held(&self, offset: i64) -> Result<(), LogError> {
         let config = self.config();
         match crate::topic::hold::tightest(&config, now_ms(), self.place.index) {
@@ -156,14 +160,16 @@ impl Partition {
         }
     }
 
-    /// The caller holds the writer. The new start is safe on disk before anything goes, so that a crash
-    /// never leaves a log that starts in a hole; nor may it lie above what a crash leaves.
+    /// Advances the log start offset and deletes the segments below it. The caller holds the writer
+    /// lock. The new offset is made durable first, so that a crash never leaves a gap at the log
+    /// start. It also must not exceed the synced end.
     fn raise_log_start(&self, offset: i64) -> Result<(), LogError> {
         if offset > self.positions().synced.offset {
             self.flush()?;
         }
         self.place.put_log_start(offset)?;
-        // A start after a kill finds this, also if the folder cannot be synced now.
+        // Recovery after a process crash would see the new file, even if the folder sync below
+        // fails.
         self.change(|positions| positions.log_start = offset);
         let mut epochs = self.epochs.read().clone();
         epochs.cut_start(offset);
@@ -186,7 +192,7 @@ impl Partition {
     }
 }
 
-/// Runs retention over partitions; answers how many segments went.
+/// Runs retention on `partitions` and returns the number of deleted segments.
 pub(crate) fn retained(partitions: &[Arc<Partition>], spare: Spare, now_ms: i64) -> usize {
     let retain = |partition: &Arc<Partition>| match partition
         .spend(Purpose::Cleanup, || partition.retain(spare, now_ms))
@@ -207,7 +213,8 @@ impl Kept {
     }
 }
 
-/// How many segments, from the oldest on, are to go. The last of `segments` is the active one and stays.
+/// Returns the number of oldest segments that exceed retention. The last of `segments` is active
+/// and never counts.
 fn expired(segments: &[Kept], config: &TopicConfig, now_ms: i64) -> usize {
     let closed = segments.get(..segments.len().saturating_sub(1)).unwrap_or_default();
     let by_time = config.retention_ms.map_or(0, |age| by_time(closed, now_ms.saturating_sub(age)));
@@ -216,7 +223,8 @@ fn expired(segments: &[Kept], config: &TopicConfig, now_ms: i64) -> usize {
     by_time.max(by_size)
 }
 
-/// A segment whose records bear no time goes with the next one that has a time and is over it.
+/// Counts the leading segments older than `oldest`. A segment without timestamps expires with the
+/// next segment that has them.
 fn by_time(closed: &[Kept], oldest: i64) -> usize {
     let over = |segment: &Kept| segment.greatest < oldest;
     let run = closed.iter().take_while(|segment| over(segment)).count();
@@ -225,7 +233,7 @@ fn by_time(closed: &[Kept], oldest: i64) -> usize {
     timed.map_or(0, |last| last + 1)
 }
 
-/// Segments go as long as what is left still has the size.
+/// Counts the leading segments that can be deleted while at least `most` bytes remain.
 fn by_size(closed: &[Kept], total: u64, most: u64) -> usize {
     let mut over = total.saturating_sub(most);
     let fits = |segment: &&Kept| {

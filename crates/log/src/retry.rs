@@ -1,6 +1,6 @@
-//! When something that failed is tried again: the wait doubles from one failure to the next.
+//! Exponential backoff. The delay doubles after each failure.
 
-/// The first wait and the longest, in milliseconds.
+/// Backoff state, with an initial delay of `FIRST_MS` and a maximum of `MOST_MS` milliseconds.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Retry<const FIRST_MS: i64, const MOST_MS: i64> {
     failures: u32,
@@ -8,9 +8,9 @@ pub(crate) struct Retry<const FIRST_MS: i64, const MOST_MS: i64> {
 }
 
 impl<const FIRST_MS: i64, const MOST_MS: i64> Retry<FIRST_MS, MOST_MS> {
-    /// Answers how long it waits now.
+    /// Records a failure and returns the delay until the next attempt, in milliseconds.
     pub(crate) fn failed(&mut self, now_ms: i64) -> i64 {
-        // Sixteen doublings are more than any of the bounds.
+        // Sixteen doublings exceed every maximum in use, so the shift can stop there.
         let wait = (FIRST_MS << self.failures.min(16)).min(MOST_MS);
         self.failures = self.failures.saturating_add(1);
         self.next_ms = now_ms.saturating_add(wait);

@@ -1,4 +1,5 @@
-//! Record batches that a message only announces: who sends it adds them from where they lie.
+//! Record batches that are left out of an encoded message, so that the sender can add them without
+//! copying.
 
 use bytes::{BufMut, Bytes};
 
@@ -7,26 +8,26 @@ use crate::reader::Reader;
 use crate::wire::Counted;
 use crate::writer::Writer;
 
-/// Record batches of an answer.
+/// The record batches of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Records {
-    /// In the message. What is decoded is always here.
+    /// Batches contained in the message. Decoding always yields this variant.
     Here(Bytes),
-    /// So many bytes that the sender puts into the [`Gap`] that encoding leaves.
+    /// The byte length of batches that the sender inserts at the [`Gap`] left by encoding.
     Apart(usize),
 }
 
-/// Where in an encoded message bytes are missing.
+/// A place in an encoded message at which the sender inserts bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// How many encoded bytes stand before it.
+    /// Number of encoded bytes before the gap.
     pub at: usize,
-    /// How many are missing.
+    /// Number of bytes to insert.
     pub len: usize,
 }
 
 impl Records {
-    /// The batches; nothing for those that lie apart.
+    /// Returns the contained batches, or empty bytes for `Apart`.
     pub fn into_bytes(self) -> Bytes {
         match self {
             Self::Here(bytes) => bytes,
@@ -76,7 +77,7 @@ mod tests {
         FetchResponse { responses, ..Default::default() }
     }
 
-    /// With its gaps filled, an answer is what it would have been with the batches in it.
+    /// A response with its gaps filled equals one that was encoded with the batches inline.
     #[test]
     fn a_filled_gap_is_as_bytes_that_were_here() {
         let (one, two) = (Bytes::from(vec![1; 300]), Bytes::from(vec![2; 70_000]));

@@ -1,4 +1,4 @@
-//! The APIs we speak: their keys, versions, and which bodies belong to them.
+//! The supported APIs: their keys, versions and message types.
 
 use std::ops::RangeInclusive;
 
@@ -18,31 +18,31 @@ type RoundTrip = fn(bytes::Bytes, i16);
 
 macro_rules! apis {
     ($( $name:ident = $key:literal, $versions:expr, flexible $flexible:literal, $request:ident => $response:ident; )*) => {
-        /// An API that we speak, by its key in the protocol.
+        /// A supported API, identified by its protocol key.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ApiKey {
             $( #[doc = concat!("See [`", stringify!($request), "`].")] $name = $key, )*
         }
 
         impl ApiKey {
-            /// All of them, by rising key.
+            /// All supported APIs, in key order.
             pub const ALL: &[Self] = &[$( Self::$name, )*];
 
-            /// Kafka's name of it.
+            /// Returns Kafka's name for the API.
             pub fn name(self) -> &'static str {
                 match self {
                     $( Self::$name => stringify!($name), )*
                 }
             }
 
-            /// The versions that can be decoded and encoded.
+            /// Returns the versions that can be decoded and encoded.
             pub fn versions(self) -> RangeInclusive<i16> {
                 match self {
                     $( Self::$name => $versions, )*
                 }
             }
 
-            /// The first version with compact lengths and tagged fields.
+            /// Returns the first version with compact lengths and tagged fields.
             pub fn flexible_from(self) -> i16 {
                 match self {
                     $( Self::$name => $flexible, )*
@@ -70,7 +70,7 @@ macro_rules! apis {
             }
         )*
 
-        /// For the fuzz entries: the round trips of an API's request and response.
+        /// Returns the round-trip checks of an API's request and response, for fuzzing.
         #[cfg(any(test, feature = "fuzz"))]
         pub(crate) fn round_trips(api: ApiKey) -> (RoundTrip, RoundTrip) {
             use crate::fuzz::round_trip;
@@ -79,7 +79,7 @@ macro_rules! apis {
             }
         }
 
-        /// Shows the visitor every message.
+        /// Calls the visitor for every message type.
         #[cfg(test)]
         pub(crate) fn every_message(visitor: &mut impl crate::tests::Visitor) {
             $(
@@ -155,8 +155,9 @@ apis! {
 }
 
 impl ApiKey {
-    /// The versions to advertise. Produce says 0 though 0 to 2 are then refused: with a higher
-    /// minimum librdkafka 2.0 sends gzip, snappy and lz4 batches uncompressed (KAFKA-18659).
+    /// Returns the versions to advertise. Produce is advertised from version 0, although 0 to 2 are
+    /// rejected. With a higher minimum, librdkafka 2.0 sends gzip, snappy and lz4 batches
+    /// uncompressed (KAFKA-18659).
     pub fn advertised(self) -> RangeInclusive<i16> {
         match self {
             Self::Produce => 0..=*self.versions().end(),
@@ -164,7 +165,7 @@ impl ApiKey {
         }
     }
 
-    /// Whether a version has compact lengths and tagged fields.
+    /// Returns true if `version` has compact lengths and tagged fields.
     pub fn is_flexible(self, version: i16) -> bool {
         version >= self.flexible_from()
     }

@@ -1,13 +1,13 @@
-//! Why bytes are not a message.
+//! Message decoding errors.
 
 use thiserror::Error;
 
 use crate::ApiKey;
 
-/// Bytes that are not the message they should be.
+/// An error in decoding a message.
 ///
-/// The connection that carried them cannot be trusted any further: what follows cannot be told
-/// apart from the middle of something else.
+/// The connection that carried the message can no longer be trusted, because later bytes may not
+/// start at a message boundary.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -27,7 +27,7 @@ pub enum DecodeError {
         /// Bytes that are left.
         left: usize,
     },
-    /// A null where this version of the schema has none.
+    /// A field is null, but is not nullable in this version.
     #[error("a non-nullable field is null")]
     Null,
     /// A variable-length integer that does not end within its width.
@@ -39,36 +39,36 @@ pub enum DecodeError {
     /// Arrays whose elements would take more memory than one message may.
     #[error("the arrays in the message would use more than {limit} bytes of memory")]
     Arrays {
-        /// The ceiling, in bytes.
+        /// The memory limit, in bytes.
         limit: usize,
     },
-    /// Tagged fields that are not in ascending order, or one whose size is not its content's.
+    /// Tagged fields are not in ascending order, or a field's size does not match its content.
     #[error("tagged field {tag} is out of order or has the wrong size")]
     Tag {
         /// The field's tag.
         tag: u32,
     },
-    /// Bytes behind the end of the message.
+    /// Bytes follow the end of the message.
     #[error("{left} unexpected bytes after the end of the message")]
     Trailing {
-        /// How many.
+        /// Number of trailing bytes.
         left: usize,
     },
-    /// An API key that we do not speak.
+    /// An unsupported API key.
     #[error("unknown API key {key}")]
     UnknownApi {
         /// The key as sent.
         key: i16,
     },
-    /// A version that we do not speak.
+    /// An unsupported API version.
     #[error("{api:?} version {version} is not supported")]
     UnsupportedVersion {
-        /// Whose version.
+        /// The API of the message.
         api: ApiKey,
         /// The version as sent.
         version: i16,
     },
-    /// A version of a stored key or value that we do not know.
+    /// A stored key or value has an unknown version.
     #[error("a stored key or value has unknown version {version}")]
     UnknownStored {
         /// The version as stored.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// An error code as it stands in a response. A code without a name here is kept as it is.
+/// An error code in a response. Codes without a named constant are preserved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ErrorCode(pub i16);
 
@@ -11,7 +11,7 @@ macro_rules! codes {
         impl ErrorCode {
             $( $(#[$doc])* pub const $name: Self = Self($code); )*
 
-            /// The name in the protocol's own list, if it is one that we use.
+            /// Returns Kafka's name for the code, if this crate defines it.
             pub fn name(self) -> Option<&'static str> {
                 match self.0 {
                     $( $code => Some(stringify!($name)), )*
@@ -23,15 +23,15 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The broker failed in a way it has no code for.
+    /// An unexpected server error.
     UNKNOWN_SERVER_ERROR = -1;
     /// No error.
     NONE = 0;
     /// The offset is below the log start or above the log end.
     OFFSET_OUT_OF_RANGE = 1;
-    /// A batch fails its CRC, its size, or lacks a key on a compacted topic.
+    /// A batch has a wrong CRC or size, or lacks a key on a compacted topic.
     CORRUPT_MESSAGE = 2;
-    /// No such topic or partition here.
+    /// The broker does not have this topic or partition.
     UNKNOWN_TOPIC_OR_PARTITION = 3;
     /// The partition has no leader at the moment.
     LEADER_NOT_AVAILABLE = 5;
@@ -45,9 +45,9 @@ codes! {
     REPLICA_NOT_AVAILABLE = 9;
     /// A batch is larger than `max.message.bytes`.
     MESSAGE_TOO_LARGE = 10;
-    /// What a consumer wants to remember with an offset is too long.
+    /// The metadata of a committed offset is too long.
     OFFSET_METADATA_TOO_LARGE = 12;
-    /// The connection ended before the answer.
+    /// The connection closed before the response arrived.
     NETWORK_EXCEPTION = 13;
     /// The coordinator is still loading.
     COORDINATOR_LOAD_IN_PROGRESS = 14;
@@ -61,19 +61,19 @@ codes! {
     RECORD_LIST_TOO_LARGE = 18;
     /// Fewer replicas in sync than the topic asks for.
     NOT_ENOUGH_REPLICAS = 19;
-    /// As above, seen after the append.
+    /// The records were appended, but to fewer in-sync replicas than required.
     NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20;
-    /// `acks` is none of -1, 0, 1.
+    /// `acks` is not -1, 0 or 1.
     INVALID_REQUIRED_ACKS = 21;
-    /// The group's generation is another.
+    /// The generation is not the group's current one.
     ILLEGAL_GENERATION = 22;
-    /// The member's protocols are none that the group can use.
+    /// The member's protocols are incompatible with the group's.
     INCONSISTENT_GROUP_PROTOCOL = 23;
-    /// The group's name is not allowed.
+    /// The group id is invalid.
     INVALID_GROUP_ID = 24;
     /// The group has no such member.
     UNKNOWN_MEMBER_ID = 25;
-    /// The session time-out is outside of what the broker allows.
+    /// The session timeout is outside the range that the broker allows.
     INVALID_SESSION_TIMEOUT = 26;
     /// The group is rebalancing.
     REBALANCE_IN_PROGRESS = 27;
@@ -85,59 +85,59 @@ codes! {
     GROUP_AUTHORIZATION_FAILED = 30;
     /// No permission for the cluster.
     CLUSTER_AUTHORIZATION_FAILED = 31;
-    /// A record's timestamp is outside of what the topic takes.
+    /// A record's timestamp is outside the range that the topic allows.
     INVALID_TIMESTAMP = 32;
     /// The SASL mechanism is not offered.
     UNSUPPORTED_SASL_MECHANISM = 33;
-    /// The request does not fit the state of authentication.
+    /// The request is invalid in the current SASL state.
     ILLEGAL_SASL_STATE = 34;
-    /// The version of the API, or a value that needs a newer one, is not spoken.
+    /// The API version is not supported, or a value requires a newer version.
     UNSUPPORTED_VERSION = 35;
-    /// The topic exists.
+    /// The topic already exists.
     TOPIC_ALREADY_EXISTS = 36;
     /// The number of partitions is below one.
     INVALID_PARTITIONS = 37;
     /// The replication factor is below one or above the number of brokers.
     INVALID_REPLICATION_FACTOR = 38;
-    /// The assignment of replicas does not fit.
+    /// The replica assignment is invalid.
     INVALID_REPLICA_ASSIGNMENT = 39;
     /// A configuration value is not allowed.
     INVALID_CONFIG = 40;
     /// Another broker is the controller.
     NOT_CONTROLLER = 41;
-    /// The request contradicts itself.
+    /// The request is malformed or inconsistent.
     INVALID_REQUEST = 42;
-    /// The log's format cannot do this.
+    /// The log's message format does not support the request.
     UNSUPPORTED_FOR_MESSAGE_FORMAT = 43;
-    /// A policy of the cluster forbids it.
+    /// The request violates a policy of the cluster.
     POLICY_VIOLATION = 44;
     /// The batch does not follow the producer's last one.
     OUT_OF_ORDER_SEQUENCE_NUMBER = 45;
-    /// The batch is there already.
+    /// The batch is a duplicate.
     DUPLICATE_SEQUENCE_NUMBER = 46;
-    /// The producer's epoch is an old one.
+    /// The producer epoch is outdated.
     INVALID_PRODUCER_EPOCH = 47;
-    /// The transaction is not in a state for this.
+    /// The operation is invalid in the transaction's current state.
     INVALID_TXN_STATE = 48;
     /// The producer id does not belong to the transactional id.
     INVALID_PRODUCER_ID_MAPPING = 49;
     /// The transaction timeout is above the broker's maximum.
     INVALID_TRANSACTION_TIMEOUT = 50;
-    /// The transaction before is still being completed.
+    /// The previous transaction is still being completed.
     CONCURRENT_TRANSACTIONS = 51;
     /// Another coordinator has taken over.
     TRANSACTION_COORDINATOR_FENCED = 52;
     /// No permission for the transactional id.
     TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53;
-    /// There is no authorisation to administer.
+    /// Security features are disabled.
     SECURITY_DISABLED = 54;
-    /// Not tried, because another part failed.
+    /// The operation was not attempted, because another part of the request failed.
     OPERATION_NOT_ATTEMPTED = 55;
-    /// The disk failed; the partition may come back.
+    /// A disk error occurred. The partition may recover.
     KAFKA_STORAGE_ERROR = 56;
     /// The credentials are wrong.
     SASL_AUTHENTICATION_FAILED = 58;
-    /// The log knows nothing of the producer.
+    /// The broker has no state for the producer id.
     UNKNOWN_PRODUCER_ID = 59;
     /// The group has members.
     NON_EMPTY_GROUP = 68;
@@ -145,61 +145,61 @@ codes! {
     GROUP_ID_NOT_FOUND = 69;
     /// No such fetch session.
     FETCH_SESSION_ID_NOT_FOUND = 70;
-    /// The fetch session is at another epoch.
+    /// The fetch session epoch is wrong.
     INVALID_FETCH_SESSION_EPOCH = 71;
-    /// The leader has no listener like the one asked.
+    /// The leader has no listener that matches the request's.
     LISTENER_NOT_FOUND = 72;
-    /// Topics may not be deleted here.
+    /// Topic deletion is disabled.
     TOPIC_DELETION_DISABLED = 73;
     /// The request's leader epoch is older than the leader's.
     FENCED_LEADER_EPOCH = 74;
     /// The request's leader epoch is newer than the leader's.
     UNKNOWN_LEADER_EPOCH = 75;
-    /// The version cannot carry the codec.
+    /// The request's version does not support the compression type.
     UNSUPPORTED_COMPRESSION_TYPE = 76;
     /// A new leader does not know the offset yet.
     OFFSET_NOT_AVAILABLE = 78;
-    /// Join again with the member id given.
+    /// The member must join again with the member id in the response.
     MEMBER_ID_REQUIRED = 79;
-    /// The group has as many members as it may.
+    /// The group has reached its maximum size.
     GROUP_MAX_SIZE_REACHED = 81;
-    /// Another instance has taken the place of the static member.
+    /// Another member with the same instance id has fenced this static member.
     FENCED_INSTANCE_ID = 82;
     /// Members of the group are subscribed to the topic.
     GROUP_SUBSCRIBED_TO_TOPIC = 86;
-    /// A record does not fit its batch.
+    /// A record failed validation.
     INVALID_RECORD = 87;
-    /// Offsets of an open transaction are in the way.
+    /// An open transaction has pending offset commits.
     UNSTABLE_OFFSET_COMMIT = 88;
-    /// A quota is used up.
+    /// A quota has been exceeded.
     THROTTLING_QUOTA_EXCEEDED = 89;
-    /// A newer producer has the transactional id.
+    /// A newer producer with the same transactional id has fenced this one.
     PRODUCER_FENCED = 90;
     /// No such resource.
     RESOURCE_NOT_FOUND = 91;
-    /// The same resource twice in one request.
+    /// The request names the same resource twice.
     DUPLICATE_RESOURCE = 92;
     /// No topic with this id.
     UNKNOWN_TOPIC_ID = 100;
-    /// The topic has another id.
+    /// The topic id does not match the log's.
     INCONSISTENT_TOPIC_ID = 103;
     /// No such transactional id.
     TRANSACTIONAL_ID_NOT_FOUND = 105;
-    /// The request belongs to another kind of endpoint.
+    /// The request was sent to the wrong type of endpoint.
     MISMATCHED_ENDPOINT_TYPE = 114;
     /// The kind of endpoint is not supported.
     UNSUPPORTED_ENDPOINT_TYPE = 115;
-    /// The transaction must be aborted; the producer may go on.
+    /// The transaction must be aborted, but the producer may continue.
     TRANSACTION_ABORTABLE = 120;
 }
 
 impl ErrorCode {
-    /// Whether this is no error.
+    /// Returns true for `NONE`.
     pub fn is_ok(self) -> bool {
         self == Self::NONE
     }
 
-    /// Whether the same request may succeed later, as Kafka's own client sees it.
+    /// Returns true if Kafka's own client considers the error retriable.
     pub fn is_retriable(self) -> bool {
         matches!(
             self,

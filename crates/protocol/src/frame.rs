@@ -1,17 +1,17 @@
-//! Frames: a message with its length, in four bytes, in front.
+//! Framing: each message is preceded by its length in four bytes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
 use crate::{Gap, Message, Request, RequestHeader, ResponseHeader};
 
-/// Bytes of the length in front.
+/// Size of the length prefix, in bytes.
 pub const PREFIX: usize = 4;
 
-/// The largest frame that Kafka takes by default (`socket.request.max.bytes`), in bytes.
+/// Kafka's default maximum frame size (`socket.request.max.bytes`), in bytes.
 pub const DEFAULT_MAX: usize = 100 << 20;
 
-/// A length that no frame may have. The connection has to be closed.
+/// An invalid frame length. The connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "frame length {length} is outside the range 0 to {max}; check that the peer uses the Kafka protocol \
@@ -20,24 +20,24 @@ pub const DEFAULT_MAX: usize = 100 << 20;
 pub struct FrameError {
     /// The length as sent.
     pub length: i32,
-    /// The bound it broke.
+    /// The maximum allowed length.
     pub max: usize,
 }
 
-/// The length of the frame behind `prefix`, in bytes.
+/// Decodes a length prefix.
 ///
 /// # Errors
-/// [`FrameError`] if it is negative or above `max`.
+/// [`FrameError`] if the length is negative or above `max`.
 pub fn length(prefix: [u8; PREFIX], max: usize) -> Result<usize, FrameError> {
     let length = i32::from_be_bytes(prefix);
     usize::try_from(length).ok().filter(|length| *length <= max).ok_or(FrameError { length, max })
 }
 
-/// Takes one frame, without its length, off the front of what was received. `None` means that more
-/// has to be received first.
+/// Removes the first frame from `received` and returns it without its prefix. Returns `None` if the
+/// frame is incomplete.
 ///
 /// # Errors
-/// [`FrameError`] if its length is negative or above `max`.
+/// [`FrameError`] if the length is negative or above `max`.
 pub fn split(received: &mut BytesMut, max: usize) -> Result<Option<Bytes>, FrameError> {
     let Some(prefix) = received.first_chunk::<PREFIX>() else { return Ok(None) };
     let length = length(*prefix, max)?;
@@ -76,8 +76,8 @@ pub fn encode_response<M: Message>(
     debug_assert!(gaps.is_empty(), "what lies apart is sent by who encodes around it");
 }
 
-/// As [`encode_response`], leaving out what [lies apart](crate::Records::Apart): where it belongs, in
-/// rising order, counted from the front of `out`. The frame's length counts it.
+/// Like [`encode_response`], but omits [external records](crate::Records::Apart). Returns their
+/// gaps in ascending order, measured from the start of `out`. The frame's length includes them.
 pub fn encode_around<M: Message>(
     out: &mut BytesMut,
     version: i16,
@@ -90,7 +90,7 @@ pub fn encode_around<M: Message>(
     })
 }
 
-/// Appends what `write` writes, with its length in front.
+/// Appends the output of `write` with a length prefix.
 fn enclose(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) -> Vec<Gap>) -> Vec<Gap> {
     let start = out.len();
     out.put_i32(0);

@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets, one per parser, run by `testing/fuzz` (rule T5). Each accepts arbitrary bytes. A
+//! panic, or a large allocation for a small input, is a bug.
 
 use bytes::{Bytes, BytesMut};
 
@@ -7,10 +7,10 @@ use crate::records::{Compression, batches};
 use crate::stored::{ConsumerAssignment, ConsumerSubscription};
 use crate::{ApiKey, Message, RequestHeader, ResponseHeader, frame};
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// All fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("kafka-frames", frames),
     ("kafka-request", request),
@@ -20,9 +20,9 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("group-metadata", group_metadata),
 ];
 
-/// What records may take decompressed here.
+/// Decompression limit of the fuzz targets, in bytes.
 const LIMIT: usize = 1 << 16;
-/// Where in a batch its CRC stands, and what it covers.
+/// Byte range of a batch's CRC field. The CRC covers everything after it.
 const CRC: std::ops::Range<usize> = 17..21;
 
 fn frames(input: &[u8]) {
@@ -41,7 +41,8 @@ fn request(input: &[u8]) {
     (crate::api::round_trips(header.api_key).0)(body, header.api_version);
 }
 
-/// Key and version, as in a request, then header and body of the response.
+/// Fuzzes response decoding. The input is an API key and version, followed by the response's header
+/// and body.
 fn response(input: &[u8]) {
     let Some(([k0, k1, v0, v1], body)) = input.split_first_chunk() else { return };
     let Ok(api) = ApiKey::try_from(i16::from_be_bytes([*k0, *k1])) else { return };
@@ -52,7 +53,8 @@ fn response(input: &[u8]) {
     }
 }
 
-/// What a consumer tells its group, and what its leader tells it: newer versions lose what they add.
+/// Checks that consumer subscriptions and assignments round-trip. Fields added by newer versions
+/// are dropped.
 fn group_metadata(input: &[u8]) {
     let bytes = Bytes::copy_from_slice(input);
     if let Ok(told) = ConsumerSubscription::from_metadata(bytes.clone()) {
@@ -63,7 +65,7 @@ fn group_metadata(input: &[u8]) {
     }
 }
 
-/// What is decoded says the same once it was encoded.
+/// Checks that a decoded message survives a round trip.
 pub(crate) fn round_trip<M: Message + PartialEq + std::fmt::Debug>(body: Bytes, version: i16) {
     let Ok(message) = M::decode_body(body, version) else { return };
     let mut written = BytesMut::new();
@@ -71,7 +73,8 @@ pub(crate) fn round_trip<M: Message + PartialEq + std::fmt::Debug>(body: Bytes, 
     assert_eq!(M::decode_body(written.freeze(), version).as_ref(), Ok(&message));
 }
 
-/// The batches as they are, and with the right checksums, which chance does not find.
+/// Parses the input as batches, both unchanged and with corrected CRCs, which random input would
+/// never have.
 fn record_batches(input: &[u8]) {
     walk(Bytes::copy_from_slice(input));
     walk(mended(input.to_vec()).into());
@@ -106,7 +109,7 @@ fn mended(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// The number of a codec, then what it is to decompress.
+/// Fuzzes decompression. The first byte selects the codec, and the rest is the compressed data.
 fn compression(input: &[u8]) {
     let Some((codec, packed)) = input.split_first() else { return };
     let Ok(codec) = Compression::from_id((codec % 5).into()) else { return };

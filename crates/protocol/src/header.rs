@@ -1,4 +1,4 @@
-//! What stands in front of a body.
+//! Request and response headers.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -10,13 +10,13 @@ use crate::{ApiKey, DecodeError};
 /// The header of a request: version 1, or 2 (with tagged fields) before a flexible body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// What is asked.
+    /// The requested API.
     pub api_key: ApiKey,
-    /// At which version the body is written. It may be one that we do not speak.
+    /// The version of the body, which may be unsupported.
     pub api_version: i16,
-    /// Chosen by the client; the response bears it.
+    /// An id that the client chooses and the response repeats.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client's self-reported name.
     pub client_id: Option<String>,
 }
 
@@ -24,14 +24,14 @@ impl RequestHeader {
     /// Reads the header and leaves the body in `frame`.
     ///
     /// # Errors
-    /// Any [`DecodeError`]; [`DecodeError::UnknownApi`] for a key that we do not speak, whose
-    /// header cannot be read to its end.
+    /// Any [`DecodeError`]. An unsupported key gives [`DecodeError::UnknownApi`], because its
+    /// header format is unknown.
     pub fn decode(frame: &mut Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(frame.clone());
         let api_key = ApiKey::try_from(reader.i16()?)?;
         let api_version = reader.i16()?;
         let correlation_id = reader.i32()?;
-        // The client id has the old length in every version, so that an old broker can read it.
+        // The client id never uses a compact length, so that an old broker can read it.
         let client_id = read_nullable(&mut reader, true)?;
         reader.set_version(api_version, api_key.is_flexible(api_version));
         reader.tagged(|_, _| Ok(false))?;
@@ -54,7 +54,7 @@ impl RequestHeader {
 /// The header of a response: version 0, or 1 (with tagged fields) before a flexible body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// The one of the request that is answered.
+    /// The correlation id of the request.
     pub correlation_id: i32,
 }
 
@@ -79,8 +79,8 @@ impl ResponseHeader {
         Writer::new(out, version, Self::is_flexible(api, version)).tagged([]);
     }
 
-    /// The answer to ApiVersions keeps the old header: a client sends that request before it knows
-    /// the broker, which may answer in version 0 (KIP-511).
+    /// Returns true if the header has tagged fields. ApiVersions always uses header version 0,
+    /// because the client does not yet know the broker, which may respond in version 0 (KIP-511).
     fn is_flexible(api: ApiKey, version: i16) -> bool {
         api != ApiKey::ApiVersions && api.is_flexible(version)
     }

@@ -1,13 +1,12 @@
-//! Kafka's wire format, bounded: requests and responses of the versions we speak, frames, and
-//! record batches.
+//! Kafka's wire format: requests and responses of the supported versions, frames, and record
+//! batches.
 //!
-//! Every decoder takes bytes that a stranger may have sent. A length is checked against the bytes
-//! that are left before it is believed, arrays and decompression have a ceiling, nothing recurses
-//! and nothing panics: bad input is a [`DecodeError`] or a [`BatchError`](records::BatchError).
+//! Every decoder accepts untrusted bytes. Lengths are checked against the remaining input, arrays
+//! and decompression have memory limits, and no decoder recurses or panics. Invalid input yields a
+//! [`DecodeError`] or a [`BatchError`](records::BatchError).
 //!
-//! Messages are tables that read like Kafka's own schemas (`src/messages`), with its names. Both
-//! directions of each are here: a broker decodes requests and encodes responses, a client does the
-//! reverse.
+//! Messages are declared in tables that mirror Kafka's schemas and names (`src/messages`). Each
+//! message can be both encoded and decoded, so brokers and clients use the same types.
 //!
 //! ```
 //! use bytes::{Bytes, BytesMut};

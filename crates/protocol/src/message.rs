@@ -1,4 +1,4 @@
-//! What every message can do.
+//! The traits that all messages implement.
 
 use std::ops::RangeInclusive;
 
@@ -10,35 +10,35 @@ use crate::{ApiKey, DecodeError};
 
 /// The body of a request or a response.
 pub trait Message: Sized {
-    /// The API it belongs to.
+    /// The message's API.
     const KEY: ApiKey;
     /// The versions that can be decoded and encoded.
     const VERSIONS: RangeInclusive<i16>;
     /// The first version with compact lengths and tagged fields (KIP-482).
     const FLEXIBLE_FROM: i16;
 
-    /// Reads the message from the bytes at the reader, and leaves the reader behind it.
+    /// Decodes the message and advances the reader past it.
     ///
     /// # Errors
-    /// Any [`DecodeError`]: the bytes are not this message at this version.
+    /// Any [`DecodeError`] if the bytes are not a valid message of this version.
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 
-    /// Appends the message at a version. Fields that the version lacks are left out, null becomes
-    /// empty where the version has no null, and a string too long for the version's length field
-    /// (32,767 bytes before the flexible versions) is cut.
+    /// Appends the message in the given version. Fields that the version lacks are omitted, and
+    /// null becomes empty in a non-nullable field. A string that exceeds the version's limit
+    /// (32,767 bytes before the flexible versions) is truncated.
     fn encode(&self, out: &mut BytesMut, version: i16) {
         let gaps = self.encode_around(out, version);
         debug_assert!(gaps.is_empty(), "what lies apart is sent by who encodes around it");
     }
 
-    /// As [`Message::encode`], leaving out what [lies apart](crate::Records::Apart): where it belongs,
-    /// in rising order, counted from the front of `out`.
+    /// Like [`Message::encode`], but omits [external records](crate::Records::Apart). Returns their
+    /// gaps in ascending order, measured from the start of `out`.
     fn encode_around(&self, out: &mut BytesMut, version: i16) -> Vec<Gap>;
 
-    /// Reads a body that is nothing but this message.
+    /// Decodes a body that contains exactly this message.
     ///
     /// # Errors
-    /// Any [`DecodeError`]; [`DecodeError::Trailing`] if bytes stand behind the message.
+    /// Any [`DecodeError`], including [`DecodeError::Trailing`] if bytes follow the message.
     fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
         let message = Self::decode(&mut reader, version)?;
@@ -49,6 +49,6 @@ pub trait Message: Sized {
 
 /// The body of a request.
 pub trait Request: Message {
-    /// The body that answers it.
+    /// The type of the response body.
     type Response: Message;
 }

@@ -1,4 +1,4 @@
-//! The bodies, one file an API.
+//! Request and response bodies, with one file per API.
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;

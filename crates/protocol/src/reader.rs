@@ -1,4 +1,4 @@
-//! Reading from bytes that may be hostile.
+//! Bounded reading of untrusted bytes.
 
 use bytes::{Buf, Bytes};
 
@@ -9,9 +9,9 @@ use crate::DecodeError;
 /// wire into forty in memory, so the length of the frame alone is no bound.
 const ARRAY_MEMORY: usize = 64 << 20;
 
-/// A cursor over the bytes of one message, with the version they are read at.
+/// A cursor over the bytes of one message, and the version being decoded.
 ///
-/// Made by [`Message::decode_body`](crate::Message::decode_body); byte fields are slices of the
+/// Created by [`Message::decode_body`](crate::Message::decode_body). Byte fields are slices of the
 /// same memory.
 #[derive(Debug)]
 pub struct Reader {
@@ -22,12 +22,12 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A cursor at the start of `bytes`.
+    /// Creates a cursor at the start of `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self { bytes, version: 0, flexible: false, array_memory: ARRAY_MEMORY }
     }
 
-    /// Bytes not read yet.
+    /// Returns the number of unread bytes.
     pub fn left(&self) -> usize {
         self.bytes.len()
     }
@@ -52,7 +52,8 @@ impl Reader {
         self.version
     }
 
-    /// Accounts for `count` array elements of `size` bytes each, before room is made for them.
+    /// Charges `count` array elements of `size` bytes each to the memory budget, before they are
+    /// allocated.
     pub(crate) fn spend(&mut self, count: usize, size: usize) -> Result<(), DecodeError> {
         let spent = count.saturating_mul(size);
         self.array_memory = self
@@ -92,7 +93,7 @@ impl Reader {
         Ok(self.bytes.get_u128())
     }
 
-    /// An unsigned variable-length integer of at most 32 bits.
+    /// Reads an unsigned variable-length integer of at most 32 bits.
     pub(crate) fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0_u64;
         for shift in [0, 7, 14, 21, 28] {
@@ -106,21 +107,21 @@ impl Reader {
         Err(DecodeError::Varint)
     }
 
-    /// The length of a string: 16 bits, or compact in a flexible version. `None` is null.
+    /// Reads a string length: 16 bits, or compact in a flexible version. `None` means null.
     pub(crate) fn short_length(&mut self) -> Result<Option<usize>, DecodeError> {
         let length = if self.flexible { self.compact_length()? } else { self.i16()?.into() };
         self.bounded(length)
     }
 
-    /// The length of bytes or of an array: 32 bits, or compact in a flexible version. `None` is
-    /// null. An array's element takes a byte at least, so the same bound holds for both.
+    /// Reads the length of bytes or an array: 32 bits, or compact in a flexible version. `None`
+    /// means null. An array element takes at least one byte, so the remaining input bounds both.
     pub(crate) fn length(&mut self) -> Result<Option<usize>, DecodeError> {
         let length = if self.flexible { self.compact_length()? } else { self.i32()?.into() };
         self.bounded(length)
     }
 
-    /// The tagged fields at the end of a flexible structure. `known` reads the field of a tag and
-    /// says whether it knew it; the others are skipped.
+    /// Reads the tagged fields at the end of a flexible structure. `known` decodes a field and
+    /// returns whether it recognized the tag. Other fields are skipped.
     pub(crate) fn tagged(
         &mut self,
         mut known: impl FnMut(u32, &mut Reader) -> Result<bool, DecodeError>,

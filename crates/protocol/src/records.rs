@@ -1,9 +1,9 @@
-//! Record batches: Kafka's format 2, the same on the wire and on disk.
+//! Record batches in Kafka's format 2, which is the same on the wire and on disk.
 //!
-//! A batch is a header of 61 bytes ([`BatchHeader`]) and records behind it, which may be
-//! compressed together. [`batches`] finds the whole batches in a buffer and reads nothing but
-//! their headers; [`Batch::records`] opens one; [`BatchBuilder`] makes one; [`BatchMut`] stamps
-//! one where it lies; [`Batch::validate`] is the walk that a log does before it believes one.
+//! A batch is a 61-byte header ([`BatchHeader`]) followed by records, which may be compressed
+//! together. [`batches`] finds the complete batches in a buffer by their headers.
+//! [`Batch::records`] decodes a batch, [`BatchBuilder`] builds one, and [`BatchMut`] updates a
+//! header in place. [`Batch::validate`] checks a batch before a log accepts it.
 //!
 //! ```
 //! use highwater_protocol::records::{BatchBuilder, Compression, DECOMPRESSED_MAX, batches};
@@ -46,6 +46,5 @@ pub use stamp::BatchMut;
 pub use validate::Validated;
 pub use walk::RecordTime;
 
-/// A ceiling for the decompressed records of one batch, in bytes, where the caller has no better:
-/// what one frame may hold uncompressed.
+/// Default limit on the decompressed size of one batch, in bytes. It equals the maximum frame size.
 pub const DECOMPRESSED_MAX: usize = crate::frame::DEFAULT_MAX;

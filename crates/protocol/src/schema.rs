@@ -1,4 +1,4 @@
-//! The table in which a message is written down.
+//! The `schema!` macro, which declares messages as tables.
 //!
 //! A row is a field, as in Kafka's message schemas:
 //!
@@ -6,10 +6,10 @@
 //! name: Type = default, versions, null versions, tag number;
 //! ```
 //!
-//! `versions` are those that carry the field, as a range. A row that says `null` has an `Option`
-//! for a type, and the versions in which null may stand. A row that says `tag` is a tagged field,
-//! written only when it is not the default. A version that lacks a field skips it in encoding and
-//! gives its default in decoding. Default is the type's own unless the row has another.
+//! `versions` is the range of versions that have the field. A row with `null` has an `Option` type
+//! and lists the versions in which it is nullable. A row with `tag` is a tagged field, written only
+//! if it differs from the default. A version without the field skips it when encoding and uses the
+//! default when decoding. The default is the type's own unless the row specifies one.
 
 macro_rules! schema {
     ($(

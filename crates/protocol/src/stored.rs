@@ -1,5 +1,5 @@
-//! What stands in keys and values of Kafka's internal topics, and in the metadata of a group's members:
-//! a version of 16 bits, then fields as a message has them.
+//! The formats of keys and values in Kafka's internal topics, and of group member metadata. Each is
+//! a 16-bit version followed by fields encoded as in messages.
 
 mod assignment;
 mod group_metadata;
@@ -27,17 +27,17 @@ pub trait Stored: Sized {
     /// The versions that can be read and written.
     const VERSIONS: RangeInclusive<i16>;
 
-    /// Reads what was stored, whatever known version it has.
+    /// Decodes a key or value of any known version.
     ///
     /// # Errors
-    /// Any [`DecodeError`]; [`DecodeError::UnknownStored`] for a version that we do not know.
+    /// Any [`DecodeError`], including [`DecodeError::UnknownStored`] for an unknown version.
     fn from_stored(bytes: Bytes) -> Result<Self, DecodeError>;
 
-    /// The bytes to store, at a version.
+    /// Encodes the key or value in the given version.
     fn to_stored(&self, version: i16) -> Bytes;
 }
 
-/// The version in front of a key or value; None if it is too short to have one.
+/// Returns the version prefix of a key or value, or `None` if it is too short.
 pub fn stored_version(bytes: &[u8]) -> Option<i16> {
     bytes.first_chunk().map(|version| i16::from_be_bytes(*version))
 }
@@ -71,38 +71,38 @@ stored! {
 }
 
 impl ConsumerSubscription {
-    /// The topics in a consumer's metadata. Every version of it begins with the fields of version 0,
-    /// and newer ones add behind them, so those alone are read.
+    /// Decodes a consumer's subscription. Newer versions only append fields, so only those of
+    /// version 0 are read.
     ///
     /// # Errors
-    /// Any [`DecodeError`]: it is no consumer's metadata.
+    /// Any [`DecodeError`] if the bytes are not consumer metadata.
     pub fn from_metadata(metadata: Bytes) -> Result<Self, DecodeError> {
         beginning(metadata)
     }
 
-    /// A consumer's metadata, at version 0.
+    /// Encodes the subscription as version 0 metadata.
     pub fn to_metadata(&self) -> Bytes {
         write(self, 0, NEVER)
     }
 }
 
 impl ConsumerAssignment {
-    /// What a leader assigned. Every version of it begins with the fields of version 0. A member
-    /// that is assigned nothing may get no bytes at all.
+    /// Decodes a consumer's assignment, reading only the fields of version 0. Empty input means
+    /// that nothing is assigned.
     ///
     /// # Errors
-    /// Any [`DecodeError`]: it is no consumer's assignment.
+    /// Any [`DecodeError`] if the bytes are not a consumer assignment.
     pub fn from_assignment(assignment: Bytes) -> Result<Self, DecodeError> {
         if assignment.is_empty() { Ok(Self::default()) } else { beginning(assignment) }
     }
 
-    /// What a leader assigns, at version 0.
+    /// Encodes the assignment as version 0.
     pub fn to_assignment(&self) -> Bytes {
         write(self, 0, NEVER)
     }
 }
 
-/// The fields of version 0, with which every version begins.
+/// Decodes the fields of version 0, with which every version begins.
 fn beginning<T: Wire>(bytes: Bytes) -> Result<T, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;

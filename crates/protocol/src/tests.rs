@@ -1,4 +1,5 @@
-//! Every message at every version: there and back, against another codec, and under attack.
+//! Tests of every message in every version: round trips, comparison with another codec, and
+//! malformed input.
 
 mod corpus;
 mod hostile;
@@ -13,12 +14,12 @@ pub(crate) use sample::{Choices, Sample};
 
 use crate::Message;
 
-/// Something to do with each message; see [`every_message`](crate::api::every_message).
+/// An operation on each message type. See [`every_message`](crate::api::every_message).
 pub(crate) trait Visitor {
     fn visit<M: Message + Sample + Debug + PartialEq>(&mut self);
 }
 
-/// A message at one version, as `choices` would have it, and its bytes.
+/// Generates a message of one version from `choices`, and returns it with its encoding.
 fn sampled<M: Message + Sample>(choices: &[u8], version: i16) -> (M, bytes::Bytes) {
     let message = M::sample(&mut Choices::new(choices, version));
     let mut out = bytes::BytesMut::new();

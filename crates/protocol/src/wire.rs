@@ -1,4 +1,4 @@
-//! How each type of field lies on the wire.
+//! The wire encoding of each field type.
 
 use bytes::{BufMut, Bytes};
 use uuid::Uuid;
@@ -65,7 +65,7 @@ impl Wire for Uuid {
     }
 }
 
-/// A type with a length in front, which can be null.
+/// A length-prefixed type that can be null.
 pub(crate) trait Counted: Sized + Default {
     fn read_counted(reader: &mut Reader) -> Result<Option<Self>, DecodeError>;
     fn write_counted(value: Option<&Self>, writer: &mut Writer<'_>);
@@ -91,7 +91,8 @@ impl<T: Counted> Wire for Option<T> {
     }
 }
 
-/// Reads a field that may be null in some versions; `allowed` says whether in this one.
+/// Reads a field that is nullable in some versions. `allowed` says whether it is nullable in this
+/// one.
 pub(crate) fn read_nullable<T: Counted>(
     reader: &mut Reader,
     allowed: bool,
@@ -143,7 +144,7 @@ impl Counted for Bytes {
     }
 }
 
-/// Bytes that may be a password: nobody sees them by printing a message.
+/// Bytes that may contain a password. `Debug` output hides them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(pub Bytes);
 
@@ -167,7 +168,7 @@ impl<T: Wire> Counted for Vec<T> {
     fn read_counted(reader: &mut Reader) -> Result<Option<Self>, DecodeError> {
         let Some(count) = reader.length()? else { return Ok(None) };
         reader.spend(count, size_of::<T>())?;
-        // Never more memory ahead of the elements than there are bytes to make them from.
+        // Never preallocate more memory than the remaining input's size.
         let room = reader.left() / size_of::<T>().max(1);
         let mut elements = Self::with_capacity(count.min(room));
         for _ in 0..count {

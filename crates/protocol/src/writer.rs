@@ -12,13 +12,13 @@ pub(crate) struct TaggedField {
     content: BytesMut,
 }
 
-/// Where a message is written, and the version it is written at.
+/// The output buffer of a message, and the version being encoded.
 #[derive(Debug)]
 pub(crate) struct Writer<'a> {
     pub(crate) out: &'a mut BytesMut,
     pub(crate) version: i16,
     pub(crate) flexible: bool,
-    /// Where bytes are missing that the sender adds.
+    /// The gaps at which the sender inserts bytes.
     pub(crate) gaps: Vec<Gap>,
 }
 
@@ -27,7 +27,7 @@ impl<'a> Writer<'a> {
         Self { out, version, flexible, gaps: Vec::new() }
     }
 
-    /// An unsigned variable-length integer.
+    /// Writes an unsigned variable-length integer.
     pub(crate) fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.out.put_u8((value & 0x7f) as u8 | 0x80);
@@ -36,7 +36,7 @@ impl<'a> Writer<'a> {
         self.out.put_u8(value as u8);
     }
 
-    /// The length of a string, `None` for null.
+    /// Writes a string length. `None` means null.
     pub(crate) fn short_length(&mut self, length: Option<usize>) {
         match (self.flexible, length) {
             (true, length) => self.compact_length(length),
@@ -45,7 +45,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The length of bytes or of an array, `None` for null.
+    /// Writes the length of bytes or an array. `None` means null.
     pub(crate) fn length(&mut self, length: Option<usize>) {
         match (self.flexible, length) {
             (true, length) => self.compact_length(length),
@@ -54,13 +54,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The longest string that a length can stand for at this version.
+    /// Returns the maximum string length of this version, in bytes.
     pub(crate) fn longest_string(&self) -> usize {
         let longest = if self.flexible { i32::MAX } else { i16::MAX.into() };
         usize::try_from(longest).unwrap_or(usize::MAX)
     }
 
-    /// A tagged field, apart; `None` where this version has none or it would say nothing new.
+    /// Encodes a tagged field into its own buffer. Returns `None` if this version lacks the field
+    /// or the value is the default.
     pub(crate) fn tagged_field<T: Wire + PartialEq>(
         &self,
         tag: u32,
@@ -76,7 +77,8 @@ impl<'a> Writer<'a> {
         Some(TaggedField { tag, content })
     }
 
-    /// The tagged fields at the end of a flexible structure, in ascending order of tag.
+    /// Writes the tagged fields at the end of a flexible structure. `fields` must be in ascending
+    /// tag order.
     pub(crate) fn tagged<const N: usize>(&mut self, fields: [Option<TaggedField>; N]) {
         if !self.flexible {
             return;

@@ -47,7 +47,7 @@ pub(crate) enum Refused {
     Unanswered,
 }
 
-/// What an answer needs to know of its request.
+/// The request metadata needed to encode and count its response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call {
     pub(crate) api: ApiKey,
@@ -57,7 +57,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Reads what every request begins with, whatever its version.
+    /// Parses the API key, version and correlation id, which start every request in every version.
     pub(crate) fn read(frame: &[u8]) -> Result<Self, Refused> {
         let [k0, k1, v0, v1, c0, c1, c2, c3, ..] = *frame else {
             return Err(DecodeError::Truncated { needed: 8, left: frame.len() }.into());
@@ -71,7 +71,8 @@ impl Call {
         })
     }
 
-    /// The body of a frame, which was not begun otherwise.
+    /// Decodes the request from a whole frame, including its header. Rejects an unsupported
+    /// version.
     pub(crate) fn request<R: Request>(self, mut frame: Bytes) -> Result<R, Refused> {
         if !R::VERSIONS.contains(&self.version) {
             return Err(Refused::Version { api: self.api, version: self.version });
@@ -80,8 +81,8 @@ impl Call {
         Ok(self.decode(frame)?)
     }
 
-    /// Bytes behind the request are let pass, as Apache Kafka does: librdkafka 2.16 leaves three
-    /// behind a Metadata request for all topics.
+    /// Decodes a request body. Trailing bytes are ignored, as in Apache Kafka: librdkafka 2.16
+    /// sends three after a Metadata request for all topics.
     pub(super) fn decode<R: Request>(self, body: Bytes) -> Result<R, DecodeError> {
         R::decode(&mut Reader::new(body), self.version)
     }
@@ -90,12 +91,13 @@ impl Call {
         Ok(Reply::Ready(self.answer(response)))
     }
 
-    /// Encodes and counts an answer.
+    /// Encodes a response and records it in the metrics.
     pub(crate) fn answer<M: Message + ErrorCounts>(self, response: &M) -> Answer {
         self.answer_around(response, Vec::new())
     }
 
-    /// As [`Call::answer`], where the slices belong to what lies apart in the answer, in order.
+    /// Like [`Call::answer`], but the response's record data stays in the log. `slices` supplies
+    /// that data for each gap in the encoded response, in order.
     pub(crate) fn answer_around<M: Message + ErrorCounts>(
         self,
         response: &M,
@@ -107,7 +109,7 @@ impl Call {
         Answer::around(bytes.freeze(), &gaps, slices)
     }
 
-    /// Counts an answer, also one that is not sent.
+    /// Records a response in the metrics, even if it is not sent.
     pub(crate) fn count(self, response: &impl ErrorCounts) {
         let api = self.api.name();
         counters::answered(api, self.began);

@@ -1,4 +1,4 @@
-//! Answers of a coordinator that may be long in coming.
+//! Waits for coordinator responses that can take a long time.
 
 use std::sync::Arc;
 
@@ -6,7 +6,8 @@ use highwater_coordinator::Waiting;
 
 use crate::node::Node;
 
-/// The answer, or `otherwise` where the broker stops first: a member may wait for others for minutes.
+/// Waits for the coordinator's response. Returns `otherwise` if the broker stops first, because a
+/// group member may wait for the others for minutes.
 pub(crate) async fn awaited<T>(node: Arc<Node>, waiting: Waiting<T>, otherwise: T) -> T {
     let answer = tokio::select! {
         biased;

@@ -35,7 +35,7 @@ use crate::auth::authorizer::Authorizer;
 use crate::auth::filter::{AccessFilter, Verdict};
 use crate::config::Limits;
 
-/// Bytes that a frame may have whose header begins with this key and version.
+/// Returns the maximum frame size in bytes for this API key and version.
 pub(crate) fn frame_limit(key: i16, version: i16, limits: &Limits) -> usize {
     match ApiKey::try_from(key).ok().filter(|api| api.advertised().contains(&version)) {
         Some(ApiKey::Produce) => limits.produce_bytes,
@@ -45,8 +45,8 @@ pub(crate) fn frame_limit(key: i16, version: i16, limits: &Limits) -> usize {
     }
 }
 
-/// Begins a request: what changes the log has happened when this returns. A handler sees what the
-/// session may do, and nothing else.
+/// Starts a request. Changes to the log are applied when this returns. The handler sees only the
+/// parts that the session is authorized for.
 pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, Refused> {
     if let Some(reply) = unsupported::answer(&body) {
         return reply;
@@ -148,14 +148,14 @@ fn unsupported_version(call: Call, frame: Bytes) -> Result<Reply, Refused> {
     }
 }
 
-/// Who asks, as others in a group are shown it.
+/// Returns the client id and host that group descriptions show for this client.
 fn caller(auth: &Authorizer, header: RequestHeader) -> Caller {
     let client_id = header.client_id.unwrap_or_default();
     Caller { client_id, client_host: format!("/{}", auth.session.peer.ip()) }
 }
 
-/// A request whose header was read. A handler is shown what of it the session may do; the rest is answered
-/// for beside it.
+/// A request whose header has been parsed. Its handler receives only the authorized parts; errors
+/// for the rest are added to the response.
 struct Asked<'a> {
     auth: &'a Authorizer,
     call: Call,
@@ -167,7 +167,7 @@ impl Asked<'_> {
         Ok(self.call.decode::<R>(self.body)?.authorize(self.auth))
     }
 
-    /// By a handler that knows the answer.
+    /// Runs a synchronous handler.
     fn ready<R>(self, handler: impl FnOnce(R) -> R::Response) -> Result<Reply, Refused>
     where
         R: AccessFilter,
@@ -184,7 +184,7 @@ impl Asked<'_> {
         }
     }
 
-    /// By a handler that works for it; the next request waits meanwhile.
+    /// Runs an asynchronous handler to completion. The connection's next request waits for it.
     async fn soon<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, Refused>
     where
         R: AccessFilter,
@@ -202,7 +202,7 @@ impl Asked<'_> {
         }
     }
 
-    /// By a handler whose answer may take a while: what was asked has begun when this returns.
+    /// Starts a handler whose response may be delayed. The operation has started when this returns.
     fn later<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, Refused>
     where
         R: AccessFilter,

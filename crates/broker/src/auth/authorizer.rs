@@ -1,4 +1,4 @@
-//! What a session may do, as every request asks it.
+//! The permission checks that every request goes through.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use highwater_access::{Kind, Operation, Principal, Resource};
 use super::session::{Origin, Session};
 use crate::node::Node;
 
-/// Stands between a session and the node.
+/// Checks a session's permissions against the node's access rules.
 #[derive(Clone)]
 pub(crate) struct Authorizer {
     pub(crate) node: Arc<Node>,
@@ -15,7 +15,7 @@ pub(crate) struct Authorizer {
 }
 
 impl Authorizer {
-    /// Whether who logged in has been removed since.
+    /// Returns true if the logged-in user has since been removed.
     pub(crate) fn is_gone(&self) -> bool {
         let Session { origin, principal, .. } = &*self.session;
         *origin == Origin::Login && self.node.config.access.is_gone(principal)
@@ -25,7 +25,7 @@ impl Authorizer {
         self.node.config.access.allow(&self.session.principal, operation, resource)
     }
 
-    /// Whether it may do it to some resource of the kind.
+    /// Returns true if the session may perform the operation on at least one resource of this kind.
     pub(crate) fn may_somewhere(&self, operation: Operation, kind: Kind) -> bool {
         self.node.config.access.allow_somewhere(&self.session.principal, operation, kind)
     }
@@ -42,21 +42,22 @@ impl Authorizer {
         self.may(operation, Resource::TransactionalId(transactional_id))
     }
 
-    /// Making a topic takes the right to make any, or one of this name.
+    /// Returns true if the session has Create on the cluster or on this topic.
     pub(crate) fn may_create(&self, topic: &str) -> bool {
-        // The cluster's right does not reach what is the server's own.
+        // The cluster-level permission does not cover the server's internal topics.
         let any =
             !highwater_access::is_internal(topic) && self.may(Operation::Create, Resource::Cluster);
         any || self.may_topic(Operation::Create, topic)
     }
 
-    /// Whether it may say who alone writes a topic, or unsay it.
+    /// Returns true if the session may set or clear a topic's owner, which is its only writer.
     pub(crate) fn may_own(&self, topic: &str) -> bool {
         self.may(Operation::Write, Resource::OwnedTopic(topic))
     }
 
     fn topic<'a>(&self, name: &'a str) -> Resource<'a> {
-        // Asked for each Produce: the server's own parts, which write most, need no look.
+        // This runs for every Produce. Skip the lookup for the server's own components, which write
+        // the most.
         let looks = self.session.principal != Principal::Server;
         let found = looks.then(|| self.node.log.topic(name)).flatten();
         match found.is_some_and(|topic| topic.config.owner().is_some()) {
@@ -65,7 +66,7 @@ impl Authorizer {
         }
     }
 
-    /// What it may do to a topic, a bit an operation (KIP-430).
+    /// Returns the authorized operations on a topic, one bit per operation (KIP-430).
     pub(crate) fn topic_operations(&self, topic: &str) -> i32 {
         use Operation::{
             Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
@@ -74,7 +75,7 @@ impl Authorizer {
         bits(all.into_iter().filter(|operation| self.may_topic(*operation, topic)))
     }
 
-    /// What it may do to the cluster.
+    /// Returns the authorized operations on the cluster, as a bit field.
     pub(crate) fn cluster_operations(&self) -> i32 {
         use Operation::{
             Alter, AlterConfigs, ClusterAction, Create, Describe, DescribeConfigs, IdempotentWrite,
@@ -91,7 +92,7 @@ impl Authorizer {
         bits(all.into_iter().filter(|operation| self.may(*operation, Resource::Cluster)))
     }
 
-    /// What it may do to a group.
+    /// Returns the authorized operations on a group, as a bit field.
     pub(crate) fn group_operations(&self, group: &str) -> i32 {
         use Operation::{AlterConfigs, Delete, Describe, DescribeConfigs, Read};
         let all = [Read, Delete, Describe, DescribeConfigs, AlterConfigs];

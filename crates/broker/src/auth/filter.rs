@@ -1,28 +1,28 @@
-//! What may not be done is taken out of a request before its handler sees it, and answered for
-//! beside it: one place for every API.
+//! Authorization for all APIs. Unauthorized parts are removed from a request before its handler
+//! sees it, and their errors are added to the response.
 //!
-//! [`AccessFilter`] says of a request what of it is refused. What is asked of whom is Kafka's
-//! (KIP-11, KIP-430, KIP-679); the table stands in `docs/reference/access.md`.
+//! Each request type implements [`AccessFilter`]. The required permissions are the same as in Kafka
+//! (KIP-11, KIP-430, KIP-679); `docs/reference/access.md` lists them.
 
 use highwater_protocol::Request;
 
 use super::authorizer::Authorizer;
 
-/// A request that is asked about before it is done.
+/// A request that is authorized before it is handled.
 pub(crate) trait AccessFilter: Request {
-    /// What is left of it.
+    /// Removes the parts of the request that the session is not authorized for.
     fn authorize(self, auth: &Authorizer) -> Verdict<Self>;
 }
 
-/// What is left of a request.
+/// The result of authorizing a request.
 pub(crate) enum Verdict<R: Request> {
-    /// This much is to be done, and the rest answered for.
+    /// Handle this remaining request, then add the errors for the removed parts to its response.
     Go(R, Refused<R::Response>),
-    /// Nothing: this is the answer.
+    /// The whole request is denied; send this response.
     No(R::Response),
 }
 
-/// What has to be done to an answer for what was refused.
+/// A deferred change to a response that adds the errors for the unauthorized parts of its request.
 pub(crate) struct Refused<A>(Option<Addition<A>>);
 
 type Addition<A> = Box<dyn FnOnce(&mut A) + Send>;
@@ -31,12 +31,13 @@ impl<R: Request> Verdict<R>
 where
     R::Response: 'static,
 {
-    /// All of it.
+    /// Allows the whole request.
     pub(crate) fn all(request: R) -> Self {
         Self::Go(request, Refused(None))
     }
 
-    /// All of it, if `allowed`.
+    /// Allows the whole request if `allowed`, and otherwise denies it with the response from
+    /// `refusal`.
     pub(crate) fn whole(
         request: R,
         allowed: bool,
@@ -45,7 +46,8 @@ where
         if allowed { Self::all(request) } else { Self::No(refusal(&request)) }
     }
 
-    /// What is left once something was taken out, whose answers stand beside the others.
+    /// Allows the remaining request. `answers`, the errors for the removed parts, are appended to
+    /// the response list that `all` selects.
     pub(crate) fn beside<T: Send + 'static>(
         request: R,
         answers: impl IntoIterator<Item = T>,
@@ -58,14 +60,15 @@ where
         Self::rest(request, move |response| all(response).extend(answers))
     }
 
-    /// What is left once something was taken out, which `answer` answers for.
+    /// Allows the remaining request. `answer` then adjusts the response, for example to add errors
+    /// for the removed parts.
     pub(crate) fn rest(request: R, answer: impl FnOnce(&mut R::Response) + Send + 'static) -> Self {
         Self::Go(request, Refused(Some(Box::new(answer))))
     }
 }
 
 impl<A> Refused<A> {
-    /// Answers for what was refused.
+    /// Adds the errors for the unauthorized parts to a response.
     pub(crate) fn add_to(self, answer: &mut A) {
         if let Some(add) = self.0 {
             add(answer);
@@ -73,7 +76,7 @@ impl<A> Refused<A> {
     }
 }
 
-/// Takes out of `all` what may not be, and gives it.
+/// Removes and returns the items of `all` for which `may` is false.
 pub(crate) fn take<T>(all: &mut Vec<T>, may: impl Fn(&T) -> bool) -> Vec<T> {
     all.extract_if(.., |one| !may(one)).collect()
 }

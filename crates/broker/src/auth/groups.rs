@@ -1,4 +1,4 @@
-//! Who may take part in groups, see them, and keep offsets with them.
+//! Authorization of group membership, group administration and offset requests.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,8 @@ use crate::dedup_names::once;
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 
-/// Taking part in a group takes Read on it, and is one thing.
+/// Implements authorization for membership requests, which need Read on the group and are allowed
+/// or denied as a whole.
 macro_rules! members {
     ($($request:ident => $response:ident;)*) => { $(
         impl AccessFilter for $request {
@@ -70,7 +71,8 @@ impl AccessFilter for FindCoordinatorRequest {
             .map(|key| Coordinator { key, node_id: -1, port: -1, error_code, ..Default::default() })
             .collect();
         if self.coordinator_keys.is_empty() {
-            // An empty list is another version's way to ask.
+            // Respond here, because an empty list would be mistaken for the older single-key
+            // format.
             return Verdict::No(FindCoordinatorResponse {
                 coordinators: answers,
                 ..Default::default()
@@ -109,7 +111,7 @@ impl AccessFilter for OffsetFetchRequest {
     }
 }
 
-/// Versions up to 7 ask about one group.
+/// Authorizes the single-group format, used up to version 7.
 fn of_one_group(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<OffsetFetchRequest> {
     if !auth.may_group(Operation::Describe, &asked.group_id) {
         let topics = asked.topics.into_iter().flatten();
@@ -137,7 +139,7 @@ fn of_groups(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<Offset
         })
         .collect();
     if asked.groups.is_empty() {
-        // An empty list is another version's way to ask.
+        // Respond here, because an empty list would be mistaken for the older single-group format.
         return Verdict::No(OffsetFetchResponse { groups: answers, ..Default::default() });
     }
     let mut of_group: HashMap<_, _> = asked
@@ -158,7 +160,7 @@ fn of_groups(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<Offset
     })
 }
 
-/// Takes out the topics that may not be seen, and answers for them.
+/// Removes the topics that the session may not describe, and returns their error entries.
 fn without_refused(
     topics: &mut Vec<OffsetFetchRequestTopic>,
     auth: &Authorizer,
@@ -167,7 +169,8 @@ fn without_refused(
     refused.into_iter().map(|topic| not_fetched(topic, TOPIC)).collect()
 }
 
-/// Where all topics were asked for, those that may not be seen are left out.
+/// Omits unauthorized topics from a response, which matters when all topics were requested. Then
+/// adds the `refused` entries.
 fn show(
     topics: &mut Vec<OffsetFetchResponseTopic>,
     refused: Option<Vec<OffsetFetchResponseTopic>>,
@@ -204,7 +207,7 @@ impl AccessFilter for DescribeGroupsRequest {
         let mut refused: Vec<_> = refused.collect();
         let (operations, auth) = (self.include_authorized_operations, auth.clone());
         Verdict::rest(self, move |answer| {
-            // Of a group that is not there (from version 6 on an error) nothing is said.
+            // An unknown group (an error from version 6) gets no authorized operations.
             let there = answer.groups.iter_mut().filter(|group| group.error_code.is_ok());
             for group in there.filter(|_| operations) {
                 group.authorized_operations = auth.group_operations(&group.group_id);
@@ -215,7 +218,8 @@ impl AccessFilter for DescribeGroupsRequest {
 }
 
 impl AccessFilter for ListGroupsRequest {
-    /// Who may describe the cluster sees all groups, others those that they may describe.
+    /// Lists all groups for a session with Describe on the cluster, and otherwise only the groups
+    /// that it may describe.
     fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
         if auth.may(Operation::Describe, Resource::Cluster) {
             return Verdict::all(self);

@@ -1,4 +1,4 @@
-//! Who may read and write records, and ask where they stand.
+//! Authorization of requests that read, write or delete records, or look up offsets.
 
 use highwater_access::{Kind, Operation, Resource};
 use highwater_protocol::{
@@ -41,7 +41,7 @@ impl AccessFilter for FetchRequest {
     fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.topic));
         if !refused.is_empty() {
-            // Who is told of an error is told at once.
+            // Report the authorization error without waiting for records.
             self.max_wait_ms = 0;
         }
         let partition = |partition_index| PartitionData {
@@ -108,7 +108,8 @@ impl AccessFilter for DeleteRecordsRequest {
 }
 
 impl AccessFilter for InitProducerIdRequest {
-    /// Who may write to any topic may have a producer id (KIP-679).
+    /// Requires Write on the transactional id. Without one, IdempotentWrite on the cluster or Write
+    /// on any topic is enough (KIP-679).
     fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
         let (allowed, error_code) = match &self.transactional_id {
             Some(id) => (

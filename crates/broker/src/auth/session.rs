@@ -1,28 +1,28 @@
-//! Who speaks over a connection.
+//! The identity of a connection's client.
 
 use std::net::SocketAddr;
 use std::time::Instant;
 
 use highwater_access::Principal;
 
-/// Who speaks over a connection, from the login on.
+/// The client of an authenticated connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     pub(crate) principal: Principal,
     pub(crate) peer: SocketAddr,
     pub(crate) origin: Origin,
-    /// When the client has to have logged in again, if it has to (KIP-368).
+    /// The deadline for reauthentication, or None if the session does not expire (KIP-368).
     pub(crate) ends: Option<Instant>,
 }
 
-/// How it is known who somebody is.
+/// The method that established a session's principal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
-    /// Nobody logs in.
+    /// Authentication is disabled.
     Unlocked,
-    /// By a certificate; a login may still follow.
+    /// A TLS client certificate. A SASL login may still follow.
     Certificate,
-    /// By a login.
+    /// A SASL login.
     Login,
 }
 

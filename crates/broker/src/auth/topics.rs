@@ -1,4 +1,4 @@
-//! Who may see, make, change and delete topics, and see the cluster.
+//! Authorization of topic, configuration and cluster requests.
 
 use highwater_access::{Operation, Resource};
 use highwater_protocol::{
@@ -29,8 +29,8 @@ impl AccessFilter for ApiVersionsRequest {
 }
 
 impl AccessFilter for MetadataRequest {
-    /// What may not be described is left out of a list of everything, and an error where it was
-    /// named; whether it is there, the answer does not say.
+    /// Omits topics that the session may not describe from a full listing, and returns an error for
+    /// those requested explicitly. The response does not reveal whether such a topic exists.
     fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let named = self.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
         let creates =
@@ -54,7 +54,7 @@ impl AccessFilter for MetadataRequest {
     }
 }
 
-/// What somebody is shown of topics.
+/// Filters the topics of a Metadata response for one session.
 struct View {
     everything: bool,
     by_id: bool,
@@ -64,7 +64,8 @@ struct View {
 }
 
 impl View {
-    /// Whether a topic is shown, and as what.
+    /// Rewrites a topic's entry according to the session's permissions. Returns false if the entry
+    /// must be omitted.
     fn show(&self, topic: &mut MetadataResponseTopic) -> bool {
         let Some(name) = topic.name.as_deref() else { return true };
         if self.auth.may_topic(Operation::Describe, name) {
@@ -123,7 +124,8 @@ impl AccessFilter for CreateTopicsRequest {
     }
 }
 
-/// Who may make a topic and not see settings learns no default (KIP-525).
+/// Hides a new topic's settings from a session that may create it but lacks DescribeConfigs
+/// (KIP-525).
 fn hide_settings(auth: &Authorizer, topic: &mut CreatableTopicResult) {
     if topic.error_code.is_ok() && !auth.may_topic(Operation::DescribeConfigs, &topic.name) {
         topic.topic_config_error_code = TOPIC;
@@ -155,7 +157,8 @@ fn name_of(auth: &Authorizer, state: &DeleteTopicState) -> Option<String> {
     state.name.clone().or_else(by_id)
 }
 
-/// Who names an id and may not see the topic does not learn its name, nor that it is there.
+/// Builds the error for a denied deletion. A session that gives a topic id without Describe
+/// permission learns neither the topic's name nor that it exists.
 fn refused_state(auth: &Authorizer, state: DeleteTopicState) -> DeletableTopicResult {
     let sees = name_of(auth, &state).is_some_and(|name| auth.may_topic(Operation::Describe, &name));
     let error_code = if sees || state.name.is_some() { TOPIC } else { ErrorCode::UNKNOWN_TOPIC_ID };
@@ -184,7 +187,8 @@ impl AccessFilter for DescribeConfigsRequest {
 }
 
 impl AccessFilter for DescribeLogDirsRequest {
-    /// Before version 3 the answer has no code for the whole: who may not ask is told of no folder.
+    /// Requires Describe on the cluster. Before version 3 the response has no top-level error code,
+    /// so a denied client receives an empty list.
     fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
         let may = auth.may(Operation::Describe, Resource::Cluster);
         Verdict::whole(self, may, |_| DescribeLogDirsResponse {
@@ -253,7 +257,7 @@ impl AccessFilter for IncrementalAlterConfigsRequest {
     }
 }
 
-/// Settings of a topic are the topic's, all others the cluster's.
+/// Checks `operation` on the topic for a topic resource, and on the cluster for any other resource.
 fn may_configure(auth: &Authorizer, operation: Operation, kind: i8, name: &str) -> bool {
     match kind {
         TOPIC_RESOURCE => auth.may_topic(operation, name),
@@ -261,7 +265,8 @@ fn may_configure(auth: &Authorizer, operation: Operation, kind: i8, name: &str) 
     }
 }
 
-/// Who alone writes a topic is not for everybody to say who may change its other settings.
+/// Returns true if the session may change these settings. `highwater.owner`, which names the
+/// topic's only writer, needs an additional permission.
 fn may_set<'a>(auth: &Authorizer, topic: &str, mut names: impl Iterator<Item = &'a str>) -> bool {
     names.all(|name| name != "highwater.owner") || auth.may_own(topic)
 }

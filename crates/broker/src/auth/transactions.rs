@@ -1,4 +1,5 @@
-//! Who may write in transactions, see them, and end those that hang.
+//! Authorization of transaction requests, including those that describe transactions or abort
+//! hanging ones.
 
 use highwater_access::{Operation, Resource};
 use highwater_protocol::{
@@ -20,7 +21,7 @@ const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 const TRANSACTIONAL_ID: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
 
 impl AccessFilter for AddPartitionsToTxnRequest {
-    /// All partitions become part of the transaction, or none.
+    /// Allows the request only if every partition is authorized.
     fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
         let may_write = |topic: &str| auth.may_topic(Operation::Write, topic);
         let transacts = auth.may_transact(Operation::Write, &self.v3_and_below_transactional_id);
@@ -106,8 +107,9 @@ fn not_committed(
 }
 
 impl AccessFilter for DescribeProducersRequest {
-    /// Kafka asks for the right to read. No record is shown, so of the server's own topics, of which some
-    /// cannot be read at all, the right to see them is enough: `kafka-transactions find-hanging` asks of all.
+    /// Requires Read, as Kafka does. Internal topics need only Describe, because some cannot be
+    /// read at all and `kafka-transactions find-hanging` queries every topic. The response contains
+    /// no records.
     fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let may = |name: &str| {
             let own = highwater_access::is_internal(name);
@@ -128,7 +130,8 @@ impl AccessFilter for DescribeProducersRequest {
 }
 
 impl AccessFilter for DescribeTransactionsRequest {
-    /// Topics in a transaction are shown to who may describe them.
+    /// Requires Describe on each transactional id, and omits the topics that the session may not
+    /// describe.
     fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
         let refused =
             take(&mut self.transactional_ids, |id| auth.may_transact(Operation::Describe, id));

@@ -1,4 +1,5 @@
-//! One connection: requests are begun in order, answered in order, and a bounded number at once.
+//! Serves one connection. Requests are started and answered in order, with a bounded number in
+//! flight.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,13 +27,13 @@ use crate::wire::min_rate::{MinRate, TooSlow};
 use crate::wire::sendfile_writer::SendfileWriter;
 use crate::wire::stream::{Channel, Sink, Source};
 
-/// Bytes of a slice that are read at once, to be sent under TLS.
+/// The number of bytes read from a log slice at a time when sending over TLS.
 const PIECE: u64 = 64 << 10;
 
-/// How long the end of a connection may take to go out.
+/// Timeout for shutting down the write half of a connection.
 const PARTING: Duration = Duration::from_secs(1);
 
-/// Why a connection ends before its peer ended it.
+/// The reason that the broker closes a connection.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionError {
     #[error(transparent)]
@@ -57,17 +58,17 @@ pub(super) enum ConnectionError {
     Write(#[from] std::io::Error),
 }
 
-/// How the reading side came to its end without an error.
+/// The reason that the read loop ended without a connection error.
 enum Ended {
-    /// Nobody waits for the answers that are still due.
+    /// The client disconnected, so pending responses are dropped.
     PeerGone,
-    /// The answers that are under way are still given.
+    /// The broker is shutting down. Pending responses are still sent.
     Stopping,
-    /// The same, for another reason.
+    /// Reauthentication failed. Pending responses are still sent.
     LoginFailed(LoginError),
 }
 
-/// Serves a connection until its peer, an error or the shutdown ends it.
+/// Serves a connection until the client disconnects, an error occurs or the broker shuts down.
 pub(super) async fn serve(
     node: Arc<Node>,
     stream: TcpStream,
@@ -81,11 +82,12 @@ pub(super) async fn serve(
     };
     let Some(entered) = entered else { return Ok(()) };
     slot.keep();
-    // Most of a connection's memory; who only connects does not get it.
+    // This future is most of a connection's memory. Box it so that connections without a request do
+    // not pay for it.
     Box::pin(answer_requests(entered)).await
 }
 
-/// A connection whose session is known, with its first request.
+/// An authenticated connection and its first request.
 struct Entered {
     entrance: Entrance,
     auth: Authorizer,
@@ -95,7 +97,8 @@ struct Entered {
     sink: Sink,
 }
 
-/// What a stranger goes through: TLS, a login, a whole request. Nothing when it goes away.
+/// Runs the TLS handshake and authentication, then reads the first request. Returns None if the
+/// client disconnects or the broker stops.
 async fn enter(
     node: Arc<Node>,
     stream: TcpStream,
@@ -116,7 +119,7 @@ async fn enter(
 
 type Identified = (FrameReader<Source>, Sink, Authorizer, bool);
 
-/// Finds out who it is.
+/// Runs the TLS handshake, if configured, and authenticates the client.
 async fn identify(
     node: &Arc<Node>,
     stream: TcpStream,
@@ -125,7 +128,7 @@ async fn identify(
     let channel = match &node.config.tls {
         None => Channel::plain(stream),
         Some(tls) => {
-            // Boxed, or every connection without TLS has the room for a handshake too.
+            // Boxed so that plaintext connections do not reserve memory for the handshake state.
             let secured = Box::pin(tls.acceptor().accept(stream)).await;
             Channel::tls(secured.map_err(ConnectionError::Tls)?)
         }
@@ -145,15 +148,15 @@ async fn identify(
     Ok(session.map(|session| (frames, sink, auth(session), is_tls)))
 }
 
-/// Who has a certificate with this subject.
+/// Creates a session for the user that a certificate subject maps to.
 fn certified(node: &Node, subject: &str, peer: SocketAddr) -> Result<Session, ConnectionError> {
     let user = node.config.subjects.user(subject);
     let user = user.ok_or_else(|| ConnectionError::Subject(subject.to_owned()))?;
     Ok(Session::new(Principal::user(&user), peer, Origin::Certificate))
 }
 
-/// Lets a stranger log in; nothing else is answered, one message comes after the other, and each is
-/// small. Nothing when the peer goes away.
+/// Runs the initial SASL login. Only login and ApiVersions requests are accepted, one at a time and
+/// with a small size limit. Returns None if the client disconnects or the broker stops.
 async fn log_in(
     mut entrance: Entrance,
     node: &Arc<Node>,
@@ -194,12 +197,12 @@ async fn log_in(
     }
 }
 
-/// Ends what goes out, so that the peer reads it to its end.
+/// Shuts down the write half, so that the client can read everything that was sent.
 async fn part(sink: &mut Sink) {
     let _ = timeout(PARTING, sink.shutdown()).await;
 }
 
-/// The next frame; none when the peer or the broker ends.
+/// Reads the next frame. Returns None if the client disconnects or the broker stops.
 async fn next(
     node: &Node,
     frames: &mut FrameReader<Source>,
@@ -266,7 +269,7 @@ impl Requests {
         }
     }
 
-    /// Begins a request, or a step of a login again.
+    /// Starts a request, or runs one step of a reauthentication.
     async fn begin(
         &mut self,
         frame: Bytes,
@@ -299,7 +302,8 @@ impl Requests {
     }
 }
 
-/// Answers that wait to be written take memory, too; a peer that does not read them runs out of it.
+/// Reserves pool memory for a queued response. A client that does not read its responses eventually
+/// times out here.
 async fn cover(node: &Node, reply: &mut Reply) -> Result<(), ConnectionError> {
     let Reply::Ready(answer) = reply else { return Ok(()) };
     let (stall, held) = (node.config.limits.stall, answer.held());
@@ -339,12 +343,12 @@ async fn write(answer: Answer, sink: &mut Sink, mut rate: MinRate) -> Result<(),
     rate.allow(answer.len());
     match sink {
         Sink::Plain(writer) => write_plain(answer, writer, rate).await,
-        // Apart: who only connects or logs in has no room for it.
+        // Boxed so that a connection does not reserve memory for this future in advance.
         Sink::Tls(stream) => Box::pin(write_encrypted(answer, stream, rate)).await,
     }
 }
 
-/// Sends an answer as the connection takes it, each time as much as it takes.
+/// Writes a response to a plaintext socket, waiting whenever the socket is full.
 async fn write_plain(
     mut answer: Answer,
     writer: &SendfileWriter,
@@ -363,13 +367,15 @@ async fn write_plain(
     }
 }
 
-/// On a thread that may wait for the disk: once for all that the connection takes now, however many slices.
+/// Sends as much as the socket accepts, in a single blocking task for any number of slices, because
+/// sending may wait for the disk.
 async fn send_slices(mut answer: Answer, writer: &SendfileWriter) -> std::io::Result<Answer> {
     let writer = writer.clone();
     blocking(move || writer.send(&mut answer).map(|()| answer)).await
 }
 
-/// What is to be encrypted has to be read.
+/// Writes a response over TLS. Log slices are read into memory in pieces, because they must be
+/// encrypted.
 async fn write_encrypted<S: AsyncWrite + Unpin>(
     answer: Answer,
     stream: &mut S,
@@ -389,7 +395,7 @@ async fn write_encrypted<S: AsyncWrite + Unpin>(
             }
         }
     }
-    // A part may wait for its record to be full.
+    // The TLS layer may still buffer the last bytes.
     rate.keep(stream.flush()).await??;
     drop(share);
     Ok(())

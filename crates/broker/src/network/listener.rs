@@ -1,4 +1,4 @@
-//! Accepts connections, at most as many as may be open.
+//! Accepts connections up to the connection limits.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ async fn serve(
         Ok(()) => {}
         Err(ConnectionError::Replaced) => {
             counters::replaced();
-            // As many lines as somebody likes to open connections would hide all others.
+            // Log at debug level, or a flood of connections would drown out other messages.
             tracing::debug!(%peer, error = %ConnectionError::Replaced, "connection closed");
         }
         Err(error) => {

@@ -1,4 +1,4 @@
-//! SaslHandshake and SaslAuthenticate: how a client logs in, once or again.
+//! SaslHandshake and SaslAuthenticate: authentication and reauthentication.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,10 +20,10 @@ use crate::counters;
 use crate::node::Node;
 use crate::wire::answer::Answer;
 
-/// Letters of a mechanism's name that the log shows.
+/// Maximum number of characters of a mechanism name that are logged.
 const LONGEST_SHOWN: usize = 40;
 
-/// Why a login failed, for the log of the server.
+/// The reason that a login failed, for the server's log.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum LoginError {
     #[error("{0} authentication failed: {1}")]
@@ -36,17 +36,17 @@ pub(super) enum LoginError {
     TooMany,
 }
 
-/// What a message of a login led to.
+/// The result of processing one login message.
 pub(super) enum Taken {
-    /// The client is answered, and the login goes on.
+    /// Send this response; the login continues.
     Answered(Answer),
-    /// The client is answered, and this is who it is.
+    /// Send this response; the login succeeded with this session.
     LoggedIn(Answer, Session),
-    /// The client is told, if anything, and the connection ends.
+    /// Send the response, if any, and close the connection.
     Failed(Option<Answer>, LoginError),
 }
 
-/// The logins of one connection.
+/// The SASL state machine of one connection.
 pub(super) struct Entrance {
     auth: Authorizer,
     is_tls: bool,
@@ -56,7 +56,7 @@ pub(super) struct Entrance {
 struct Exchange {
     mechanism: Mechanism,
     login: Login,
-    /// Messages come without headers (SaslHandshake 0).
+    /// True if messages have no Kafka request header (SaslHandshake version 0).
     raw: bool,
 }
 
@@ -65,12 +65,12 @@ impl Entrance {
         Self { auth, is_tls, exchange: None }
     }
 
-    /// Whether the next frame is a bare message.
+    /// Returns true if the next frame is a SASL message without a request header.
     pub(super) fn takes_raw(&self) -> bool {
         self.exchange.as_ref().is_some_and(|exchange| exchange.raw)
     }
 
-    /// Whether a frame of a connection that is open already belongs to a login again.
+    /// Returns true if a frame on an authenticated connection is part of a reauthentication.
     pub(super) fn takes_again(&self, session: &Session, frame: &[u8]) -> bool {
         let may = session.origin == Origin::Certificate || self.lifetime().is_some();
         may && session.origin != Origin::Unlocked
@@ -79,7 +79,8 @@ impl Entrance {
             })
     }
 
-    /// Takes a frame of a login; anything else ends the connection.
+    /// Processes a frame during a login. Any request other than SASL or ApiVersions is an error
+    /// that closes the connection.
     pub(super) async fn take(&mut self, frame: Bytes) -> Result<Taken, Refused> {
         if self.takes_raw() {
             return Ok(self.message(None, frame).await);
@@ -108,7 +109,8 @@ impl Entrance {
         let again = self.auth.session.origin == Origin::Login;
         let error_code = match chosen {
             None => ErrorCode::UNSUPPORTED_SASL_MECHANISM,
-            // A login again needs the headers, among which it is told from others.
+            // Reauthentication needs request headers to distinguish its messages from other
+            // requests.
             Some(_) if again && call.version == 0 => ErrorCode::ILLEGAL_SASL_STATE,
             Some(_) => ErrorCode::NONE,
         };
@@ -121,14 +123,15 @@ impl Entrance {
                 Ok(Taken::Answered(answer))
             }
             None => {
-                // It is a stranger's text, and goes to the log.
+                // Truncate the name, because it is untrusted input that is logged.
                 let named = request.mechanism.chars().take(LONGEST_SHOWN).collect();
                 Ok(Taken::Failed(Some(answer), LoginError::Mechanism(named)))
             }
         }
     }
 
-    /// PLAIN shows the password: without TLS it is for loopback alone, unless somebody said so.
+    /// Returns the mechanisms offered to this client. PLAIN exposes the password, so without TLS it
+    /// is offered only on loopback unless `plain_in_clear` is set.
     fn offered(&self) -> Vec<Mechanism> {
         let sasl = &self.auth.node.config.sasl;
         let safe = self.is_tls || sasl.plain_in_clear || self.auth.session.peer.ip().is_loopback();
@@ -141,13 +144,15 @@ impl Entrance {
         self.auth.node.config.sasl.lifetime
     }
 
-    /// Takes a message of the mechanism; with a call where it came with a header.
+    /// Processes one message of the SASL mechanism. `call` is None if the message had no request
+    /// header.
     async fn message(&mut self, call: Option<Call>, message: Bytes) -> Taken {
         let Some(Exchange { mechanism, login, raw }) = self.exchange.take() else {
             return Taken::Failed(None, LoginError::TooMany);
         };
         let node = Arc::clone(&self.auth.node);
-        // Looked at within the turn: who sends many passwords at once has them counted one by one.
+        // Check the throttle while holding the permit, so that concurrent password guesses are
+        // counted one by one.
         let _turn = turn(&node, &login).await;
         let attempts = node.config.access.attempts();
         let peer = self.auth.session.peer.ip();
@@ -177,7 +182,8 @@ impl Entrance {
         }
     }
 
-    /// A connection stays its user's (KIP-368); with a certificate the login decides.
+    /// Returns true if a reauthentication would change the user, which KIP-368 forbids. A login may
+    /// replace a certificate's user.
     fn is_another(&self, principal: &Principal) -> bool {
         let session = &self.auth.session;
         session.origin == Origin::Login && session.principal != *principal
@@ -192,16 +198,17 @@ impl Entrance {
     }
 }
 
-/// Hashing a password takes milliseconds: only so many are hashed at once.
+/// Acquires a hashing permit if the next step hashes a password. Hashing takes milliseconds, so its
+/// concurrency is limited.
 async fn turn<'a>(node: &'a Node, login: &Login) -> Option<SemaphorePermit<'a>> {
     match login.is_slow() {
-        // Closed by nobody.
+        // The semaphore is never closed.
         true => node.hashing.acquire().await.ok(),
         false => None,
     }
 }
 
-/// One step, where it holds nobody up.
+/// Runs one login step. A step that hashes a password runs on a blocking thread.
 async fn step(
     node: &Arc<Node>,
     mut login: Login,
@@ -219,7 +226,7 @@ async fn step(
     .await
 }
 
-/// What the server says in a login.
+/// Encodes the server's SASL message, as a SaslAuthenticate response or as a raw frame.
 fn said(call: Option<Call>, bytes: Vec<u8>, lifetime: Duration) -> Answer {
     let Some(call) = call else { return raw(&bytes) };
     call.answer(&SaslAuthenticateResponse {
@@ -236,7 +243,7 @@ fn raw(bytes: &[u8]) -> Answer {
     out.freeze().into()
 }
 
-/// What a client is told, which does not say whether the user is there.
+/// Builds the response to a failed login. It does not reveal whether the user exists.
 fn refusal(call: Call, mechanism: Mechanism) -> Answer {
     call.answer(&SaslAuthenticateResponse {
         error_code: ErrorCode::SASL_AUTHENTICATION_FAILED,

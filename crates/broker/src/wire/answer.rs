@@ -8,26 +8,26 @@ use highwater_protocol::Gap;
 
 use super::memory_pool::Share;
 
-/// A response as it goes over the wire, its length in front.
+/// A response in wire format, including its length prefix.
 #[derive(Debug)]
 pub(crate) struct Answer {
-    /// What is left to be sent.
+    /// The parts that are still unsent.
     pub(crate) parts: VecDeque<Part>,
-    /// Held until the response was written.
+    /// Pool memory, held until the response has been written.
     pub(crate) share: Share,
 }
 
 /// A part of a response.
 #[derive(Debug)]
 pub(crate) enum Part {
-    /// Encoded.
+    /// Encoded bytes in memory.
     Bytes(Bytes),
-    /// Batches that go from the file to the socket.
+    /// Record batches that are sent from a segment file.
     Slice(Slice),
 }
 
 impl Answer {
-    /// An encoded response, with slices in its gaps.
+    /// Builds a response from encoded bytes, with log slices inserted at the gaps.
     pub(crate) fn around(mut encoded: Bytes, gaps: &[Gap], slices: Vec<Vec<Slice>>) -> Self {
         let mut parts = VecDeque::new();
         let mut taken = 0;
@@ -40,7 +40,7 @@ impl Answer {
         Self { parts, share: Share::default() }
     }
 
-    /// Bytes that are in memory.
+    /// Returns the number of bytes held in memory.
     pub(crate) fn held(&self) -> usize {
         let held = |part: &Part| match part {
             Part::Bytes(bytes) => bytes.len(),
@@ -49,7 +49,7 @@ impl Answer {
         self.parts.iter().map(held).sum()
     }
 
-    /// Bytes in all.
+    /// Returns the number of unsent bytes, including log slices.
     pub(crate) fn len(&self) -> usize {
         let len = |part: &Part| match part {
             Part::Bytes(bytes) => bytes.len(),
@@ -58,12 +58,12 @@ impl Answer {
         self.parts.iter().map(len).sum()
     }
 
-    /// True when all of it was sent.
+    /// Returns true once the whole response has been sent.
     pub(crate) fn is_sent(&self) -> bool {
         self.parts.is_empty()
     }
 
-    /// Whether sending it may wait for the disk.
+    /// Returns true if the response contains log slices, so that sending it may block on disk I/O.
     pub(crate) fn has_slices(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Slice(_)))
     }

@@ -1,4 +1,4 @@
-//! Frames: a length of four bytes, then a request.
+//! Reads request frames: a four-byte length followed by the request.
 
 use std::time::Duration;
 
@@ -9,26 +9,26 @@ use tokio::time::timeout;
 use super::memory_pool::{MemoryPool, Share};
 use super::min_rate::{MinRate, TooSlow};
 
-/// Length of the field that holds a frame's length.
+/// Size in bytes of a frame's length prefix.
 const LENGTH: usize = 4;
-/// API key, API version and correlation id: what every request has.
+/// Minimum request size in bytes: API key, API version and correlation id.
 const SHORTEST: usize = 8;
-/// What the first read of a request takes. A connection that waits for one holds no more.
+/// Size in bytes of a request's first read. An idle connection holds no more buffer than this.
 const FIRST: usize = 512;
-/// What a buffer may grow by at once, whatever little it holds; else by as much as it holds.
+/// Maximum growth step in bytes of a small buffer. A larger buffer grows by its own size.
 const CHUNK: usize = 16 << 10;
 /// The most that a buffer grows by at once because of the previous frame.
 const MOST_PROVEN: usize = 1 << 20;
 
-/// A request as it came, with its part of the memory that all connections share.
+/// A received request and its reservation in the shared memory pool.
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
-    /// Held until the request was begun.
+    /// Pool memory, held until the request has been started.
     pub(crate) share: Share,
 }
 
-/// Why no further frame can be read.
+/// An error that prevents further frames from being read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error("invalid frame length of {0} bytes")]
@@ -49,9 +49,9 @@ pub(crate) enum FrameError {
     Io(#[from] std::io::Error),
 }
 
-/// How long frames may be and how long they may take.
+/// Size limits and timeouts for reading frames.
 pub(crate) struct FramePolicy {
-    /// Bytes that a frame with this API key and version may have.
+    /// Returns the maximum frame size in bytes for an API key and version.
     pub(crate) limit: Box<dyn Fn(i16, i16) -> usize + Send + Sync>,
     pub(crate) idle: Duration,
     pub(crate) rate: MinRate,
@@ -71,7 +71,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { source, buffer: BytesMut::new(), pool, proven: 0 }
     }
 
-    /// The next frame, or nothing when the peer has ended between two frames.
+    /// Reads the next frame. Returns None if the peer closes the connection between frames.
     pub(crate) async fn next(&mut self, policy: &FramePolicy) -> Result<Option<Frame>, FrameError> {
         if !self.begin(policy).await? {
             return Ok(None);
@@ -88,7 +88,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Some(self.take(length, share)))
     }
 
-    /// The next frame without a header, of at most `limit` bytes.
+    /// Reads the next frame of at most `limit` bytes, without expecting a request header.
     pub(crate) async fn next_raw(
         &mut self,
         policy: &FramePolicy,
@@ -123,7 +123,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if !self.buffer.is_empty() {
             return Ok(true);
         }
-        // What is left of the last request's buffer would hold all of it.
+        // The remainder of the previous buffer would keep its whole allocation alive.
         self.buffer = BytesMut::new();
         let mut first = [0; FIRST];
         let read = timeout(policy.idle, self.source.read(&mut first)).await;
@@ -152,14 +152,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     async fn read_some(&mut self, room: usize) -> std::io::Result<usize> {
-        // To reserve doubles the buffer, which a single byte shall not bring about.
+        // `reserve` may double the buffer, so call it only when little capacity is left.
         if self.buffer.capacity() - self.buffer.len() < room.min(FIRST / 2) {
             self.buffer.reserve(room);
         }
         ended(self.source.read_buf(&mut self.buffer).await)
     }
 
-    /// Waits until the peer has ended, reading ahead a little; an error counts as the end.
+    /// Waits until the peer closes the connection, reading ahead up to `CHUNK` bytes. A read error
+    /// counts as a close.
     pub(crate) async fn gone(&mut self) {
         while self.buffer.len() < CHUNK {
             match self.read_some(CHUNK).await {
@@ -171,8 +172,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Java's clients end a connection without TLS's word for it, which rustls calls an error. Frames say
-/// how long they are, so the end is one like any other.
+/// Treats `UnexpectedEof` as a normal end of stream. Java clients close without a TLS
+/// `close_notify`, which rustls reports as an error. This is safe because the length prefix reveals
+/// a truncated frame.
 fn ended(read: std::io::Result<usize>) -> std::io::Result<usize> {
     match read {
         Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(0),
@@ -180,13 +182,14 @@ fn ended(read: std::io::Result<usize>) -> std::io::Result<usize> {
     }
 }
 
-/// How much room to make behind the bytes that came: it costs a stranger an eighth of it at least.
-/// Doubling, later, keeps the copying linear.
+/// Returns the number of bytes to grow a buffer by after `came` bytes were received. Above `FIRST`,
+/// a client must send at least an eighth of the memory that it causes to be allocated. Large
+/// buffers double, which keeps copying linear.
 fn growth(came: usize) -> usize {
     came.max(came.saturating_mul(8).clamp(FIRST, CHUNK))
 }
 
-/// The length that the frame at the start of `buffer` says it has.
+/// Returns the declared length of the frame at the start of `buffer`.
 fn promised_length(buffer: &[u8]) -> Result<usize, FrameError> {
     let promised = buffer.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
     usize::try_from(promised)
@@ -195,7 +198,7 @@ fn promised_length(buffer: &[u8]) -> Result<usize, FrameError> {
         .ok_or(FrameError::Length(promised))
 }
 
-/// Whether a request of this kind may be that long.
+/// Checks a frame's length against the limit for its API key and version.
 fn check_length(length: usize, buffer: &[u8], policy: &FramePolicy) -> Result<(), FrameError> {
     let [_, _, _, _, k0, k1, v0, v1, ..] = *buffer else { return Err(FrameError::Cut) };
     let (key, version) = (i16::from_be_bytes([k0, k1]), i16::from_be_bytes([v0, v1]));
@@ -234,7 +237,7 @@ mod tests {
         [&length.to_be_bytes(), body].concat()
     }
 
-    /// What rustls reads from a peer that has said no word before it ended.
+    /// A reader that behaves like rustls when the peer closes without `close_notify`.
     struct Wordless(&'static [u8]);
 
     impl AsyncRead for Wordless {
@@ -316,7 +319,7 @@ mod tests {
         assert_eq!(frames.buffer.capacity(), 0);
     }
 
-    /// A byte now and then is no request.
+    /// Sending an occasional byte does not keep a request alive.
     #[tokio::test(start_paused = true)]
     async fn a_request_that_drips_is_given_up() {
         let (mut near, mut frames) = reader(1 << 30);

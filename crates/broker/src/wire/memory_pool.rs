@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The unit of account: what is smaller is not counted, the number of connections bounds it.
+/// Accounting granularity in bytes. Smaller amounts are not counted, because the connection limit
+/// bounds them.
 const UNIT: usize = 64 << 10;
 
-/// Memory that may be held, in bytes.
+/// A memory budget shared by all connections.
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryPool(Arc<Semaphore>);
 
-/// A part of a [`MemoryPool`], given back when dropped.
+/// A reservation in a [`MemoryPool`], released on drop.
 #[derive(Debug, Default)]
 pub(crate) struct Share(Option<OwnedSemaphorePermit>);
 
@@ -20,7 +21,7 @@ impl MemoryPool {
         Self(Arc::new(Semaphore::new((bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS))))
     }
 
-    /// Waits until `share` covers `bytes`.
+    /// Grows `share` to cover `bytes`, waiting until enough memory is free.
     pub(crate) async fn cover(&self, share: &mut Share, bytes: usize) {
         let missing = (bytes / UNIT).saturating_sub(share.units());
         if missing == 0 {

@@ -1,19 +1,19 @@
-//! How fast a peer has to be: some progress always, and enough of it on the whole.
+//! Protection against slow peers: a stall timeout and a minimum average transfer rate.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// What is asked of a peer, and until when it has to be done with what it does now.
+/// The rate limits for a peer, and the deadline of its current transfer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MinRate {
-    /// How long there may be no progress at all.
+    /// Maximum time without any progress.
     pub(crate) stall: Duration,
     bytes_per_second: usize,
     deadline: Option<Instant>,
 }
 
-/// A peer that is too slow.
+/// The error for a peer that stalled or fell below the minimum rate.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum TooSlow {
     #[error("no data was transferred for {0:?}")]
@@ -27,19 +27,20 @@ impl MinRate {
         Self { stall, bytes_per_second, deadline: None }
     }
 
-    /// Begins something that may take as long as a stall, and what [`allow`](Self::allow) adds.
+    /// Starts a transfer. Its deadline is one stall timeout from now, plus the time that
+    /// [`allow`](Self::allow) adds.
     pub(crate) fn begin(self) -> Self {
         Self { deadline: Instant::now().checked_add(self.stall), ..self }
     }
 
-    /// Adds the time that `bytes` may take.
+    /// Extends the deadline by the time needed to transfer `bytes` at the minimum rate.
     pub(crate) fn allow(&mut self, bytes: usize) {
         let seconds = bytes / self.bytes_per_second.max(1);
         let time = Duration::from_secs(u64::try_from(seconds).unwrap_or(u64::MAX));
         self.deadline = self.deadline.and_then(|deadline| deadline.checked_add(time));
     }
 
-    /// Waits for one step.
+    /// Awaits one I/O step, subject to the stall timeout and the deadline.
     pub(crate) async fn keep<T>(self, step: impl Future<Output = T>) -> Result<T, TooSlow> {
         let step = timeout(self.stall, step);
         let done = match self.deadline {

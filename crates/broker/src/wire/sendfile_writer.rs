@@ -1,5 +1,5 @@
-//! The writing half of a connection without TLS: what is in memory is written, what lies in a file goes there
-//! without being read.
+//! The write half of a plaintext connection. Bytes in memory are written normally, and log slices
+//! are sent with `sendfile`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,8 +17,8 @@ use tokio::net::tcp::OwnedWriteHalf;
 use super::answer::{Answer, Part};
 use crate::counters;
 
-/// Shared with the thread that sends a part of an answer. One answer goes out at a time, and whoever sends has
-/// it: nobody else writes meanwhile.
+/// A write half that is shared with the blocking thread that sends log slices. Only the current
+/// owner of the response writes, so writes never interleave.
 #[derive(Clone, Debug)]
 pub(crate) struct SendfileWriter(Arc<OwnedWriteHalf>);
 
@@ -27,14 +27,14 @@ impl SendfileWriter {
         Self(Arc::new(half))
     }
 
-    /// Sends what the connection takes now, and takes it off the answer. Blocks on the disk where the answer has
-    /// slices, and never on the connection.
+    /// Sends as much of the response as the socket accepts now, and removes it from `answer`.
+    /// Blocks on disk I/O if the response has slices, but never on the socket.
     ///
     /// # Errors
-    /// Of a file and of the connection.
+    /// Fails on a file or socket error.
     pub(crate) fn send(&self, answer: &mut Answer) -> io::Result<()> {
         let due = answer.len();
-        // Headers go in one packet with the records behind them.
+        // Cork the socket so that headers share a packet with the records that follow.
         let corked = answer.has_slices();
         if corked {
             set_tcp_cork(self.stream(), true)?;
@@ -80,12 +80,12 @@ impl SendfileWriter {
         Ok(())
     }
 
-    /// Waits until the connection takes something.
+    /// Waits until the socket is writable.
     pub(crate) async fn writable(&self) -> io::Result<()> {
         self.0.writable().await
     }
 
-    /// Ends what goes out.
+    /// Shuts down the write half of the socket.
     pub(crate) fn shutdown(&self) -> io::Result<()> {
         Ok(rustix::net::shutdown(self.stream(), Shutdown::Write)?)
     }

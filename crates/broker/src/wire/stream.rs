@@ -12,24 +12,24 @@ use tokio_rustls::server::TlsStream;
 
 use super::sendfile_writer::SendfileWriter;
 
-/// What comes from a peer.
+/// The read half of a connection.
 pub(crate) enum Source {
     Plain(OwnedReadHalf),
     Tls(ReadHalf<TlsStream<TcpStream>>),
 }
 
-/// What goes to a peer.
+/// The write half of a connection.
 pub(crate) enum Sink {
     Plain(SendfileWriter),
     Tls(WriteHalf<TlsStream<TcpStream>>),
 }
 
-/// A connection that is ready to speak over.
+/// An established connection, after the TLS handshake if there is one.
 pub(crate) struct Channel {
     pub(crate) source: Source,
     pub(crate) sink: Sink,
     pub(crate) is_tls: bool,
-    /// The peer's, which TLS has checked.
+    /// The client certificate, verified by TLS.
     pub(crate) certificate: Option<Certificate>,
 }
 
@@ -49,7 +49,7 @@ impl Channel {
 }
 
 impl Sink {
-    /// What files can be sent through.
+    /// Returns the `sendfile` writer, or None for a TLS connection.
     pub(crate) fn writer(&self) -> Option<SendfileWriter> {
         match self {
             Self::Plain(writer) => Some(writer.clone()),
@@ -57,10 +57,10 @@ impl Sink {
         }
     }
 
-    /// Ends what goes out.
+    /// Shuts down the write half.
     ///
     /// # Errors
-    /// Of the connection.
+    /// Fails on a socket error.
     pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(writer) => writer.shutdown(),

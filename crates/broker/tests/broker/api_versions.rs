@@ -1,4 +1,4 @@
-//! ApiVersions: what is offered, and who asks at a version of another time.
+//! ApiVersions: the supported APIs, and requests with unsupported versions.
 
 use bytes::{BufMut, BytesMut};
 use highwater_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Message};
@@ -48,7 +48,7 @@ async fn software_without_a_name_is_refused() {
     }
 }
 
-/// KIP-511: the answer has the form of version 0, whatever was asked.
+/// KIP-511: the response uses the version 0 format, whatever the request's version.
 #[tokio::test]
 async fn a_version_of_another_time_is_answered() {
     let server = Server::start().await;

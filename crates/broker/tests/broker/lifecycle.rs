@@ -1,4 +1,4 @@
-//! Starting and stopping.
+//! Broker startup and shutdown.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -62,7 +62,7 @@ async fn a_shutdown_is_bounded() {
     server.topic_with("t", 1, &[("max.message.bytes", "40000000")]);
     let mut client = server.client().await;
     client.produce(9, "t", crate::support::client::large(30_000_000)).await;
-    // An answer larger than the sockets' buffers, which nobody reads.
+    // Request a response larger than the socket buffers, and never read it.
     client.send(11, &fetch("t", 0)).await;
     client.begun(&server).await;
     let shutdown = tokio::time::timeout(SOON, server.broker.shutdown());

@@ -1,4 +1,4 @@
-//! The broker over real connections. One binary, so that it is linked once.
+//! Broker tests over real connections. They form one binary so that it is linked only once.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! What is counted.
+//! Broker metrics.
 
 use highwater_protocol::MetadataRequest;
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -6,7 +6,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use crate::support::client::fetch;
 use crate::support::server::Server;
 
-/// The recorder is this thread's alone, and so is the runtime with the broker in it.
+/// The recorder is thread-local, and the broker's runtime runs on this thread.
 #[tokio::test]
 async fn requests_errors_bytes_and_connections_are_counted() {
     let recorder = PrometheusBuilder::new().build_recorder();

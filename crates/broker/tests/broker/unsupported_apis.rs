@@ -71,7 +71,7 @@ async fn every_other_api_is_answered_on_a_connection_that_stays_open() {
 async fn each_entry_of_a_request_gets_the_error() {
     let server = Server::start().await;
     let client = &mut server.client().await;
-    // Larger than a frame of an unknown API may be.
+    // This request exceeds the frame limit for unknown APIs.
     let acls = CreateAclsRequest::default().with_creations(vec![Default::default(); 3000]);
     for response in responses(client, &acls).await {
         assert_eq!(response.results.iter().filter(|one| one.error_code == 54).count(), 3000);

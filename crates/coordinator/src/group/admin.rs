@@ -1,4 +1,5 @@
-//! What administrators ask: which groups there are, what they are, and that they or their offsets go.
+//! Group administration: lists, describes and deletes groups, and deletes and expires their
+//! offsets.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,20 +20,20 @@ use crate::clock::Now;
 use crate::pending::Pending;
 use crate::state_topic::writer::{NotWritten, Write};
 
-/// The one type of groups here, by Kafka's name.
+/// Kafka's name for the only supported group type.
 const CLASSIC: &str = "classic";
-/// The first version that is told that a group does not exist (KIP-1043).
+/// First DescribeGroups version that returns `GROUP_ID_NOT_FOUND` (KIP-1043).
 const KNOWS_MISSING_GROUPS: i16 = 6;
 
-/// What is to go.
+/// The offsets, and possibly the group, to delete.
 #[derive(Debug, Default)]
 struct Forget {
-    /// The group itself, which has no members.
+    /// Whether to delete the group itself, which must have no members.
     group: bool,
     offsets: Vec<(String, i32)>,
 }
 
-/// Names that are asked for, in whatever case; none stands for all.
+/// A case-insensitive name filter. An empty filter matches every name.
 struct Filter(HashSet<String>);
 
 impl Filter {
@@ -46,7 +47,7 @@ impl Filter {
 }
 
 impl GroupRegistry {
-    /// What a group is.
+    /// Describes a group for a DescribeGroups request of `version`.
     pub fn describe(&self, version: i16, group_id: String) -> DescribedGroup {
         let state = self.state.lock();
         if let Err(error_code) = state.check_ready() {
@@ -58,10 +59,10 @@ impl GroupRegistry {
         }
     }
 
-    /// Which groups there are.
+    /// Lists the groups that match the request's filters.
     ///
     /// # Errors
-    /// While the state is being read back.
+    /// Fails until the state is loaded.
     pub fn list(&self, request: &ListGroupsRequest) -> Result<Vec<ListedGroup>, ErrorCode> {
         let state = self.state.lock();
         state.check_ready()?;
@@ -75,7 +76,7 @@ impl GroupRegistry {
         Ok(groups.map(|(group_id, slot)| listed(group_id, &slot.group)).collect())
     }
 
-    /// Deletes a group with its offsets. Answered once that is safe.
+    /// Deletes a group and its offsets. Responds once the deletion is durable.
     pub fn delete(self: &Arc<Self>, group_id: String) -> Pending<ErrorCode> {
         let (sender, waiting) = Pending::channel();
         let all = |slot: &Slot| match slot.group.state {
@@ -91,7 +92,8 @@ impl GroupRegistry {
         waiting
     }
 
-    /// Deletes offsets of topics to which no member is subscribed. Answered once that is safe.
+    /// Deletes offsets of topics to which no member subscribes. Responds once the deletion is
+    /// durable.
     pub fn delete_offsets(
         self: &Arc<Self>,
         request: OffsetDeleteRequest,
@@ -116,7 +118,7 @@ impl GroupRegistry {
         waiting
     }
 
-    /// A topic was deleted: its offsets mean nothing any more. Done once that is safe.
+    /// Removes all groups' offsets for a deleted topic, and waits for those writes.
     pub async fn topic_deleted(self: &Arc<Self>, topic: &str) {
         self.settled().await;
         let mut going = Vec::new();
@@ -140,7 +142,7 @@ impl GroupRegistry {
         }
     }
 
-    /// Waits until everything handed in so far has taken effect.
+    /// Waits until all previously submitted writes have been applied.
     async fn settled(&self) {
         let (sender, waiting) = Pending::channel();
         let done = Box::new(|_| {
@@ -156,17 +158,17 @@ impl GroupRegistry {
         groups.map(|(group_id, _)| group_id.clone()).collect()
     }
 
-    /// Forgets what is over its time, in all groups.
+    /// Deletes the expired offsets and groups.
     pub(crate) fn expire(self: &Arc<Self>) {
         let (retention_ms, clock) = (self.settings.offsets_retention_ms, self.clock);
         for group_id in self.having(|slot| slot.has_expired(retention_ms, clock.now())) {
             let choose = move |slot: &Slot| Ok((slot.expired(retention_ms, clock.now()), ()));
-            // What cannot be written now is over its time at the next round, too.
+            // If the write fails, the next expiry check retries it.
             self.forget(group_id, choose, |_| {});
         }
     }
 
-    /// Forgets what is over its time, again and again.
+    /// Runs the expiry check periodically, forever.
     pub(super) async fn keep_expiring(self: Arc<Self>) {
         let every = u64::try_from(self.settings.retention_check_interval_ms).unwrap_or(1).max(1);
         let mut rounds = tokio::time::interval(std::time::Duration::from_millis(every));
@@ -178,8 +180,9 @@ impl GroupRegistry {
         }
     }
 
-    /// Writes the tombstones of what `choose` wants to go, once everything before has taken effect, and
-    /// lets it go once they are safe. A group that goes is dead meanwhile: who joins comes again.
+    /// Deletes what `choose` selects. `choose` runs after all earlier writes are applied, and
+    /// memory is updated once the tombstones are durable. A group being deleted is `Dead`
+    /// meanwhile, so joins get a retriable error.
     fn forget<T: Send + 'static>(
         self: &Arc<Self>,
         group_id: String,
@@ -263,7 +266,8 @@ impl Slot {
         expired.group || !expired.offsets.is_empty()
     }
 
-    /// Offsets over their time, and the group itself once it has neither members nor offsets.
+    /// Returns the expired offsets, and selects the group too if it would have no members or
+    /// offsets left.
     fn expired(&self, retention_ms: i64, now: Now) -> Forget {
         let offsets = expiry::expired(&self.group, &self.offsets, retention_ms, now);
         let group = self.group.is_unused()
@@ -291,7 +295,7 @@ fn choose_offsets(
     match slot.group.state {
         GroupState::Dead => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
         GroupState::Empty => {}
-        // What other members than consumers read is not known.
+        // The subscriptions of non-consumer members are unknown.
         _ if !slot.group.uses_consumer_protocol() => return Err(ErrorCode::NON_EMPTY_GROUP),
         _ => {}
     }
@@ -322,7 +326,7 @@ fn choose_offsets(
 }
 
 fn described(group_id: String, group: &Group) -> DescribedGroup {
-    // Only then is it sure what is in force.
+    // The protocol is certain only in a stable group.
     let protocol = group.protocol.as_deref().filter(|_| group.state == GroupState::Stable);
     DescribedGroup {
         group_id,
@@ -345,7 +349,8 @@ fn described_member(member: &Member, protocol: Option<&str>) -> DescribedGroupMe
     }
 }
 
-/// Before version 6 a group that does not exist is a dead one.
+/// Describes a group that does not exist. Before version 6 it is reported as `Dead`, without an
+/// error.
 fn missing(version: i16, group_id: String) -> DescribedGroup {
     let group_state = GroupState::Dead.name().to_owned();
     if version < KNOWS_MISSING_GROUPS {

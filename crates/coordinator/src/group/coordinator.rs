@@ -1,4 +1,4 @@
-//! The coordinator of groups, running.
+//! Starts and stops the group coordinator's background tasks.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use super::settings::GroupSettings;
 use crate::clock::Clock;
 use crate::tasks::Tasks;
 
-/// The coordinator of a log's groups. Clones share it; it ends with the last one, or when it is told to.
-/// A log has one, which all brokers in front of it share.
+/// A log's group coordinator, shared by all its brokers. It stops on shutdown or when the last
+/// clone is dropped.
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
     groups: Arc<GroupRegistry>,
@@ -19,12 +19,13 @@ pub struct GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    /// Begins to read back what stands in the log, and coordinates from then on. Needs a runtime.
+    /// Starts the coordinator, which first loads its state from the log. Must be called within a
+    /// Tokio runtime.
     pub fn start(log: Log, settings: GroupSettings) -> Self {
         let (groups, writer) = GroupRegistry::new(log, settings, Clock::start());
         let is_new = groups.topic.existing().is_none();
         if is_new {
-            // There is nothing to wait for.
+            // Without a topic there is nothing to load.
             groups.install(Loaded::default());
         }
         let loading = Arc::clone(&groups);
@@ -43,12 +44,13 @@ impl GroupCoordinator {
         Self { groups, tasks }
     }
 
-    /// The groups.
+    /// Returns the registry of groups.
     pub fn groups(&self) -> &Arc<GroupRegistry> {
         &self.groups
     }
 
-    /// Ends. Whoever waits for an answer gets none; what was answered is safe.
+    /// Stops the background tasks. Waiting requests get no response, and everything already
+    /// confirmed is durable.
     pub async fn shutdown(&self) {
         self.tasks.shutdown().await;
     }

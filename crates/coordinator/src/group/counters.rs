@@ -1,10 +1,10 @@
-//! The metrics of groups.
+//! Group metrics.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use crate::group::registry::State;
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the group metrics.
 pub(crate) fn describe() {
     describe_gauge!("highwater_kafka_groups", "Groups with members or committed offsets");
     describe_gauge!("highwater_kafka_group_members", "Members across all groups");
@@ -20,19 +20,19 @@ pub(crate) fn describe() {
     describe_counter!("highwater_kafka_offset_commits_total", "Offsets committed");
 }
 
-/// Generations of a group began.
+/// Counts started generations.
 pub(super) fn rebalances(generations: u64) {
     if generations > 0 {
         counter!("highwater_kafka_group_rebalances_total").increment(generations);
     }
 }
 
-/// Offsets were committed.
+/// Counts committed offsets.
 pub(crate) fn commits(offsets: usize) {
     counter!("highwater_kafka_offset_commits_total").increment(offsets as u64);
 }
 
-/// What there is.
+/// Updates the gauges for groups, members, offsets and memory.
 pub(crate) fn groups(state: &State) {
     gauge!("highwater_kafka_groups").set(as_f64(state.slots.len()));
     gauge!("highwater_kafka_group_members").set(as_f64(state.total.members));

@@ -1,4 +1,4 @@
-//! Groups and offsets are read back.
+//! Loads groups and offsets from `__consumer_offsets`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use super::registry::{GroupRegistry, Phase, Slot};
 use crate::CoordinatorError;
 use crate::state_topic::{StateEntry, StateTopic};
 
-/// How long to wait after the topic could not be read: its partition may come back.
+/// Delay before retrying a failed load. The topic's partition may become available again.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What stands in the topic.
+/// The groups and offsets read from the topic.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
     groups: BTreeMap<String, GroupMetadataValue>,
     offsets: BTreeMap<String, Offsets>,
-    /// Groups with offsets of a producer's open transaction.
+    /// Groups with offsets in an open transaction, by producer id.
     open: HashMap<i64, BTreeSet<String>>,
 }
 
 impl Loaded {
-    /// Reads the topic. Blocks on the disk.
+    /// Reads the whole topic. Blocks on disk I/O.
     pub(crate) fn read(topic: &StateTopic) -> Result<Self, CoordinatorError> {
         let mut loaded = Self::default();
         topic.read_back(|entry| loaded.take(entry))?;
@@ -81,7 +81,7 @@ impl Loaded {
 }
 
 impl GroupRegistry {
-    /// Reads everything back, again and again until that has worked.
+    /// Loads the state, retrying until it succeeds.
     pub(crate) async fn load(self: &Arc<Self>) {
         loop {
             let topic = self.topic.clone();
@@ -97,7 +97,8 @@ impl GroupRegistry {
         }
     }
 
-    /// Takes over what was read; members have their whole session to be heard of.
+    /// Installs the loaded state and starts serving requests. Each member starts with a full
+    /// session timeout.
     pub(super) fn install(self: &Arc<Self>, loaded: Loaded) {
         let now = self.clock.now();
         let mut state = self.state.lock();

@@ -10,26 +10,26 @@ use highwater_protocol::stored::{
 use super::offsets::CommittedOffset;
 use crate::StateRecord;
 
-/// Versions that are written: the newest that every Kafka since 2.3 reads (KIP-915).
+/// The record versions written: the newest that every Kafka since 2.3 reads (KIP-915).
 const OFFSET_KEY: i16 = 1;
 const OFFSET_VALUE: i16 = 3;
-/// The one version that says when an offset may go.
+/// The only value version that has an expiry time.
 const EXPIRING_OFFSET_VALUE: i16 = 1;
 const GROUP_KEY: i16 = 2;
 const GROUP_VALUE: i16 = 3;
 
-/// What a record says.
+/// A decoded record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum GroupRecord {
-    /// An offset was committed, or forgotten.
+    /// A committed offset, or its tombstone.
     Offset { group: String, topic: String, partition: i32, committed: Option<CommittedOffset> },
-    /// A group was stored, or deleted.
+    /// A group's metadata, or its tombstone.
     Group { group: String, value: Option<GroupMetadataValue> },
-    /// Something of a newer Kafka's groups, which means nothing here.
+    /// A record type of newer Kafka group protocols, which is ignored.
     Foreign,
 }
 
-/// The record of an offset; without one it is a tombstone.
+/// Builds an offset's record, or its tombstone if `committed` is `None`.
 pub(super) fn of_offset(
     group: &str,
     topic: &str,
@@ -45,14 +45,14 @@ pub(super) fn of_offset(
     StateRecord { key: key.to_stored(OFFSET_KEY), value }
 }
 
-/// The record of a group; without a value it is a tombstone.
+/// Builds a group's record, or its tombstone if `value` is `None`.
 pub(super) fn of_group(group: &str, value: Option<&GroupMetadataValue>) -> StateRecord {
     let key = GroupMetadataKey { group: group.to_owned() };
     let value = value.map(|value| value.to_stored(GROUP_VALUE));
     StateRecord { key: key.to_stored(GROUP_KEY), value }
 }
 
-/// Reads a record that lies at an offset.
+/// Decodes the record stored at `record_offset`.
 pub(crate) fn read(record: StateRecord, record_offset: i64) -> Result<GroupRecord, DecodeError> {
     let StateRecord { key, value } = record;
     match stored_version(&key) {
@@ -91,7 +91,7 @@ mod tests {
         }
     }
 
-    /// Bytes as Kafka's own schemas have them: `OffsetCommitKey` 1, `OffsetCommitValue` 3 and 1.
+    /// The bytes follow Kafka's schemas: `OffsetCommitKey` 1, `OffsetCommitValue` 3 and 1.
     #[test]
     fn an_offset_has_kafka_s_bytes() {
         let record = of_offset("g", "t", 3, Some(&offset(None)));

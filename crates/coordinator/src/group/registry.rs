@@ -1,6 +1,7 @@
-//! All groups: the state machines with the waiters, the clock and the topic around them.
+//! The registry of all groups. It connects their state machines to waiting requests, the clock and
+//! the state topic.
 //!
-//! What is asked is in `requests.rs`, `offsets/commits.rs` and `admin.rs`.
+//! The request handlers are in `requests.rs`, `offsets/commits.rs` and `admin.rs`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,10 +21,10 @@ use crate::clock::{Clock, Now};
 use crate::state_topic::StateTopic;
 use crate::state_topic::writer::{NotWritten, Write, WriteQueue, Writer, write_queue};
 
-/// The topic in which groups and offsets stand.
+/// Name of the topic that stores groups and their offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
-/// All groups of a log.
+/// All groups of a log, with the handlers for group requests.
 #[derive(Debug)]
 pub struct GroupRegistry {
     pub(crate) log: Log,
@@ -32,48 +33,48 @@ pub struct GroupRegistry {
     pub(crate) clock: Clock,
     pub(crate) write_queue: WriteQueue,
     pub(crate) state: Mutex<State>,
-    /// Rung when something is due sooner than was known.
+    /// Wakes the timer task when a group's deadline moves earlier.
     pub(crate) alarm: Notify,
 }
 
-/// What changes.
+/// The registry's mutable state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) phase: Phase,
     pub(crate) slots: BTreeMap<String, Slot>,
-    /// Groups with offsets of a producer's open transaction.
+    /// Groups with offsets in an open transaction, by producer id.
     pub(crate) open: HashMap<i64, BTreeSet<String>>,
-    /// What all slots come to.
+    /// Total resource use of all groups.
     pub(crate) total: Extent,
     joins: HashMap<Ticket, oneshot::Sender<JoinGroupResponse>>,
     syncs: HashMap<Ticket, oneshot::Sender<SyncGroupResponse>>,
     next_ticket: Ticket,
-    /// When to look at which group.
+    /// The next deadline of each group, in tick order.
     due: BTreeSet<(i64, String)>,
 }
 
-/// Whether the state is there.
+/// The loading status of the registry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
     #[default]
     Loading,
     Ready,
-    /// It could not be read; that is tried again.
+    /// Loading failed and is being retried.
     Unreadable,
 }
 
-/// How much there is of one group, or of all.
+/// The resource use of one group or of all groups.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Extent {
-    /// Memory, roughly.
+    /// Approximate memory use in bytes.
     pub(crate) bytes: usize,
     pub(crate) members: usize,
-    /// Committed offsets.
+    /// Number of committed offsets.
     pub(crate) offsets: usize,
 }
 
 impl Extent {
-    /// In a total, one part changes.
+    /// Updates a total after one of its parts changed from `before` to `after`.
     fn replace(&mut self, before: Self, after: Self) {
         self.bytes = self.bytes - before.bytes + after.bytes;
         self.members = self.members - before.members + after.members;
@@ -86,10 +87,10 @@ impl Extent {
 pub(crate) struct Slot {
     pub(crate) group: Group,
     pub(crate) offsets: Offsets,
-    /// Whether records of the group were written. It stays then, empty, until the next round of expiry: as in
-    /// Apache Kafka, also where its last offset was deleted.
+    /// Whether the group has records in the topic. If so, it stays until the next expiry check even
+    /// when empty and without offsets, as in Apache Kafka.
     pub(crate) is_stored: bool,
-    /// What it counts for in the total.
+    /// The group's current contribution to the total.
     counted: Extent,
     due: Option<i64>,
 }
@@ -113,7 +114,7 @@ impl Slot {
         }
     }
 
-    /// Whether nothing is lost when it is forgotten, without a word in the topic.
+    /// Returns true if the group can be dropped from memory without writing a tombstone.
     fn is_unused(&self) -> bool {
         self.group.is_unused() && self.offsets.is_empty() && !self.is_stored
     }
@@ -128,7 +129,7 @@ impl State {
         }
     }
 
-    /// The group, made if need be.
+    /// Returns a group's slot, creating it if necessary.
     pub(crate) fn slot(&mut self, group_id: &str, now: Now) -> &mut Slot {
         if !self.slots.contains_key(group_id) {
             self.slots.insert(group_id.to_owned(), Slot::new(Group::new(now)));
@@ -149,8 +150,8 @@ impl State {
         self.next_ticket
     }
 
-    /// Takes stock of a group after it changed: its size, when it is due, and whether it is needed still.
-    /// Answers the tick at which to look at it, if that is sooner than before.
+    /// Updates the totals and the deadline after a group changed, and drops the group if it is
+    /// unused. Returns the new deadline if it moved earlier.
     fn settle(&mut self, group_id: &str) -> Option<i64> {
         let slot = self.slots.get_mut(group_id)?;
         let extent = slot.extent(group_id);
@@ -161,7 +162,7 @@ impl State {
             return None;
         }
         let next = slot.group.next_deadline();
-        // A later time is found out at the earlier one.
+        // A later deadline is picked up when the earlier one fires.
         let sooner = next.filter(|next| slot.due.is_none_or(|due| *next < due))?;
         if let Some(due) = slot.due.replace(sooner) {
             self.due.remove(&(due, group_id.to_owned()));
@@ -170,7 +171,7 @@ impl State {
         Some(sooner)
     }
 
-    /// Takes a group out.
+    /// Removes a group from memory.
     pub(crate) fn forget(&mut self, group_id: &str) {
         let Some(slot) = self.slots.remove(group_id) else { return };
         self.total.replace(slot.counted, Extent::default());
@@ -179,7 +180,7 @@ impl State {
         }
     }
 
-    /// A group that is to be looked at.
+    /// Removes and returns a group whose deadline has passed.
     fn take_due(&mut self, now: Now) -> Option<String> {
         let (tick, _) = self.due.first()?;
         if *tick > now.tick_ms {
@@ -194,7 +195,7 @@ impl State {
 }
 
 impl GroupRegistry {
-    /// The groups of a log, still to be read back, and the writer to be run.
+    /// Creates an unloaded registry and its writer, which the caller must run.
     pub(crate) fn new(log: Log, settings: GroupSettings, clock: Clock) -> (Arc<Self>, Writer) {
         let topic = StateTopic::new(log.clone(), CONSUMER_OFFSETS);
         let (write_queue, writer) = write_queue(topic.clone(), clock);
@@ -210,21 +211,22 @@ impl GroupRegistry {
         (Arc::new(groups), writer)
     }
 
-    /// The settings of all groups.
+    /// Returns the settings that apply to all groups.
     pub fn settings(&self) -> &GroupSettings {
         &self.settings
     }
 
-    /// The partition in which the offsets of a group stand; the topic is made if need be. Blocks on the
-    /// disk.
+    /// Returns the topic and partition that store group offsets, creating the topic if necessary.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
-    /// Of the log.
+    /// Fails if the log cannot provide the partition.
     pub fn offsets_partition(&self) -> Result<(&'static str, i32), crate::CoordinatorError> {
         self.topic.partition().map(|_| (CONSUMER_OFFSETS, 0))
     }
 
-    /// Lets something happen to a group that is there, and carries out what comes of it.
+    /// Runs one state machine step on a group and applies its effects. Returns `None` if the group
+    /// does not exist.
     pub(crate) fn step<T>(
         self: &Arc<Self>,
         state: &mut State,
@@ -243,7 +245,7 @@ impl GroupRegistry {
     fn carry_out(self: &Arc<Self>, state: &mut State, group_id: &str, effects: Effects) {
         for (ticket, answer) in effects.joined {
             if let Some(waiting) = state.joins.remove(&ticket) {
-                // Who waits no more has closed its connection.
+                // The client may have closed its connection.
                 let _ = waiting.send(answer);
             }
         }
@@ -290,7 +292,7 @@ impl GroupRegistry {
         });
     }
 
-    /// Waits for what is due, and does it, for ever.
+    /// Runs the timer loop that processes group timeouts. Never returns.
     pub(super) async fn keep_time(self: Arc<Self>) {
         loop {
             let next = self.pass();
@@ -305,7 +307,7 @@ impl GroupRegistry {
         }
     }
 
-    /// Does what is due; answers when something is due next.
+    /// Processes expired deadlines and returns the next one.
     fn pass(self: &Arc<Self>) -> Option<i64> {
         let mut state = self.state.lock();
         if state.phase != Phase::Ready {

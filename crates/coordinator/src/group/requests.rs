@@ -1,4 +1,4 @@
-//! What members ask: to join, for their assignment, to be taken for alive, to go.
+//! Handlers for JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 use std::sync::Arc;
 
@@ -15,19 +15,21 @@ use super::registry::{GroupRegistry, State};
 use crate::pending::Pending;
 use crate::state_topic::is_storable;
 
-/// The first version at which a new member is given an id to come again with (KIP-394).
+/// First JoinGroup version in which a new member must rejoin with its assigned id (KIP-394).
 const RETURNS_WITH_ID: i16 = 4;
-/// The first version at which a leader can be told not to assign (KIP-814).
+/// First JoinGroup version in which the leader can be told to skip the assignment (KIP-814).
 const SKIPS_ASSIGNMENT: i16 = 9;
-/// The first version at which a member has to name type and name of the protocol (KIP-559).
+/// First SyncGroup version that must include the protocol type and name (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
-/// Bytes of a name of which a member's id is made, which is 37 longer and has to be storable.
+/// Maximum bytes of the client or instance id that prefixes a member id. The member id is 37 bytes
+/// longer and must fit in a stored string.
 const LONGEST_NAME: usize = 32_000;
-/// Protocols that a member may offer: a group compares those of all its members with one another.
+/// Maximum number of protocols per member, because the group compares all members' protocols with
+/// each other.
 const MOST_PROTOCOLS: usize = 100;
 
 impl GroupRegistry {
-    /// Joins a group. Answered once all of its members have joined.
+    /// Handles JoinGroup. Responds once all members have joined.
     pub fn join(
         self: &Arc<Self>,
         caller: Caller,
@@ -85,7 +87,7 @@ impl GroupRegistry {
         }
     }
 
-    /// Whether there is room for one more group, of this id.
+    /// Checks that `group_id` is valid and that the limits allow another group.
     pub(super) fn check_new_group(&self, state: &State, group_id: &str) -> Result<(), ErrorCode> {
         let settings = &self.settings;
         if !is_storable(group_id) {
@@ -98,7 +100,7 @@ impl GroupRegistry {
         Ok(())
     }
 
-    /// Asks for a member's assignment. Answered once the leader's is safe.
+    /// Handles SyncGroup. Responds once the leader's assignment is durable.
     pub fn sync(
         self: &Arc<Self>,
         version: i16,
@@ -125,7 +127,7 @@ impl GroupRegistry {
         waiting
     }
 
-    /// Takes a sign of life.
+    /// Handles Heartbeat.
     pub fn heartbeat(self: &Arc<Self>, request: &HeartbeatRequest) -> HeartbeatResponse {
         let mut state = self.state.lock();
         let error_code = match state.check_ready() {
@@ -136,7 +138,8 @@ impl GroupRegistry {
                 |slot| {
                     let (generation, member_id) = (request.generation_id, &request.member_id);
                     let instance_id = request.group_instance_id.as_deref();
-                    // It only moves a deadline away, which is found out when the former one comes.
+                    // A heartbeat only postpones a deadline, which the timer notices when the old
+                    // one fires.
                     slot.group.heartbeat(generation, member_id, instance_id, self.clock.now())
                 },
             ),
@@ -145,7 +148,7 @@ impl GroupRegistry {
         HeartbeatResponse { error_code, ..Default::default() }
     }
 
-    /// Takes members out of a group.
+    /// Handles LeaveGroup.
     pub fn leave(self: &Arc<Self>, request: LeaveGroupRequest) -> LeaveGroupResponse {
         let mut state = self.state.lock();
         let named = if request.group_id.is_empty() {
@@ -153,7 +156,7 @@ impl GroupRegistry {
         } else {
             state.check_ready()
         };
-        // A member is found among all: more than there can be are not looked for.
+        // Each lookup can scan all members, so reject a list longer than any group.
         let many = request.members.len() > self.settings.max_size;
         let named = named.and(if many { Err(ErrorCode::INVALID_REQUEST) } else { Ok(()) });
         if let Err(error_code) = named {
@@ -172,7 +175,7 @@ impl GroupRegistry {
     }
 }
 
-/// What a member calls itself and its protocols has to fit the record of its group.
+/// Checks that the member's instance id and protocols fit in the group's stored record.
 fn check_names(request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     let protocols = &request.protocols;
     let instance_id = request.group_instance_id.as_ref();

@@ -1,23 +1,24 @@
-//! What groups may ask for, and how long is waited for them.
+//! Limits and timeouts of groups.
 
-/// The settings of all groups, by Kafka's names where Kafka has them.
+/// Settings that apply to all groups. Kafka's setting is cited where one exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
     /// `group.min.session.timeout.ms`.
     pub min_session_timeout_ms: i32,
     /// `group.max.session.timeout.ms`.
     pub max_session_timeout_ms: i32,
-    /// `group.initial.rebalance.delay.ms`: how long the first members of an empty group wait for others.
+    /// `group.initial.rebalance.delay.ms`: the time that the first members of an empty group wait
+    /// for others.
     pub initial_rebalance_delay_ms: i32,
-    /// `group.max.size`: members of a group.
+    /// `group.max.size`: the maximum number of members in a group.
     pub max_size: usize,
-    /// Groups there may be.
+    /// Maximum number of groups.
     pub max_groups: usize,
-    /// Bytes of metadata and assignments that the members of a group may have together.
+    /// Maximum bytes of member metadata and assignments in one group.
     pub max_group_bytes: usize,
-    /// Bytes that all groups may take together, with their offsets.
+    /// Maximum memory in bytes for all groups and their offsets.
     pub max_total_bytes: usize,
-    /// Offsets a group may have.
+    /// Maximum number of committed offsets per group.
     pub max_offsets: usize,
     /// `offset.metadata.max.bytes`.
     pub offset_metadata_max_bytes: usize,
@@ -28,8 +29,8 @@ pub struct GroupSettings {
 }
 
 impl Default for GroupSettings {
-    /// Kafka's defaults, save that an empty group does not wait for more members and that everything has
-    /// a bound.
+    /// Returns Kafka's defaults, except that there is no initial rebalance delay and every resource
+    /// has a limit.
     fn default() -> Self {
         Self {
             min_session_timeout_ms: 6_000,

@@ -14,68 +14,68 @@ use highwater_protocol::records::{
 
 use crate::CoordinatorError;
 
-/// Bytes read at a time when the state is read back. A batch may be larger, up to the topic's
+/// Bytes per read while loading state. A single batch may be larger, up to the topic's
 /// `max.message.bytes`.
 const CHUNK: usize = 1 << 20;
 
-/// Settings of a state topic. The size of a segment is Kafka's `offsets.topic.segment.bytes`: a smaller
-/// one is compacted sooner, and less is read at start.
+/// Settings of a state topic. The segment size is Kafka's `offsets.topic.segment.bytes`. Smaller
+/// segments are compacted sooner, so less is read at startup.
 const SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("highwater.flush", "durable"), ("segment.bytes", "104857600")];
 
-/// Whether a text fits the records of state topics, whose lengths have 16 bits. A longer one would be cut, and
-/// be another one once it is read back.
+/// Returns true if `text` fits the 16-bit string length of state records. A longer string would be
+/// truncated and read back as a different one.
 pub(crate) fn is_storable(text: &str) -> bool {
     i16::try_from(text.len()).is_ok()
 }
 
-/// A key with its value; without one it is forgotten.
+/// A key and its value in a state topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StateRecord {
-    /// What it is about.
+    /// The encoded key, which identifies a group, offset or transactional id.
     pub(crate) key: Bytes,
-    /// What holds for it from now on; None is a tombstone.
+    /// The encoded state; `None` for a tombstone.
     pub(crate) value: Option<Bytes>,
 }
 
-/// The producer in whose transaction records are written; they count once its marker says so.
+/// The producer whose transaction contains some records. They take effect with its commit marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// Its producer id.
+    /// The producer id.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: i16,
 }
 
-/// What is read back, in the order in which it was written.
+/// An entry read from a state topic, in log order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StateEntry {
-    /// A record.
+    /// A data record or tombstone.
     Record {
-        /// Its offset.
+        /// The record's offset.
         offset: i64,
         /// Key and value.
         record: StateRecord,
-        /// The producer id of its transaction, if it was written in one.
+        /// The producer id, if the record was written in a transaction.
         transaction: Option<i64>,
     },
-    /// The end of a producer's transaction.
+    /// A marker that ends a producer's transaction.
     Marker {
         /// The producer's id.
         producer_id: i64,
-        /// Whether it was committed; aborted otherwise.
+        /// True for a commit, false for an abort.
         committed: bool,
     },
 }
 
-/// A state topic of a log. It is made when it is first written.
+/// A coordinator's state topic, which is created on the first write.
 #[derive(Clone, Debug)]
 pub(crate) struct StateTopic {
     log: Log,
     name: &'static str,
 }
 
-/// An append that is written and not yet known to be safe.
+/// An append that is not yet known to be durable.
 #[derive(Debug)]
 pub(crate) struct Written {
     partition: Arc<Partition>,
@@ -83,25 +83,24 @@ pub(crate) struct Written {
 }
 
 impl StateTopic {
-    /// The topic of this name, which may not be there yet.
+    /// Creates a handle for the topic `name`, which need not exist yet.
     pub(crate) fn new(log: Log, name: &'static str) -> Self {
         Self { log, name }
     }
 
-    /// Its name.
     pub(crate) fn name(&self) -> &'static str {
         self.name
     }
 
-    /// Its partition, if the topic was made already.
+    /// Returns the topic's partition, if the topic exists.
     pub(crate) fn existing(&self) -> Option<Arc<Partition>> {
         self.log.partition(self.name, 0)
     }
 
-    /// Its partition; the topic is made if need be. Blocks on the disk.
+    /// Returns the topic's partition, creating the topic if necessary. Blocks on disk I/O.
     ///
     /// # Errors
-    /// Of the log.
+    /// Returns the log's error.
     pub(crate) fn partition(&self) -> Result<Arc<Partition>, CoordinatorError> {
         if let Some(partition) = self.existing() {
             return Ok(partition);
@@ -109,18 +108,18 @@ impl StateTopic {
         let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let config = TopicConfig::parse(settings.into())?;
         match self.log.create_topic(self.name, 1, config) {
-            // Another thread was first.
+            // Another thread may have created the topic first.
             Ok(_) | Err(LogError::TopicExists { .. }) => {}
             Err(error) => return Err(error.into()),
         }
         self.existing().ok_or_else(|| LogError::Closed.into())
     }
 
-    /// Appends records as one batch, all or none. Blocks on the disk; they are safe once
-    /// [`Written::durable`] says so.
+    /// Appends records atomically as one batch. Blocks on disk I/O. The records are durable once
+    /// [`Written::durable`] succeeds.
     ///
     /// # Errors
-    /// Of the log; nothing was written then.
+    /// Returns the log's error, in which case nothing was written.
     pub(crate) fn append(
         &self,
         records: &[StateRecord],
@@ -134,10 +133,10 @@ impl StateTopic {
         Ok(Written { partition, appended })
     }
 
-    /// Appends the end of a producer's transaction, as [`StateTopic::append`] does records.
+    /// Appends a transaction marker, like [`StateTopic::append`].
     ///
     /// # Errors
-    /// Of the log; nothing was written then.
+    /// Returns the log's error, in which case nothing was written.
     pub(crate) fn append_marker(
         &self,
         marker: EndMarker,
@@ -234,7 +233,7 @@ fn take_marker(producer_id: i64, record: &Record, take: &mut impl FnMut(i64, Sta
 }
 
 impl Written {
-    /// The offset of its first record.
+    /// Returns the offset of the first appended record.
     fn first_offset(&self) -> i64 {
         self.appended.base_offset
     }
@@ -242,7 +241,7 @@ impl Written {
     /// Waits until the append is fsynced.
     ///
     /// # Errors
-    /// Of the log: the append is lost.
+    /// Returns the log's error, in which case the append is lost.
     pub(crate) async fn durable(&self) -> Result<(), CoordinatorError> {
         Ok(self.partition.durable(&self.appended).await?)
     }

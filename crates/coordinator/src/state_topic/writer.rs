@@ -1,5 +1,5 @@
-//! The one writer of a state topic: what it is given is written in that order, takes effect in that order,
-//! and takes effect only once it is safe on disk. What comes while an fsync is under way shares the next.
+//! The single writer of a state topic. Entries are written and applied in submission order, and are
+//! applied only once they are durable. Entries that arrive during an fsync share the next one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,32 +12,31 @@ use tokio::task::spawn_blocking;
 use crate::state_topic::{StateRecord, StateTopic, Transaction, Written};
 use crate::{Clock, CoordinatorError, Now};
 
-/// Bytes of records that go into one batch, unless one entry alone has more. It fits the default
-/// `max.message.bytes` of a consumer.
+/// Maximum record bytes per batch, unless a single entry is larger. It is below the default
+/// `max.message.bytes`, so consumers can read the topic.
 const BATCH_BYTES: usize = 512 << 10;
-/// Bytes that may wait to be written. Who would add more is told to come again.
+/// Maximum bytes in the write queue. Above it, offset commits get a retriable error.
 const WAITING_BYTES: usize = 64 << 20;
-/// Bytes that an entry takes besides its records, roughly.
+/// Approximate memory use of an entry in bytes, excluding its records.
 const ENTRY_BYTES: usize = 256;
 
-/// What is to be written.
+/// The content of a queued write.
 pub(crate) enum Write {
-    /// Records, all or none.
+    /// Records to write atomically.
     Records(Vec<StateRecord>),
-    /// Records that are made once everything before them has taken effect.
+    /// Records that are computed after all earlier entries have been applied.
     Late(Box<dyn FnOnce() -> Vec<StateRecord> + Send>),
-    /// Records of a transaction, if it is open still.
+    /// Records of a transaction, written only if it is still open.
     InTransaction {
         transaction: Transaction,
         records: Vec<StateRecord>,
         still_open: Box<dyn Fn() -> Result<(), ErrorCode> + Send>,
     },
-    /// The end of a transaction.
+    /// A transaction marker.
     Marker(EndMarker),
 }
 
-/// Something to write, and what is to happen then: with the offset of its first record, or with why it is
-/// not in the topic.
+/// A queued write and its callback, which receives the offset of the first record or the error.
 pub(crate) struct Entry {
     pub(crate) write: Write,
     pub(crate) done: Done,
@@ -45,23 +44,23 @@ pub(crate) struct Entry {
 
 pub(crate) type Done = Box<dyn FnOnce(Result<i64, NotWritten>) + Send>;
 
-/// Why an entry is not in the topic.
+/// The reason that an entry was not written.
 #[derive(Clone, Debug)]
 pub(crate) enum NotWritten {
-    /// The transaction it belongs to takes it no more.
+    /// The entry's transaction is no longer open.
     Refused(ErrorCode),
-    /// The log did not take it.
+    /// The append or the fsync failed.
     Failed(CoordinatorError),
 }
 
-/// Where entries are handed in.
+/// The submitting end of a state topic's write queue.
 #[derive(Debug)]
 pub(crate) struct WriteQueue {
     entries: UnboundedSender<(Entry, usize)>,
     waiting: Arc<AtomicUsize>,
 }
 
-/// The other end, to be run.
+/// The receiving end of the write queue, which must be run as a task.
 pub(crate) struct Writer {
     topic: StateTopic,
     clock: Clock,
@@ -69,10 +68,10 @@ pub(crate) struct Writer {
     waiting: Arc<AtomicUsize>,
 }
 
-/// A batch in the making.
+/// A batch being assembled from queued entries.
 struct Batch {
     content: Content,
-    /// Each with the place of its first record in the batch.
+    /// Each entry's callback, with the index of its first record in the batch.
     done: Vec<(i64, Done)>,
 }
 
@@ -105,16 +104,16 @@ pub(crate) fn write_queue(topic: StateTopic, clock: Clock) -> (WriteQueue, Write
 }
 
 impl WriteQueue {
-    /// Whether so much waits to be written that no more may come.
+    /// Returns true if the queue exceeds its byte limit.
     pub(crate) fn is_full(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > WAITING_BYTES
     }
 
-    /// Hands an entry in. Those that wait take effect in the order in which this was called.
+    /// Enqueues a write. Writes are applied in the order of these calls.
     pub(crate) fn submit(&self, write: Write, done: Done) {
         let bytes = ENTRY_BYTES + write.bytes();
         self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        // Without a writer the server has stopped, and nobody waits.
+        // Sending fails only after shutdown, when no caller waits.
         let _ = self.entries.send((Entry { write, done }, bytes));
     }
 }
@@ -129,7 +128,7 @@ impl Write {
 }
 
 impl Writer {
-    /// Writes until nobody can hand in any more.
+    /// Writes entries until the queue is dropped.
     pub(crate) async fn run(mut self) {
         while let Some(first) = self.entries.recv().await {
             let mut next = Some(first);
@@ -142,7 +141,8 @@ impl Writer {
         }
     }
 
-    /// The entry with those that wait behind it, up to one that wants to see the effect of all before.
+    /// Batches `first` with the entries queued after it. Stops at a `Late` entry, which must see
+    /// the earlier effects, and returns it separately.
     fn gather(&mut self, first: Entry) -> (Vec<Batch>, Option<(Entry, usize)>) {
         let mut batches = Vec::new();
         let mut bytes = add(&mut batches, first);
@@ -172,7 +172,7 @@ impl Writer {
         let append = move || contents.iter().map(|content| content.append(&topic, now)).collect();
         let written: Vec<_> = match spawn_blocking(append).await {
             Ok(written) => written,
-            // The runtime ends, or a fault that was told already.
+            // The runtime is shutting down, or the task panicked and that was already reported.
             Err(_) => done.iter().map(|_| Err(LogError::Closed.into())).collect(),
         };
         for (written, done) in written.into_iter().zip(done) {
@@ -181,7 +181,7 @@ impl Writer {
     }
 }
 
-/// Adds an entry to the last batch or to a new one; answers how many bytes it brought.
+/// Adds an entry to the last batch or a new one. Returns its size in bytes.
 fn add(batches: &mut Vec<Batch>, entry: Entry) -> usize {
     let Entry { write, done } = entry;
     match write {
@@ -232,7 +232,7 @@ fn size(records: &[StateRecord]) -> usize {
 }
 
 impl Content {
-    /// None where there is nothing to write. Blocks on the disk.
+    /// Appends the content. Returns `None` if it has no records. Blocks on disk I/O.
     fn append(&self, topic: &StateTopic, now: Now) -> Result<Option<Written>, CoordinatorError> {
         match self {
             Self::Records { records, .. } if records.is_empty() => Ok(None),
@@ -244,7 +244,7 @@ impl Content {
     }
 }
 
-/// Waits until a batch is safe, then lets it take effect.
+/// Waits until a batch is durable, then calls its callbacks with the result.
 async fn settle(
     topic: &str,
     written: Result<Option<Written>, CoordinatorError>,

@@ -1,7 +1,9 @@
-//! The transaction coordinator: who has which transactional id, and how its transaction stands.
+//! The transaction coordinator, which tracks each transactional id's producer and transaction
+//! state.
 //!
-//! What a client is answered stands in `__transaction_state` and is on disk. A transaction that is to end is
-//! ended in every partition by a task of its own (see `markers.rs`), after a crash too.
+//! Every response reflects state that is durable in `__transaction_state`. A separate task writes
+//! the markers of an ending transaction to all its partitions (see `markers.rs`), and resumes after
+//! a crash.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,33 +25,35 @@ use crate::state_topic::is_storable;
 use crate::tasks::{Spawner, Tasks};
 use crate::{CoordinatorError, GroupRegistry, StateRecord, StateTopic, Written};
 
-/// Where transactional ids stand.
+/// Name of the topic that stores the state of transactional ids.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// How long an EndTxn waits until every partition has its marker. It is answered then in any case: the end
-/// is certain. Who is answered earlier would be told to come again with the next transaction.
+/// Maximum time that EndTxn waits for all markers. It then succeeds anyway, because the outcome is
+/// already durable. An earlier response would make the producer's next transaction hit a retriable
+/// error.
 const END_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The pause before a write tries again to join a transaction whose state is changing.
 const JOIN_BACKOFF: Duration = Duration::from_millis(5);
 
-/// How long a request waits for the state to be read back at start; then it is told to come again.
+/// Maximum time that a request waits for the state to load at startup before it gets a retriable
+/// error.
 const LOAD_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Bounds of transactions.
+/// Limits and intervals of the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionsConfig {
-    /// The longest time that a producer may let a transaction be open: Kafka's
+    /// Maximum transaction timeout that a producer may request: Kafka's
     /// `transaction.max.timeout.ms`.
     pub max_timeout: Duration,
-    /// After which time without a change a transactional id is forgotten: Kafka's
-    /// `transactional.id.expiration.ms`.
+    /// Idle time after which a transactional id expires: Kafka's `transactional.id.expiration.ms`.
     pub id_expiration: Duration,
-    /// How many transactional ids there may be at once.
+    /// Maximum number of transactional ids.
     pub max_ids: usize,
-    /// Bytes that they may take together, with the partitions of their transactions. Counted with each sweep.
+    /// Maximum memory in bytes for all transactional ids and their partitions. Usage is measured at
+    /// each sweep.
     pub max_total_bytes: usize,
-    /// How often transactions are looked at for being open too long, and ids for being idle.
+    /// Interval between checks for timed-out transactions and idle ids.
     pub sweep_interval: Duration,
 }
 
@@ -65,7 +69,7 @@ impl Default for TransactionsConfig {
     }
 }
 
-/// The transaction coordinator. Clones share it; its tasks end with the last one.
+/// The transaction coordinator. Clones share it, and its tasks stop when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct TransactionCoordinator {
     pub(crate) shared: Arc<Shared>,
@@ -79,22 +83,22 @@ pub(crate) struct Shared {
     pub(crate) topic: StateTopic,
     pub(crate) config: TransactionsConfig,
     pub(crate) spawner: Spawner,
-    /// None as long as they are not read back.
+    /// All transactional ids; `None` until they are loaded.
     pub(crate) ids: Mutex<Option<Ids>>,
-    /// True once they are.
+    /// Becomes true once the ids are loaded.
     pub(crate) loaded: watch::Sender<bool>,
-    /// What they take in memory, roughly, as of the last sweep.
+    /// Approximate memory use of the ids in bytes, as of the last sweep.
     pub(crate) bytes: AtomicUsize,
 }
 
 pub(crate) type Ids = HashMap<String, Arc<Entry>>;
 
-/// A transactional id in the list. Locks: the list before an entry.
+/// One transactional id in the map. Lock order: the map before an entry.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) transactional_id: String,
     pub(crate) slot: Mutex<TransactionalId>,
-    /// Woken when a transaction is complete.
+    /// Notified when a transaction completes.
     pub(crate) completed: Notify,
 }
 
@@ -105,7 +109,8 @@ impl Entry {
 }
 
 impl TransactionCoordinator {
-    /// Reads back how transactions stand, in the background, and ends those that were ending.
+    /// Starts the coordinator. It loads its state in the background and completes the transactions
+    /// that were ending.
     pub(crate) fn start(log: Log, groups: Arc<GroupRegistry>, config: TransactionsConfig) -> Self {
         let tasks = Tasks::new();
         let shared = Arc::new(Shared {
@@ -122,17 +127,18 @@ impl TransactionCoordinator {
         Self { shared, tasks }
     }
 
-    /// The bounds of transactions.
+    /// Returns the coordinator's limits.
     pub fn config(&self) -> &TransactionsConfig {
         &self.shared.config
     }
 
-    /// InitProducerId: gives a producer its id and epoch. With a transactional id, whoever had it before is
-    /// fenced; while its transaction is being aborted the answer is to come again. `resumes` is a producer
-    /// that goes on after an error (KIP-360).
+    /// Handles InitProducerId and returns the producer id and epoch. With a transactional id, the
+    /// previous owner is fenced, and the request gets a retriable error while that owner's
+    /// transaction is aborted. `resumes` identifies a producer that is recovering from an error
+    /// (KIP-360).
     ///
     /// # Errors
-    /// Kafka's own for this request.
+    /// Returns Kafka's error codes for this request.
     pub async fn init_producer_id(
         &self,
         transactional_id: Option<String>,
@@ -153,10 +159,11 @@ impl TransactionCoordinator {
         self.finish(async move { shared.init(id, init).await }).await
     }
 
-    /// AddPartitionsToTxn: the partitions join the producer's transaction, which begins if none is open.
+    /// Handles AddPartitionsToTxn, starting a transaction if none is open. Does not check that the
+    /// partitions exist.
     ///
     /// # Errors
-    /// Kafka's own for this request. Whether the partitions exist is not asked here.
+    /// Returns Kafka's error codes for this request.
     pub async fn add_partitions(
         &self,
         transactional_id: &str,
@@ -174,11 +181,11 @@ impl TransactionCoordinator {
         .await
     }
 
-    /// Adds the partitions of a write to the producer's transaction (protocol version 2). Waits briefly if the
-    /// previous transaction is still completing.
+    /// Adds the partitions of a write to the producer's transaction (protocol version 2). Waits
+    /// briefly if the previous transaction is still completing.
     ///
     /// # Errors
-    /// As [`Self::add_partitions`].
+    /// See [`Self::add_partitions`].
     pub async fn add_for_write(
         &self,
         transactional_id: &str,
@@ -202,10 +209,10 @@ impl TransactionCoordinator {
         }
     }
 
-    /// EndTxn: the producer's transaction is committed or aborted, whatever happens from here on.
+    /// Handles EndTxn. On success, the decision to commit or abort is durable.
     ///
     /// # Errors
-    /// Kafka's own for this request.
+    /// Returns Kafka's error codes for this request.
     pub async fn end(
         &self,
         transactional_id: &str,
@@ -225,10 +232,11 @@ impl TransactionCoordinator {
         .await
     }
 
-    /// EndTxn in protocol version 2: also raises the epoch. Returns the producer of the next transaction.
+    /// Handles EndTxn in protocol version 2, which also raises the epoch. Returns the producer of
+    /// the next transaction.
     ///
     /// # Errors
-    /// Kafka's own for this request.
+    /// Returns Kafka's error codes for this request.
     pub async fn end_and_bump(
         &self,
         transactional_id: &str,
@@ -256,12 +264,13 @@ impl TransactionCoordinator {
         .await
     }
 
-    /// Whether the producer's transaction is open and has this partition: Produce asks it of the first batch
-    /// that a partition is to take in a transaction (KIP-890, part 1).
+    /// Checks that the producer's transaction is open and includes this partition. Produce calls
+    /// this for a transaction's first batch in each partition (KIP-890, part 1).
     ///
     /// # Errors
-    /// `TRANSACTION_ABORTABLE` if it has not, `PRODUCER_FENCED`, `INVALID_PRODUCER_ID_MAPPING`,
-    /// `CONCURRENT_TRANSACTIONS` if it is ending, or of a coordinator that is not ready.
+    /// Returns `TRANSACTION_ABORTABLE` if the partition was not added, and
+    /// `CONCURRENT_TRANSACTIONS` if the transaction is ending. Can also return `PRODUCER_FENCED`,
+    /// `INVALID_PRODUCER_ID_MAPPING` or a loading error.
     pub fn verify(
         &self,
         transactional_id: &str,
@@ -275,8 +284,8 @@ impl TransactionCoordinator {
         slot.verify(producer, &partition)
     }
 
-    /// Waits until transactional ids are read back, for a while: a start takes no longer, as long as nothing
-    /// is broken.
+    /// Waits a limited time for the transactional ids to load. A normal startup finishes within
+    /// that time.
     pub async fn loaded(&self) {
         let mut loaded = self.shared.loaded.subscribe();
         let _ = timeout(LOAD_PATIENCE, loaded.wait_for(|loaded| *loaded)).await;
@@ -292,10 +301,10 @@ impl TransactionCoordinator {
 }
 
 impl Entry {
-    /// Waits until no transaction is ending.
+    /// Waits until this id has no transaction that is ending.
     async fn completion(&self) {
         loop {
-            // Made before the look, so that no wake is missed.
+            // Create the future before the check, so that no notification is missed.
             let completed = self.completed.notified();
             let ending = |stands: &TransactionMetadata| stands.state.ending().is_some();
             if !self.slot.lock().stands().is_some_and(ending) {
@@ -322,12 +331,12 @@ impl Shared {
         Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT)
     }
 
-    /// Blocks on the disk.
+    /// Allocates a producer id. Blocks on disk I/O.
     fn new_producer_id(&self) -> Result<i64, ErrorCode> {
         self.log.next_producer_id().map_err(|error| refused(&error.into()))
     }
 
-    /// A transactional id that somebody has or had.
+    /// Looks up an existing transactional id.
     pub(crate) fn find(&self, transactional_id: &str) -> Result<Arc<Entry>, ErrorCode> {
         if transactional_id.is_empty() {
             return Err(ErrorCode::INVALID_REQUEST);
@@ -337,7 +346,7 @@ impl Shared {
         ids.get(transactional_id).cloned().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
     }
 
-    /// Whether there is room for one more id, or for more partitions of a transaction.
+    /// Checks that the memory limit allows another id or more partitions.
     fn check_room(&self) -> Result<(), ErrorCode> {
         let most = self.config.max_total_bytes;
         if self.bytes.load(Ordering::Relaxed) <= most {
@@ -382,7 +391,7 @@ impl Shared {
             };
             let written = self.change(Arc::clone(&entry), plan).await;
             self.drop_unused(&entry);
-            // It was taken off the list after it was found there.
+            // The id was removed after the lookup, so look it up again.
             let Some(stands) = written? else { continue };
             if stands.state == TransactionState::Empty {
                 return Ok(stands.producer);
@@ -393,7 +402,7 @@ impl Shared {
         }
     }
 
-    /// Takes an id off the list that nobody came to have.
+    /// Removes an id that never got a producer.
     fn drop_unused(&self, entry: &Arc<Entry>) {
         let mut ids = self.ids.lock();
         if let Some(ids) = ids.as_mut()
@@ -404,7 +413,8 @@ impl Shared {
         }
     }
 
-    /// Plans a change, writes it and, once it is safe on disk, takes it up. None: there is nothing to write.
+    /// Plans a change, writes it, and applies it once it is durable. Returns `None` if there was
+    /// nothing to write.
     pub(super) async fn change(
         self: &Arc<Self>,
         entry: Arc<Entry>,
@@ -445,7 +455,7 @@ impl Shared {
         }
     }
 
-    /// Blocks on the disk.
+    /// Appends a state record, rejecting one that is too large. Blocks on disk I/O.
     pub(crate) fn append(&self, record: StateRecord) -> Result<Written, ErrorCode> {
         if record.value.as_ref().is_some_and(|value| value.len() > MAX_STATE_BYTES) {
             return Err(ErrorCode::POLICY_VIOLATION);
@@ -454,7 +464,7 @@ impl Shared {
     }
 }
 
-/// Says in the log what a client is only told by a code.
+/// Logs a storage error and returns its Kafka error code, which is all that the client receives.
 pub(crate) fn refused(error: &CoordinatorError) -> ErrorCode {
     tracing::error!(code = error.code(), %error, "could not store a transaction state change");
     error.kafka_code()

@@ -1,10 +1,10 @@
-//! What is counted of transactions, through the `metrics` facade.
+//! Transaction metrics, reported through the `metrics` facade.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use super::metadata::TransactionResult;
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the transaction metrics.
 pub(crate) fn describe() {
     describe_gauge!(
         "highwater_kafka_transactions_open",
@@ -18,7 +18,7 @@ pub(crate) fn describe() {
     );
 }
 
-/// A transaction began or is complete.
+/// Updates the gauge of open transactions after a state change.
 pub(super) fn moved(was_open: bool, is_open: bool) {
     match (was_open, is_open) {
         (false, true) => gauge!("highwater_kafka_transactions_open").increment(1.0),
@@ -27,13 +27,13 @@ pub(super) fn moved(was_open: bool, is_open: bool) {
     }
 }
 
-/// How many transactional ids there are.
+/// Sets the gauge of transactional ids.
 pub(super) fn ids(count: usize) {
     #[allow(clippy::cast_precision_loss, reason = "there are far fewer than 2^52")]
     gauge!("highwater_kafka_transactional_ids").set(count as f64);
 }
 
-/// A producer ended its transaction.
+/// Counts a transaction that its producer committed or aborted.
 pub(crate) fn ended(result: TransactionResult) {
     count(match result {
         TransactionResult::Commit => "commit",
@@ -41,12 +41,12 @@ pub(crate) fn ended(result: TransactionResult) {
     });
 }
 
-/// A transaction was open for too long.
+/// Counts a transaction that timed out.
 pub(super) fn timed_out() {
     count("timeout");
 }
 
-/// A new producer took the transactional id while a transaction was open.
+/// Counts a transaction that was aborted because a new producer took its transactional id.
 pub(crate) fn fenced() {
     count("fenced");
 }

@@ -1,4 +1,4 @@
-//! How transactions stand, for those who ask: ListTransactions and DescribeTransactions.
+//! Handlers for ListTransactions and DescribeTransactions.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -8,25 +8,27 @@ use highwater_protocol::ErrorCode;
 use super::coordinator::TransactionCoordinator;
 use super::metadata::{TransactionMetadata, TransactionState};
 
-/// Which transactional ids are wanted; an empty list wants them all.
+/// The filters of a ListTransactions request. An empty set matches everything.
 #[derive(Clone, Debug)]
 pub struct TransactionFilter {
-    /// In one of these states, by Kafka's names.
+    /// Transaction states to match, by Kafka's names.
     pub states: BTreeSet<String>,
-    /// Of one of these producers.
+    /// Producer ids to match.
     pub producer_ids: HashSet<i64>,
-    /// With a transaction that began longer ago than this, in milliseconds; negative: any.
+    /// Matches only transactions that started more than this many milliseconds ago. A negative
+    /// value disables the filter.
     pub running_longer_ms: i64,
 }
 
 impl TransactionFilter {
-    /// States that were asked for and do not exist.
+    /// Returns the requested state names that do not exist.
     pub fn unknown_states(&self) -> Vec<String> {
         let unknown = |name: &&String| !TransactionState::is_known(name);
         self.states.iter().filter(unknown).cloned().collect()
     }
 
-    /// One whose transaction never began has the time -1, and counts as running long: so does Apache Kafka.
+    /// Returns true if the filter matches. An id without a transaction has start time -1 and counts
+    /// as long-running, as in Apache Kafka.
     fn wants(&self, stands: &TransactionMetadata, now_ms: i64) -> bool {
         let state = self.states.is_empty() || self.states.contains(stands.state.name());
         let producer =
@@ -38,10 +40,10 @@ impl TransactionFilter {
 }
 
 impl TransactionCoordinator {
-    /// The transactional ids that the filter wants, by name, each with its producer's id and its state.
+    /// Returns the matching transactional ids in name order, each with its producer id and state.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` until they are read back.
+    /// Returns `COORDINATOR_LOAD_IN_PROGRESS` until the state is loaded.
     pub fn list(
         &self,
         filter: &TransactionFilter,
@@ -61,10 +63,11 @@ impl TransactionCoordinator {
         Ok(listed)
     }
 
-    /// How a transactional id stands.
+    /// Returns the metadata of a transactional id.
     ///
     /// # Errors
-    /// `TRANSACTIONAL_ID_NOT_FOUND`, `INVALID_REQUEST` if it is empty, or `COORDINATOR_LOAD_IN_PROGRESS`.
+    /// Returns `TRANSACTIONAL_ID_NOT_FOUND`, `INVALID_REQUEST` for an empty id, or
+    /// `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn describe(&self, transactional_id: &str) -> Result<TransactionMetadata, ErrorCode> {
         let entry = self.shared.find(transactional_id).map_err(|error| match error {
             ErrorCode::INVALID_PRODUCER_ID_MAPPING => ErrorCode::TRANSACTIONAL_ID_NOT_FOUND,

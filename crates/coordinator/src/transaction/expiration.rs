@@ -1,5 +1,5 @@
-//! What the transaction coordinator does by itself: it reads back its state at start, aborts what is open for
-//! too long, and forgets transactional ids that are idle.
+//! The transaction coordinator's background work: loads the state, aborts timed-out transactions
+//! and expires idle transactional ids.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,11 +16,11 @@ use super::transactional_id::TransactionalId;
 use crate::blocking::blocking;
 use crate::{CoordinatorError, StateEntry};
 
-/// Ids forgotten with one batch.
+/// Maximum number of tombstones per batch.
 const FORGOTTEN_AT_ONCE: usize = 1000;
 
 impl Shared {
-    /// Runs until it is dropped.
+    /// Loads the state, then sweeps periodically. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         self.load().await;
         loop {
@@ -44,7 +44,7 @@ impl Shared {
         }
     }
 
-    /// Blocks on the disk.
+    /// Reads all transactional ids from the state topic. Blocks on disk I/O.
     fn read_back(&self) -> Result<Ids, CoordinatorError> {
         let mut ids = Ids::new();
         self.topic.read_back(|entry| {
@@ -61,7 +61,7 @@ impl Shared {
         Ok(ids)
     }
 
-    /// What was ending goes on to its end.
+    /// Installs the loaded ids and resumes the transactions that were ending.
     fn take_up(self: &Arc<Self>, ids: Ids) {
         let mut ending = Vec::new();
         for entry in ids.values() {
@@ -84,7 +84,7 @@ impl Shared {
         ids.iter().flat_map(|ids| ids.values().cloned()).collect()
     }
 
-    /// Aborts what is open for too long and forgets what is idle.
+    /// Aborts timed-out transactions, expires idle ids and measures memory use.
     pub(super) async fn sweep(self: &Arc<Self>, now_ms: i64) {
         let since_ms = now_ms.saturating_sub(millis(self.config.id_expiration));
         let mut idle = Vec::new();
@@ -112,7 +112,7 @@ impl Shared {
 
     async fn abort(self: &Arc<Self>, entry: Arc<Entry>, now_ms: i64) {
         let plan = move |slot: &mut TransactionalId| Ok(slot.time_out(now_ms));
-        // What could not be stored is tried with the next sweep.
+        // If the write fails, the next sweep retries it.
         let Ok(Some(fenced)) = self.change(Arc::clone(&entry), plan).await else { return };
         tracing::warn!(
             transactional_id = entry.transactional_id,
@@ -124,7 +124,7 @@ impl Shared {
         self.complete_later(&entry);
     }
 
-    /// Stores that the ids are forgotten, and takes them off the list.
+    /// Writes tombstones for the ids and, once these are durable, removes the ids from memory.
     async fn forget(self: &Arc<Self>, idle: &[Arc<Entry>]) {
         let records: Vec<_> =
             idle.iter().map(|entry| record::tombstone(&entry.transactional_id)).collect();

@@ -1,5 +1,5 @@
-//! The end of a transaction by an operator's hand: one that no coordinator knows any more and that still
-//! holds readers of a partition back.
+//! Lets an operator end a hanging transaction: one that no coordinator knows but that still blocks
+//! a partition's readers.
 
 use std::sync::Arc;
 
@@ -12,11 +12,12 @@ use crate::blocking::blocking;
 use crate::group::registry::CONSUMER_OFFSETS;
 
 impl TransactionCoordinator {
-    /// WriteTxnMarkers: writes a marker to one partition, and answers once it is on disk. Whether the
-    /// coordinator knows the transaction is not asked: that is why it is called.
+    /// Handles WriteTxnMarkers for one partition, and responds once the marker is durable. It
+    /// deliberately does not check that the coordinator knows the transaction.
     ///
     /// # Errors
-    /// Of the partition: unknown, offline, or aware of a newer producer or coordinator epoch.
+    /// Fails if the partition is unknown or offline, or has seen a newer producer or coordinator
+    /// epoch.
     pub async fn write_marker(
         &self,
         topic: &str,
@@ -35,7 +36,7 @@ impl TransactionCoordinator {
     }
 }
 
-/// As of any other partition.
+/// Maps an error on the offsets topic to the code that any other partition would return.
 fn code(error: &CoordinatorError) -> ErrorCode {
     match error {
         CoordinatorError::Log(error) => error.kafka_code(),

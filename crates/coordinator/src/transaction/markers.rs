@@ -1,8 +1,8 @@
-//! The end of a transaction: a marker in each of its partitions, on disk; then it is complete.
+//! Completes a transaction by writing a durable marker to each of its partitions.
 //!
-//! What is begun here is tried until it succeeds. A partition that is poisoned or offline is tried again
-//! until it is back; one whose topic was deleted has nothing to end. A marker may be written twice, after a
-//! crash or an error: a reader finds no open transaction the second time and passes over it.
+//! Writes are retried until they succeed, including on poisoned or offline partitions. Partitions
+//! of deleted topics are skipped. After a crash or error a marker may be written twice. Readers
+//! ignore the second one, because no transaction is open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use crate::CoordinatorError;
 use crate::blocking::blocking;
 use crate::group::registry::CONSUMER_OFFSETS;
 
-/// Rounds after which it is said that a transaction cannot end.
+/// Number of failed attempts after which a warning is logged.
 const QUIET_ROUNDS: u32 = 5;
 
-/// What became of a marker.
+/// The result of appending a marker to one partition.
 enum Marked {
     Written(Arc<Partition>, Appended),
-    /// There is nothing to end.
+    /// The partition needs no marker.
     Needless,
     Failed(String),
 }
@@ -40,7 +40,7 @@ impl From<TransactionResult> for MarkerKind {
 }
 
 impl Shared {
-    /// Ends the transaction, in a task of its own.
+    /// Spawns a task that writes the markers and completes the transaction.
     pub(super) fn complete_later(self: &Arc<Self>, entry: &Arc<Entry>) {
         let (shared, entry) = (Arc::clone(self), Arc::clone(entry));
         self.spawner.spawn(async move { shared.complete(&entry).await });
@@ -70,7 +70,7 @@ impl Shared {
         }
     }
 
-    /// Writes the markers that are missing; the reason why not all are there, if so.
+    /// Writes the missing markers. Returns an error message if any of them failed.
     async fn mark_all(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
@@ -109,12 +109,13 @@ impl Shared {
         failure
     }
 
-    /// The coordinator's epoch: that of the partition it keeps its state in.
+    /// Returns the coordinator epoch, which is the leader epoch of the state topic's partition.
     pub(super) fn epoch(&self) -> i32 {
         self.topic.existing().map_or(0, |partition| partition.watermarks_now().leader_epoch)
     }
 
-    /// The offsets of groups have a writer of their own, which also makes them count.
+    /// Writes the marker for `__consumer_offsets` through the group coordinator, which also applies
+    /// the offsets.
     async fn end_offsets(&self, marker: EndMarker) -> Result<(), CoordinatorError> {
         match self.groups.end_transaction(marker).await {
             Err(CoordinatorError::Log(LogError::CoordinatorFenced { current, .. })) => {
@@ -126,7 +127,7 @@ impl Shared {
         }
     }
 
-    /// Blocks on the disk.
+    /// Appends a marker to one partition. Blocks on disk I/O.
     fn mark(&self, one: &TopicPartition, marker: EndMarker) -> Marked {
         let Some(partition) = self.log.partition(&one.topic, one.partition) else {
             return Marked::Needless;
@@ -138,8 +139,8 @@ impl Shared {
         }
     }
 
-    /// Notes that the transaction is complete. It need not be on disk: found missing after a crash, the
-    /// markers are written once more, and what the producer does next is written behind it.
+    /// Records the transaction as complete without waiting for an fsync. If a crash loses the
+    /// record, the markers are written again. The producer's next change follows it in the log.
     async fn note_complete(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), String> {
         let (shared, noted) = (Arc::clone(self), Arc::clone(entry));
         let plan = |slot: &mut TransactionalId| Ok(slot.complete(now_ms()));
@@ -155,8 +156,8 @@ impl Shared {
     }
 }
 
-/// Whether there is nothing to end: the topic is no more, or a marker of a newer epoch ended what this one
-/// left, which only an operator's hand does.
+/// Returns true if no marker is needed: the topic was deleted, or an operator's marker with a newer
+/// epoch already ended the transaction.
 fn is_needless(error: &LogError) -> bool {
     if let LogError::InvalidProducerEpoch { .. } = error {
         tracing::error!(%error, "skipped a transaction marker");
@@ -165,8 +166,8 @@ fn is_needless(error: &LogError) -> bool {
     matches!(error, LogError::UnknownPartition { .. })
 }
 
-/// There is no other coordinator: an epoch above ours comes from an operator's hand, or our topic is younger
-/// than the partition.
+/// Appends a marker, adopting the partition's coordinator epoch if that is higher. There is no
+/// other coordinator, so a higher epoch comes from an operator or predates the state topic.
 fn append(partition: &Partition, marker: EndMarker) -> Result<Appended, LogError> {
     match partition.append_marker(marker, now_ms()) {
         Err(LogError::CoordinatorFenced { current, .. }) => {
@@ -177,7 +178,7 @@ fn append(partition: &Partition, marker: EndMarker) -> Result<Appended, LogError
     }
 }
 
-/// Waits until a marker is safe on disk.
+/// Waits until a marker is durable.
 async fn settled((one, marked): (TopicPartition, Marked)) -> (TopicPartition, Result<(), String>) {
     let outcome = match marked {
         Marked::Written(partition, appended) => match partition.durable(&appended).await {

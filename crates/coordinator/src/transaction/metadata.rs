@@ -1,58 +1,59 @@
-//! How the transaction of one transactional id stands, and what may become of it.
+//! The state machine of one transactional id.
 //!
-//! The rules are Kafka's. InitProducerId raises the epoch, and so does the coordinator when it aborts what a
-//! producer left open. In transaction protocol version 2 (KIP-890, part 2), every EndTxn raises it too, so that
-//! a delayed request cannot affect the next transaction. Each step returns the next state and writes nothing.
+//! The rules are Kafka's. InitProducerId raises the epoch, and so does the coordinator when it
+//! aborts a transaction that a producer left open. In transaction protocol version 2 (KIP-890, part
+//! 2), every EndTxn raises it too, so that a delayed request cannot affect the next transaction.
+//! Each step returns the next state and writes nothing.
 
 use std::collections::BTreeSet;
 
 use highwater_protocol::{ErrorCode, TopicPartition};
 
-/// The greatest epoch a producer is given. The one above is kept for fencing it.
+/// The highest epoch given to a producer. `i16::MAX` is reserved for fencing it.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// Where Kafka's formats say that there is no epoch.
+/// The value for "no epoch" in Kafka's formats.
 pub(super) const NO_EPOCH: i16 = -1;
 
-/// Where Kafka's formats say that there is no time.
+/// The value for "no timestamp" in Kafka's formats.
 const NO_TIME: i64 = -1;
 
-/// A producer as it names itself in a request.
+/// A producer id and epoch, as sent in requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Producer {
-    /// Its id.
+    /// The producer id.
     pub id: i64,
-    /// Its epoch.
+    /// The producer epoch. A higher one fences lower ones.
     pub epoch: i16,
 }
 
-/// How a transaction ends.
+/// The outcome of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransactionResult {
-    /// All of it counts.
+    /// All of the transaction's writes become visible.
     Commit,
-    /// Nothing of it counts.
+    /// All of the transaction's writes are discarded.
     Abort,
 }
 
-/// The states, by Kafka's names and numbers.
+/// The state of a transaction, with Kafka's names and ids.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransactionState {
-    /// The producer has its epoch and began nothing with it.
+    /// The producer has an epoch but has not started a transaction with it.
     Empty = 0,
     /// A transaction is open.
     Ongoing = 1,
-    /// It will be committed, whatever happens; markers are on their way.
+    /// The commit is decided, and markers are being written.
     PrepareCommit = 2,
-    /// It will be aborted, whatever happens; markers are on their way.
+    /// The abort is decided, and markers are being written.
     PrepareAbort = 3,
-    /// It is committed, and every partition knows.
+    /// Committed, with a marker in every partition.
     CompleteCommit = 4,
-    /// It is aborted, and every partition knows.
+    /// Aborted, with a marker in every partition.
     CompleteAbort = 5,
 }
 
-/// States that Apache Kafka knows by name and shows nobody.
+/// State names that Apache Kafka accepts in filters but never reports.
 const UNSEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 impl TransactionState {
@@ -65,7 +66,7 @@ impl TransactionState {
         Self::CompleteAbort,
     ];
 
-    /// Kafka's name of it.
+    /// Returns Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -77,7 +78,7 @@ impl TransactionState {
         }
     }
 
-    /// Whether Kafka has a state of this name.
+    /// Returns true if Kafka has a state with this name.
     pub(super) fn is_known(name: &str) -> bool {
         UNSEEN.contains(&name) || Self::ALL.iter().any(|state| state.name() == name)
     }
@@ -86,7 +87,7 @@ impl TransactionState {
         Self::ALL.into_iter().find(|state| *state as i8 == id)
     }
 
-    /// What the markers say, while they are on their way.
+    /// Returns the decided outcome while markers are being written, and otherwise `None`.
     pub(super) fn ending(self) -> Option<TransactionResult> {
         match self {
             Self::PrepareCommit => Some(TransactionResult::Commit),
@@ -96,49 +97,50 @@ impl TransactionState {
     }
 }
 
-/// What an InitProducerId asks for.
+/// The parameters of an InitProducerId request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Init {
     pub(crate) timeout_ms: i32,
-    /// The producer that wants to go on after an error, under a higher epoch (KIP-360); None for one
-    /// that starts, and fences whoever had the transactional id.
+    /// The producer that requests a higher epoch to recover from an error (KIP-360). `None` for a
+    /// new producer, which fences the previous owner.
     pub(crate) resumes: Option<Producer>,
     pub(crate) now_ms: i64,
 }
 
-/// How a transactional id stands: what a record of `__transaction_state` says of it.
+/// The state of a transactional id, as stored in `__transaction_state`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionMetadata {
-    /// Who has it.
+    /// The producer that currently owns the transactional id.
     pub producer: Producer,
-    /// Whose epochs were used up before this one's, else the same id, or -1.
+    /// The producer id whose exhausted epochs led to the current id. Otherwise the current id, or
+    /// -1.
     pub(crate) previous_id: i64,
     /// The producer id that replaces this one when the ending transaction completes, if it used the last epoch.
     pub(crate) next_id: Option<i64>,
-    /// The epoch before, if a producer that raised its own may ask for it again; or -1. It is not stored:
-    /// after a restart that request is refused, as by Apache Kafka.
+    /// The previous epoch, with which a producer may retry its epoch bump; or -1. It is not stored,
+    /// so after a restart that retry is rejected, as in Apache Kafka.
     pub(crate) last_epoch: i16,
-    /// How long a transaction may stay open, in milliseconds.
+    /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The state.
+    /// State of the current or latest transaction.
     pub state: TransactionState,
     /// The partitions of the open transaction that have no marker yet.
     pub partitions: BTreeSet<TopicPartition>,
-    /// When the newest transaction began, in milliseconds since 1970; or -1.
+    /// Start time of the latest transaction in milliseconds since the Unix epoch, or -1.
     pub start_ms: i64,
-    /// When it changed last, in milliseconds since 1970.
+    /// Time of the last change in milliseconds since the Unix epoch.
     pub updated_ms: i64,
 }
 
 impl TransactionMetadata {
-    /// What it takes in memory, roughly.
+    /// Returns the approximate memory use in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let partitions = self.partitions.iter();
         let partitions = partitions.map(|one| one.topic.len() + 2 * size_of::<TopicPartition>());
         size_of::<Self>() + partitions.sum::<usize>()
     }
 
-    /// How a transactional id stands once a producer has it that was never there.
+    /// Returns the initial state of a new transactional id.
     pub(crate) fn first(id: i64, init: Init) -> Self {
         Self {
             producer: Producer { id, epoch: 0 },
@@ -153,9 +155,9 @@ impl TransactionMetadata {
         }
     }
 
-    /// Gives the transactional id to a producer: `Empty` under its epoch, or, if a transaction is open,
-    /// `PrepareAbort` under an epoch that nobody is told. `new_id` makes a producer id where the epochs of
-    /// this one are used up.
+    /// Applies InitProducerId. Returns `Empty` with the new producer's epoch or, if a transaction
+    /// is open, `PrepareAbort` with a fencing epoch that no producer receives. `new_id` allocates a
+    /// producer id when the epochs are exhausted.
     pub(super) fn init(
         &self,
         init: Init,
@@ -175,7 +177,8 @@ impl TransactionMetadata {
         }
     }
 
-    /// The id before counts if its epochs were used up: the answer that named the new one was lost.
+    /// Returns true if `producer` may resume. The previous id qualifies if its epochs were
+    /// exhausted, because the response with the new id may have been lost.
     fn may_resume(&self, producer: Producer) -> bool {
         producer.id == self.producer.id
             || Some(producer.id) == self.next_id
@@ -204,7 +207,7 @@ impl TransactionMetadata {
             Some(epoch) if epoch == current.epoch => {
                 Ok(Self { producer: next, last_epoch: epoch, ..raised })
             }
-            // It was raised already, and the answer was lost.
+            // A retry: the epoch was already raised, but the response was lost.
             Some(epoch) if epoch == self.last_epoch => {
                 Ok(Self { previous_id: self.previous_id, ..raised })
             }
@@ -224,7 +227,7 @@ impl TransactionMetadata {
         }
     }
 
-    /// The open transaction is to be aborted, and its producer to be heard no more.
+    /// Returns the state that aborts the open transaction and fences its producer.
     pub(crate) fn fenced(&self, now_ms: i64) -> Self {
         let epoch = self.producer.epoch.saturating_add(1);
         Self {
@@ -237,7 +240,7 @@ impl TransactionMetadata {
         }
     }
 
-    /// Whether the transactional id is this producer's.
+    /// Checks that this producer id and epoch own the transactional id.
     pub(super) fn check_producer(&self, producer: Producer) -> Result<(), ErrorCode> {
         if Some(producer.id) == self.next_id {
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
@@ -251,7 +254,8 @@ impl TransactionMetadata {
         Ok(())
     }
 
-    /// Partitions join the transaction, which begins if none is open. None: they are in it.
+    /// Adds partitions, starting a transaction if none is open. Returns `None` if all were already
+    /// added.
     pub(crate) fn add(
         &self,
         partitions: BTreeSet<TopicPartition>,
@@ -279,7 +283,8 @@ impl TransactionMetadata {
         }
     }
 
-    /// The transaction is to end. None: it ended so before, and its producer asks again.
+    /// Applies EndTxn. Returns `None` for a retry after the transaction completed with the same
+    /// result.
     pub(super) fn end(
         &self,
         result: TransactionResult,
@@ -329,7 +334,8 @@ impl TransactionMetadata {
         }))
     }
 
-    /// Whether the last transaction ended under this producer's epoch, and no other has begun.
+    /// Returns true if the last transaction ended under this producer's epoch and no other has
+    /// started.
     fn was_ended_by(&self, producer: Producer) -> bool {
         let next = self.next_producer();
         let follows = if producer.epoch == LAST_EPOCH {
@@ -353,7 +359,8 @@ impl TransactionMetadata {
         Self { state, updated_ms: now_ms, ..self.clone() }
     }
 
-    /// Every partition has its marker.
+    /// Returns the completed state, once every partition has its marker. Returns `None` if no
+    /// transaction is ending.
     pub(super) fn complete(&self, now_ms: i64) -> Option<Self> {
         let state = match self.state.ending()? {
             TransactionResult::Commit => TransactionState::CompleteCommit,
@@ -369,7 +376,8 @@ impl TransactionMetadata {
         })
     }
 
-    /// Whether the producer's transaction is open and has this partition (KIP-890, part 1).
+    /// Checks that the producer's transaction is open and includes this partition (KIP-890, part
+    /// 1).
     pub(super) fn verify(
         &self,
         producer: Producer,
@@ -385,13 +393,13 @@ impl TransactionMetadata {
         Err(ErrorCode::TRANSACTION_ABORTABLE)
     }
 
-    /// Whether a transaction is open for longer than its producer allowed.
+    /// Returns true if the open transaction has exceeded its timeout.
     pub(super) fn is_timed_out(&self, now_ms: i64) -> bool {
         let deadline = self.start_ms.saturating_add(self.timeout_ms.into());
         self.state == TransactionState::Ongoing && deadline < now_ms
     }
 
-    /// Whether nothing happened for so long that the transactional id may be forgotten.
+    /// Returns true if no transaction is in progress and nothing has changed after `since_ms`.
     pub(super) fn is_idle(&self, since_ms: i64) -> bool {
         let at_rest = matches!(
             self.state,

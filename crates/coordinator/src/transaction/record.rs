@@ -18,20 +18,19 @@ const VERSION: i16 = 0;
 /// The version of a value that also needs the previous or the next producer id.
 const VERSION_WITH_IDS: i16 = 1;
 
-/// Bytes that the state of one transactional id may take: it has to fit a batch of
-/// `max.message.bytes`. Room for 200,000 partitions of one topic, or for 4,000 topics with the longest
-/// names.
+/// Maximum stored size of one transactional id's state, which must fit within `max.message.bytes`.
+/// It allows 200,000 partitions of one topic, or 4,000 topics with the longest names.
 pub(super) const MAX_STATE_BYTES: usize = 1_000_000;
 
-/// What is read back of a transactional id.
+/// A decoded record of `__transaction_state`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Logged {
     pub(crate) transactional_id: String,
-    /// None: it is forgotten.
+    /// The id's state; `None` for a tombstone.
     pub(crate) metadata: Option<TransactionMetadata>,
 }
 
-/// The record that says how a transactional id stands.
+/// Builds the record that stores a transactional id's state.
 pub(crate) fn record(transactional_id: &str, metadata: &TransactionMetadata) -> StateRecord {
     let value = TransactionLogValue {
         producer_id: metadata.producer.id,
@@ -52,7 +51,7 @@ pub(crate) fn record(transactional_id: &str, metadata: &TransactionMetadata) -> 
     StateRecord { key: key(transactional_id), value: Some(value.to_stored(version)) }
 }
 
-/// The record that forgets a transactional id.
+/// Builds the tombstone of a transactional id.
 pub(super) fn tombstone(transactional_id: &str) -> StateRecord {
     StateRecord { key: key(transactional_id), value: None }
 }
@@ -73,10 +72,11 @@ fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<TransactionLogPartitio
     topics.into_iter().map(stored).collect()
 }
 
-/// Reads a record. None: its key is of a kind that we do not know, as newer brokers may write them.
+/// Decodes a record. Returns `None` for an unknown key version, which a newer broker may have
+/// written.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// Returns a description of the defect.
 pub(crate) fn parse(record: &StateRecord) -> Result<Option<Logged>, String> {
     let newest = *TransactionLogKey::VERSIONS.end();
     if stored_version(&record.key).is_none_or(|version| version > newest) {
@@ -136,7 +136,8 @@ mod tests {
         }
     }
 
-    /// Written down by hand from `TransactionLogKey.json` and `TransactionLogValue.json`.
+    /// The expected bytes are derived by hand from `TransactionLogKey.json` and
+    /// `TransactionLogValue.json`.
     #[test]
     fn a_record_is_kafkas() {
         let StateRecord { key, value } = record("tx", &ongoing());

@@ -1,7 +1,8 @@
-//! A transactional id as the coordinator holds it: how it stands on disk, and what is being written.
+//! The in-memory state of a transactional id: its durable metadata and the change being written.
 //!
-//! One change at a time: what comes meanwhile is told to come again. A change holds once it is safe on disk
-//! ([`TransactionalId::written`]), and never if it was not written ([`TransactionalId::lost`]).
+//! Only one change can be pending, and concurrent requests get a retriable error. A change is
+//! applied once it is durable ([`TransactionalId::written`]), and discarded if its write fails
+//! ([`TransactionalId::lost`]).
 
 use std::collections::BTreeSet;
 
@@ -9,34 +10,34 @@ use highwater_protocol::{ErrorCode, TopicPartition};
 
 use super::metadata::{Init, Producer, TransactionMetadata, TransactionResult, TransactionState};
 
-/// What is being written.
+/// A pending change: new metadata or a tombstone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Change {
     To(Box<TransactionMetadata>),
     Forget,
 }
 
-/// A transactional id.
+/// A transactional id's current metadata and pending change.
 #[derive(Default, Debug)]
 pub(crate) struct TransactionalId {
-    /// None as long as no producer has it.
+    /// The current metadata; `None` until a producer owns the id.
     stands: Option<TransactionMetadata>,
     change: Option<Change>,
     forgotten: bool,
 }
 
 impl TransactionalId {
-    /// As it was read back.
+    /// Creates the state from metadata loaded from the topic.
     pub(crate) fn stored(metadata: TransactionMetadata) -> Self {
         Self { stands: Some(metadata), ..Self::default() }
     }
 
-    /// How it stands, if a producer has it.
+    /// Returns the current metadata, if a producer owns the id.
     pub(super) fn stands(&self) -> Option<&TransactionMetadata> {
         self.stands.as_ref()
     }
 
-    /// What it takes in memory, roughly.
+    /// Returns the approximate memory use in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let planned = match &self.change {
             Some(Change::To(next)) => next.bytes(),
@@ -45,12 +46,12 @@ impl TransactionalId {
         size_of::<Self>() + self.stands.as_ref().map_or(0, TransactionMetadata::bytes) + planned
     }
 
-    /// Whether it was taken off the list; who holds it has to look it up again.
+    /// Returns true if the id was removed from the map, so the caller must look it up again.
     pub(super) fn is_forgotten(&self) -> bool {
         self.forgotten
     }
 
-    /// Whether nobody has it and nobody is about to.
+    /// Returns true if the id has no producer and no pending change.
     pub(crate) fn is_unused(&self) -> bool {
         self.stands.is_none() && self.change.is_none()
     }
@@ -68,7 +69,7 @@ impl TransactionalId {
         Ok(self.begin(next))
     }
 
-    /// None: there is nothing to write.
+    /// Plans AddPartitionsToTxn. Returns `None` if there is nothing to write.
     pub(crate) fn add(
         &mut self,
         producer: Producer,
@@ -79,7 +80,7 @@ impl TransactionalId {
         Ok(next.map(|next| self.begin(next)))
     }
 
-    /// None: there is nothing to write.
+    /// Plans EndTxn. Returns `None` if there is nothing to write.
     pub(super) fn end(
         &mut self,
         producer: Producer,
@@ -90,7 +91,8 @@ impl TransactionalId {
         Ok(next.map(|next| self.begin(next)))
     }
 
-    /// As [`Self::end`], in protocol version 2. Also returns the producer of the next transaction.
+    /// Like [`Self::end`], in protocol version 2. Also returns the producer of the next
+    /// transaction.
     pub(super) fn end_and_bump(
         &mut self,
         producer: Producer,
@@ -105,21 +107,21 @@ impl TransactionalId {
         Ok((next_producer, next.map(|next| self.begin(next))))
     }
 
-    /// Aborts a transaction that is open for too long, and fences its producer.
+    /// Plans the abort of a timed-out transaction, which fences its producer.
     pub(super) fn time_out(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
         let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
         let next = stands.is_timed_out(now_ms).then(|| stands.fenced(now_ms))?;
         Some(self.begin(next))
     }
 
-    /// Every partition has its marker.
+    /// Plans the completion of a transaction whose markers are all written.
     pub(super) fn complete(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
         let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
         let next = stands.complete(now_ms)?;
         Some(self.begin(next))
     }
 
-    /// A partition has its marker, or is no more.
+    /// Removes a partition that has its marker or no longer exists.
     pub(super) fn marked(&mut self, partition: &TopicPartition) {
         if let Some(stands) = self.stands.as_mut().filter(|stands| stands.state.ending().is_some())
         {
@@ -127,7 +129,7 @@ impl TransactionalId {
         }
     }
 
-    /// Whether it is idle since then and will now be forgotten.
+    /// Plans a tombstone if the id has been idle since `since_ms`. Returns whether it did.
     pub(crate) fn expire(&mut self, since_ms: i64) -> bool {
         let idle = self.stands.as_ref().is_some_and(|stands| stands.is_idle(since_ms));
         if !idle || self.change.is_some() {
@@ -137,7 +139,7 @@ impl TransactionalId {
         true
     }
 
-    /// The change is safe on disk.
+    /// Applies the pending change, which is now durable.
     pub(crate) fn written(&mut self) {
         match self.change.take() {
             Some(Change::To(next)) => self.stands = Some(*next),
@@ -149,18 +151,18 @@ impl TransactionalId {
         }
     }
 
-    /// The change is not on disk, and will not be.
+    /// Discards the pending change after its write failed.
     pub(super) fn lost(&mut self) {
         self.change = None;
     }
 
-    /// Takes it off the list if nobody has it.
+    /// Marks the id as removed if it is unused. Returns whether it is removed.
     pub(super) fn forget_unused(&mut self) -> bool {
         self.forgotten |= self.is_unused();
         self.forgotten
     }
 
-    /// Whether the producer's transaction is open and has this partition.
+    /// Checks that the producer's transaction is open and includes this partition.
     pub(super) fn verify(
         &self,
         producer: Producer,
@@ -170,7 +172,7 @@ impl TransactionalId {
         stands.verify(producer, partition)
     }
 
-    /// How it stands, if it is this producer's and nothing is being written.
+    /// Returns the metadata if `producer` owns the id and no change is pending.
     fn of(&self, producer: Producer) -> Result<&TransactionMetadata, ErrorCode> {
         let stands = self.stands.as_ref().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
         stands.check_producer(producer)?;
@@ -190,7 +192,7 @@ impl TransactionalId {
         next
     }
 
-    /// Whether a transaction is open, or on its way to its end.
+    /// Returns true if a transaction is open or ending.
     pub(super) fn is_open(&self) -> bool {
         self.stands.as_ref().is_some_and(|stands| {
             stands.state == TransactionState::Ongoing || stands.state.ending().is_some()

@@ -1,5 +1,5 @@
-//! Any commits, of several groups at once, killed at any moment: what was answered is there, and nothing
-//! older comes back.
+//! Crashes the coordinator during random commits of several groups. Every acknowledged commit must
+//! survive, and no older offset may return.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::rig::{Rig, commit};
 
 const GROUPS: [&str; 3] = ["a", "b", "c"];
 
-/// A small generator: the same numbers for the same seed.
+/// A small deterministic random number generator.
 struct Numbers(u64);
 
 impl Numbers {
@@ -28,7 +28,7 @@ fn lives() -> u64 {
 async fn no_answered_commit_is_lost() {
     let mut numbers = Numbers(20_261_130);
     let mut rig = Rig::start().await;
-    // What was sent last, and what was answered last; both rise.
+    // The last sent and the last acknowledged offset. Both only increase.
     let mut sent: BTreeMap<(&str, i32), i64> = BTreeMap::new();
     let mut answered: BTreeMap<(&str, i32), i64> = BTreeMap::new();
     for _ in 0..lives() {
@@ -44,7 +44,7 @@ async fn no_answered_commit_is_lost() {
                 tokio::task::yield_now().await;
             }
         }
-        // Some are waited for; the kill meets the others wherever they are.
+        // Wait for only some commits, so that the crash hits the others at any stage.
         let patience = usize::try_from(numbers.below(60)).unwrap();
         for (key, offset, answer) in waiting.into_iter().take(patience) {
             let answer = answer.answer().await.expect("the coordinator runs");

@@ -1,4 +1,4 @@
-//! Groups over a real log: what was answered is there after a kill.
+//! Tests of the group coordinator on a real log, including durability across crashes.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "tests")]
 

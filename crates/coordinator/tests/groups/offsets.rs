@@ -1,4 +1,4 @@
-//! Committed offsets: bounds, deletion, expiry.
+//! Tests of the limits, deletion and expiry of committed offsets.
 
 use std::time::Duration;
 
@@ -127,7 +127,7 @@ async fn what_nobody_reads_any_more_is_forgotten_in_time() {
     assert_eq!(rig.list(), []);
 }
 
-/// Apache Kafka, too, looks for such groups in rounds.
+/// Apache Kafka also removes such groups in a periodic check.
 #[tokio::test]
 async fn a_group_that_lost_its_last_offset_goes_with_the_next_round() {
     let settings = GroupSettings { retention_check_interval_ms: 10, ..GroupSettings::default() };

@@ -1,4 +1,4 @@
-//! Groups after a kill.
+//! Tests of group recovery after a crash.
 
 use highwater_protocol::{ErrorCode, JoinGroupRequest};
 
@@ -57,7 +57,7 @@ async fn an_empty_group_keeps_its_generation() {
     let (member_id, _) = rig.alone(consumer("g", &["t"])).await;
     rig.put_as(&member_id, 1).await;
     assert_eq!(rig.leave("g", &member_id), ErrorCode::NONE);
-    // The group's record and this one share the order in which they are written.
+    // Writes are ordered, so once this commit is durable the group's record is too.
     assert_eq!(rig.put("g", 1, 5).await, ErrorCode::NONE);
     let rig = rig.kill().await;
     assert_eq!(rig.list(), [("g".to_owned(), "Empty".to_owned())]);
@@ -88,7 +88,7 @@ async fn a_group_that_was_deleted_stays_deleted() {
 }
 
 impl Rig {
-    /// Commits for partition 0 as the member of generation 1 of group `g`.
+    /// Commits an offset for partition 0 as a member of group `g` in generation 1.
     async fn put_as(&self, member_id: &str, offset: i64) {
         let mut request = crate::rig::commit("g", 0, offset);
         request.member_id = member_id.to_owned();

@@ -1,4 +1,4 @@
-//! A coordinator of groups over a log in a folder of its own.
+//! A test harness: a group coordinator on a log in a temporary directory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use highwater_protocol::{
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-/// Longer than anything here may take.
+/// Timeout for any operation in these tests.
 const SOON: Duration = Duration::from_secs(10);
 
 pub(crate) struct Rig {
@@ -32,7 +32,7 @@ impl Rig {
         Self::start_with(GroupSettings::default()).await
     }
 
-    /// With a topic `t`.
+    /// Starts a coordinator on a new log with a three-partition topic `t`.
     pub(crate) async fn start_with(settings: GroupSettings) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let log = open(dir.path()).await;
@@ -41,7 +41,7 @@ impl Rig {
         Self { dir, log, coordinator, settings }
     }
 
-    /// As after a kill: nothing is closed, nobody is told.
+    /// Simulates a crash and restart. The log is not closed cleanly, and no client is notified.
     pub(crate) async fn kill(self) -> Self {
         let Self { dir, log, coordinator, settings } = self;
         coordinator.shutdown().await;
@@ -53,7 +53,7 @@ impl Rig {
         rig
     }
 
-    /// Waits until everything is read back.
+    /// Waits until the coordinator has loaded its state.
     async fn ready(&self) {
         let all = ListGroupsRequest::default();
         let ready = async {
@@ -68,7 +68,7 @@ impl Rig {
         self.coordinator.groups()
     }
 
-    /// Names and states.
+    /// Returns each group's name and state.
     pub(crate) fn list(&self) -> Vec<(String, String)> {
         let groups = self.groups().list(&ListGroupsRequest::default()).unwrap();
         groups.into_iter().map(|group| (group.group_id, group.group_state)).collect()
@@ -80,7 +80,7 @@ impl Rig {
         answer.topics[0].partitions[0].error_code
     }
 
-    /// Commits as one who is no member.
+    /// Commits an offset as a client outside the group.
     pub(crate) async fn put(&self, group: &str, partition: i32, offset: i64) -> ErrorCode {
         self.commit(commit(group, partition, offset)).await
     }
@@ -113,7 +113,8 @@ impl Rig {
         timeout(SOON, waiting.answer()).await.expect("soon").expect("an answer")
     }
 
-    /// Joins alone and takes everything; answers member id and generation.
+    /// Joins as the only member and takes the whole assignment. Returns the member id and
+    /// generation.
     pub(crate) async fn alone(&self, request: JoinGroupRequest) -> (String, i32) {
         let joined = self.join(3, request.clone()).await;
         assert_eq!(joined.error_code, ErrorCode::NONE);
@@ -165,7 +166,7 @@ impl Rig {
     }
 }
 
-/// The last tasks of a coordinator may hold the log for a moment after it was stopped.
+/// Opens the log, retrying because a stopped coordinator's tasks may briefly hold its lock.
 async fn open(dir: &std::path::Path) -> Log {
     for _ in 0..500 {
         match Log::open(Arc::new(RealFileSystem), dir, LogConfig::default()) {
@@ -194,7 +195,7 @@ pub(crate) fn of_partition(partition: i32, offset: i64) -> OffsetCommitRequestTo
     OffsetCommitRequestTopic { name: "t".to_owned(), partitions: vec![partition] }
 }
 
-/// A consumer of topics wants to join.
+/// Builds the JoinGroup request of a consumer of `topics`.
 pub(crate) fn consumer(group: &str, topics: &[&str]) -> JoinGroupRequest {
     let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
     let metadata = ConsumerSubscription { topics, user_data: None }.to_metadata();

@@ -1,4 +1,4 @@
-//! Offsets that are committed with a producer's transaction.
+//! Tests of transactional offset commits.
 
 use highwater_coordinator::{StillOpen, Transaction, TransactionalCommit};
 use highwater_log::{EndMarker, MarkerKind};
@@ -33,7 +33,7 @@ async fn put(rig: &Rig, partition: i32, offset: i64) {
     assert_eq!(sent, ErrorCode::NONE);
 }
 
-/// The offset, and whether it is withheld from who wants a stable one.
+/// Returns the committed offset, and whether a `require_stable` fetch withholds it.
 fn seen(rig: &Rig, partition: i32) -> (i64, bool) {
     let offset = rig.offset("g", partition).committed_offset;
     let stable = rig.fetch("g", partition, true).error_code;

@@ -1,11 +1,11 @@
-//! A backup: all that can be seen of a log at one moment, in the format of the archive.
+//! Point-in-time backup of a log's visible records, in the archive format.
 //!
-//! The moment is one for all partitions, so a backup is what a power loss at that moment would have left:
-//! an offset that was stored stands in it only together with the records that it is stored behind. Internal
-//! topics are copied first. What an earlier backup into the same folder has is not copied again, and that one
-//! stands until the new one is whole.
+//! All partitions are captured at the same moment, so a backup equals what a power loss at that
+//! moment would have left. It contains a stored offset only together with the records that the
+//! offset covers. Internal topics are copied first. Segments from an earlier backup in the same
+//! folder are reused, and that backup stays valid until the new one is complete.
 //!
-//! The folder also holds restore. It uses `log` and everything below it.
+//! This module also contains restore. It uses `log` and everything below it.
 
 mod reader;
 pub(crate) mod restore;
@@ -30,57 +30,58 @@ use crate::segment::Segment;
 use crate::wall_clock::now_ms;
 use crate::{Log, LogError, TopicInfo, Watermarks};
 
-/// Lists what a whole backup consists of.
+/// Name of the manifest file of a complete backup.
 pub(crate) const FILE: &str = "backup.json";
 
-/// Stands in the folder until the first backup is whole.
+/// Name of the marker file that exists until the first backup is complete.
 pub(crate) const UNFINISHED: &str = "backup-unfinished";
 
 const LOCK: &str = ".lock";
 
-/// A whole backup.
+/// The manifest of a complete backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct BackupManifest {
     pub(crate) cluster_id: String,
-    /// The moment, in milliseconds since 1970.
+    /// Time of the backup, in milliseconds since 1970.
     pub(crate) made_at_ms: i64,
-    /// The first producer id that was never given.
+    /// The lowest producer id that has never been allocated.
     pub(crate) producer_ids: i64,
     pub(crate) topics: Vec<TopicManifest>,
 }
 
-/// What a backup has done.
+/// Statistics of a completed backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BackupSummary {
-    /// Topics in it.
+    /// Number of topics in the backup.
     pub topics: usize,
-    /// Partitions in it.
+    /// Number of partitions in the backup.
     pub partitions: usize,
-    /// Bytes of all its files.
+    /// Total size of the backup's files, in bytes.
     pub bytes: u64,
-    /// Bytes that were copied; the rest was there.
+    /// Bytes copied by this run. The rest was reused from the previous backup.
     pub copied: u64,
-    /// Its moment, in milliseconds since 1970.
+    /// Time of the backup, in milliseconds since 1970.
     pub made_at_ms: i64,
 }
 
-/// A partition at the moment of the backup.
+/// A topic and the watermarks of its partitions at the time of the backup.
 struct Instant {
     topic: TopicInfo,
     partitions: Vec<(Arc<Partition>, Watermarks)>,
 }
 
-/// What is to be copied of a partition.
+/// The segment ranges to copy from one partition, and its manifest.
 struct Plan {
     extracts: Vec<Extract>,
     manifest: PartitionManifest,
 }
 
 impl Log {
-    /// Copies all that can be seen into a folder, which is made when missing. Blocks on the disk, for long.
+    /// Copies all visible records into `dir`, creating it if necessary. Blocks on disk I/O,
+    /// possibly for a long time.
     ///
     /// # Errors
-    /// See [`CopyError`]. An earlier backup in the folder stands as it was then.
+    /// See [`CopyError`]. An earlier backup in the folder remains intact.
     pub fn backup(&self, dir: &Path, progress: &CopyProgress) -> Result<BackupSummary, CopyError> {
         self.inner.check_open()?;
         let fs = Arc::clone(&self.inner.directory.fs);
@@ -108,12 +109,12 @@ impl Log {
 }
 
 impl Inner {
-    /// All topics at one moment, internal ones first.
+    /// Captures the watermarks of all topics at one moment, internal topics first.
     fn instant(&self) -> Vec<Instant> {
         let mut topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         topics.sort_by_key(|topic| (!is_internal(&topic.info.name), topic.info.name.clone()));
         let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
-        // All positions are held together: nothing becomes visible in between.
+        // Lock all positions at once, so that no record becomes visible during the capture.
         let held: Vec<_> = partitions().map(|partition| partition.hold_positions()).collect();
         let mut positions: Vec<Watermarks> =
             held.iter().map(|positions| positions.watermarks()).collect();
@@ -130,16 +131,16 @@ impl Inner {
     }
 }
 
-/// Positions stand in internal topics, and the records that they point to in the others.
+/// Returns true for internal topics, which store positions that refer to records in other topics.
 fn is_internal(topic: &str) -> bool {
     topic.starts_with("highwater.") || topic.starts_with("__")
 }
 
-/// The folder of a backup, ours while this lives.
+/// A backup's destination folder, locked until this value is dropped.
 struct Target {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
-    /// What the backup before this one has.
+    /// Segments of the previous backup, by topic id and partition.
     before: HashMap<(Uuid, usize), Vec<SegmentManifest>>,
     _lock: Box<dyn crate::disk::fs::Lock>,
 }
@@ -174,7 +175,7 @@ impl Target {
         Ok(Self { fs, dir: dir.to_owned(), before, _lock: lock })
     }
 
-    /// What is to be copied of each topic; its bytes are counted.
+    /// Plans the copy of each topic and adds its size to the expected progress.
     fn plan(
         &self,
         instants: Vec<Instant>,
@@ -238,7 +239,7 @@ impl Target {
         Ok(topic)
     }
 
-    /// What the backup before has of a segment, if all of it is there.
+    /// Returns the previous backup's copy of a segment, if all of its files still exist.
     fn known(
         &self,
         id: Uuid,
@@ -254,7 +255,8 @@ impl Target {
         Ok(whole.then(|| known.clone()))
     }
 
-    /// From here on this is the backup; what it has not goes.
+    /// Commits the backup by writing its manifest, then removes copies that the manifest does not
+    /// list.
     fn finish(&self, backup: &BackupManifest) -> Result<(), CopyError> {
         let fs = self.fs.as_ref();
         site!("backup.folder", fs.sync_dir(&self.dir)).map_err(LogError::io("sync", &self.dir))?;
@@ -279,7 +281,8 @@ impl Target {
         self.clear_below(&self.dir, 0, &named)
     }
 
-    /// Topics, partitions and copies lie one below the other; only what looks like one is touched.
+    /// Recursively removes the topic, partition and segment folders that are not in `named`.
+    /// Entries that do not fit this layout are left alone.
     fn clear_below(
         &self,
         dir: &Path,
@@ -311,7 +314,7 @@ impl Target {
     }
 }
 
-/// Takes a folder that has no backup yet.
+/// Checks that a folder without a backup is usable, and marks it as unfinished.
 fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<(), CopyError> {
     let marker = dir.join(UNFINISHED);
     if fs.exists(&marker).map_err(LogError::io("open", &marker))? {
@@ -349,7 +352,8 @@ impl Plan {
     }
 }
 
-/// What lies below `end` of a segment, behind which the one from `next` on begins.
+/// Returns the part of a segment below offset `end`. `next` is the base offset of the following
+/// segment.
 fn extract(
     segment: &Arc<Segment>,
     next: Option<i64>,

@@ -1,4 +1,4 @@
-//! Reading what a backup or an archive holds.
+//! Reader of backup and archive folders.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::partition::archive::manifest::{self, TopicManifest};
 use crate::partition::archive::segment_copy::{CopyProgress, verify};
 use crate::partition::archive::{self, MANIFEST, Owner};
 
-/// The copies in a folder: a whole backup, or an archive.
+/// An opened folder that contains a complete backup or an archive.
 #[derive(Debug)]
 pub(crate) struct BackupReader {
     pub(crate) fs: Arc<dyn FileSystem>,
@@ -22,12 +22,12 @@ pub(crate) struct BackupReader {
     pub(crate) topics: Vec<TopicManifest>,
 }
 
-/// What sort of copies.
+/// The kind of folder that a reader has opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// Of all topics at one moment.
+    /// A point-in-time copy of all topics.
     Backup { cluster_id: String, producer_ids: i64 },
-    /// Of closed segments.
+    /// Copies of closed segments.
     Archive,
 }
 
@@ -61,8 +61,8 @@ impl BackupReader {
         Ok(self)
     }
 
-    /// The topic of that name or id. Of an archive, in which records may be missing, what follows the last
-    /// gap.
+    /// Finds a topic by name or id. An archive may have gaps, so only the segments after the last
+    /// gap are returned for it.
     pub(crate) fn topic(&self, asked: &str) -> Result<TopicManifest, CopyError> {
         let is =
             |topic: &&TopicManifest| topic.topic == asked || topic.topic_id.to_string() == asked;
@@ -79,13 +79,13 @@ impl BackupReader {
         }
     }
 
-    /// Reads every file of topics and compares it with what was written.
+    /// Reads every file of `topics` and verifies it against the manifest.
     pub(super) fn verify(
         &self,
         topics: &[TopicManifest],
         progress: &CopyProgress,
     ) -> Result<(), CopyError> {
-        // Once now, and once more when they are put in place.
+        // Each file is read twice: now, and again when it is restored.
         progress.expect(topics.iter().map(TopicManifest::bytes).sum::<u64>() * 2);
         for topic in topics {
             for (index, partition) in topic.partitions.iter().enumerate() {

@@ -1,6 +1,8 @@
-//! Restoring a backup, or one topic of a backup or archive: offsets, epochs and topic ids are kept, everything
-//! is verified before anything is put in place, and the leader epoch is raised (rule S2), so that who stood
-//! above the restored end is told that history has changed.
+//! Restore of a backup, or of one topic from a backup or archive.
+//!
+//! Offsets, epochs and topic ids are preserved. All files are verified before any is installed. The
+//! leader epoch is incremented (rule S2), so that a consumer positioned after the restored end
+//! detects the truncation.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,21 +28,21 @@ use crate::topic::check_name;
 use crate::wall_clock::now_ms;
 use crate::{EndMarker, Log, LogError, MarkerKind, TopicConfig, TopicInfo};
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Restored {
-    /// Names of the topics.
+    /// Names of the restored topics.
     pub topics: Vec<String>,
-    /// Bytes of their segments.
+    /// Total size of the restored segments, in bytes.
     pub bytes: u64,
-    /// The new id of a topic whose own one is taken.
+    /// The topic's new id, if its original id was already in use.
     pub new_id: Option<Uuid>,
 }
 
-/// Restores a whole backup into a data directory that is empty or not there. The cluster keeps its id.
+/// Restores a complete backup into an empty or missing data directory. The cluster id is preserved.
 ///
 /// # Errors
-/// See [`CopyError`]. A directory that was left half restored is refused by [`Log::open`].
+/// See [`CopyError`]. [`Log::open`] rejects a partially restored directory.
 pub fn restore(
     fs: Arc<dyn FileSystem>,
     from: &Path,
@@ -76,7 +78,7 @@ pub fn restore(
     Ok(restored(&backup.topics, None))
 }
 
-/// Nothing may stand where a data directory is to be.
+/// Checks that the data directory is missing or empty, ignoring `lost+found`.
 fn check_target(fs: &dyn FileSystem, data_dir: &Path) -> Result<(), CopyError> {
     if !fs.exists(data_dir).map_err(LogError::io("open", data_dir))? {
         return Ok(());
@@ -89,11 +91,13 @@ fn check_target(fs: &dyn FileSystem, data_dir: &Path) -> Result<(), CopyError> {
 }
 
 impl Log {
-    /// Restores one topic of a backup or archive, by its name or id, under `name` or its own. It keeps its id
-    /// unless a topic of this log has it. Blocks on the disk, for long; the log goes on meanwhile.
+    /// Restores one topic, given by name or id, from a backup or archive. `name` optionally renames
+    /// it. The topic keeps its id unless this log already uses that id. Blocks on disk I/O,
+    /// possibly for a long time, while the log remains available.
     ///
     /// # Errors
-    /// [`LogError::TopicExists`], [`CopyError::TopicInternal`], or see [`CopyError`]; nothing is left of it then.
+    /// [`LogError::TopicExists`], [`CopyError::TopicInternal`], or another [`CopyError`]. The
+    /// partially restored topic is removed.
     pub fn restore_topic(
         &self,
         from: &Path,
@@ -119,7 +123,7 @@ impl Log {
 }
 
 impl Inner {
-    /// Keeps others from making a topic of that name meanwhile.
+    /// Reserves the topic name, so that it cannot be created during the restore.
     fn reserve(&self, name: &str) -> Result<(), CopyError> {
         let catalog = self.catalog.lock();
         self.check_open()?;
@@ -159,7 +163,7 @@ impl Inner {
             Ok(catalog.put(name, stored.clone())?)
         });
         if let Err(error) = installed {
-            // What cannot be cleared away now is cleared away at the next start.
+            // If the cleanup fails, the next start retries it.
             let _ = catalog.abandon(name).and_then(|()| self.discard(&mut catalog, name, &stored));
             return Err(error);
         }
@@ -174,7 +178,8 @@ impl Inner {
         Ok(id)
     }
 
-    /// Two topics with one id would be one to a client.
+    /// Returns `id`, or a random id if it is in use. Clients could not distinguish two topics with
+    /// the same id.
     fn free_id(&self, id: Uuid) -> Uuid {
         let taken = self.topics.read().values().any(|topic| topic.info.id == id);
         if taken { Uuid::new_v4() } else { id }
@@ -182,8 +187,8 @@ impl Inner {
 }
 
 impl Partition {
-    /// Aborts the transactions that are open in a topic that was restored alone: the coordinator has forgotten
-    /// them, and they would hold its readers back for ever.
+    /// Aborts the open transactions of an individually restored topic. The coordinator no longer
+    /// knows them, so they would block `read_committed` consumers forever.
     fn abort_open(&self) {
         for state in self.producer_states() {
             if state.transaction_start.is_none() {
@@ -236,7 +241,7 @@ fn put_partitions(
     Ok(())
 }
 
-/// Makes the folder of a partition, under the next leader epoch.
+/// Restores a partition's folder and starts a new leader epoch.
 fn put_partition(
     partition: &PartitionManifest,
     from: &Path,
@@ -262,7 +267,8 @@ fn put_partition(
     if partition.compacted_to > 0 {
         place.raise_compaction_point(partition.compacted_to)?;
     }
-    // What was verified is not torn: a start that finds less is told, and cuts nothing.
+    // The data was verified, so it has no torn tail. If recovery finds less, it must report damage
+    // and not truncate.
     place.put_recovery_point(partition.next_offset)?;
     place.put_metadata()?;
     Ok(site!("restored.partition", place.sync_dir())?)

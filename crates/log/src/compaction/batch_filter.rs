@@ -1,4 +1,5 @@
-//! What compaction keeps of each batch. Pure; the rules are Kafka's (KIP-58, KIP-98, KIP-354, KIP-534).
+//! Decides which records of each batch compaction retains. No I/O. The rules are Kafka's (KIP-58,
+//! KIP-98, KIP-354, KIP-534).
 
 use std::collections::HashMap;
 
@@ -11,17 +12,17 @@ use crate::EndMarker;
 use crate::producer::state::Kept;
 use crate::segment::transaction_index::Entry;
 
-/// What is left of a batch.
+/// The result of filtering one batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Left {
-    /// All of it.
+    /// The batch is retained unchanged.
     AsItIs,
-    /// This batch in its place.
+    /// The batch is replaced by these bytes.
     Written(Bytes),
     Nothing,
 }
 
-/// The decision over a log, batch by batch from the front.
+/// The compaction filter. It must receive the batches in offset order.
 #[derive(Debug)]
 pub(crate) struct BatchFilter<'a> {
     map: &'a OffsetMap,
@@ -33,7 +34,7 @@ pub(crate) struct BatchFilter<'a> {
 }
 
 impl<'a> BatchFilter<'a> {
-    /// `aborted` are the transactions of the log that were aborted.
+    /// Creates a filter. `aborted` lists the partition's aborted transactions.
     pub(crate) fn new(
         map: &'a OffsetMap,
         aborted: &[Entry],
@@ -50,19 +51,19 @@ impl<'a> BatchFilter<'a> {
         }
     }
 
-    /// What the producers sent last, as it is now: those batches stay, if only as empty ones, so that
-    /// sequence numbers are known also to who reads the log without a snapshot.
+    /// Updates the producers' current state. Each producer's last batch is retained, even if empty,
+    /// so that sequence numbers can be recovered without a snapshot.
     pub(super) fn set_producers(&mut self, kept: Vec<Kept>) {
         self.last = kept.into_iter().map(|kept| (kept.producer_id, kept)).collect();
     }
 
-    /// The entries for the transaction index of what was gone through since the last call.
+    /// Returns the transaction index entries for the batches filtered since the last call.
     pub(super) fn take_entries(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.entries)
     }
 
-    /// Decides about the next batch. The last one of a segment stays, if only as an empty one: a segment
-    /// ends where the next one begins.
+    /// Filters the next batch. The last batch of a segment is retained, even if empty, so that the
+    /// segment ends where the next one begins.
     pub(super) fn keep(&mut self, batch: &Batch, is_last: bool) -> Result<Left, BatchError> {
         let header = &batch.header;
         let marker_may_go = header.is_control() && self.marker_may_go(batch);
@@ -102,7 +103,7 @@ impl<'a> BatchFilter<'a> {
         if header.is_control() || record.offset >= self.map.end() {
             return true;
         }
-        // Without a key: the topic was not compacted when it came.
+        // A record without a key was written before the topic became compacted.
         let Some(key) = record.key else { return false };
         let is_newest = self.map.newest(key).is_none_or(|newest| record.offset >= newest);
         let waits = || header.delete_horizon().is_none_or(|horizon| self.now_ms < horizon);
@@ -114,10 +115,11 @@ impl<'a> BatchFilter<'a> {
         match (self.is_last_of_producer(header), is_last) {
             (false, false) => Left::Nothing,
             _ if header.record_count == 0 => Left::AsItIs,
-            // Without its record it would tell neither the epoch that it brought nor its coordinator's, and a
-            // start that finds no snapshot would take batches of the epoch before. Kafka empties it.
+            // Kafka empties this marker. An empty marker would carry neither its producer epoch nor
+            // its coordinator epoch, so recovery without a snapshot would accept batches of the
+            // previous epoch.
             (true, _) if header.is_control() => Left::AsItIs,
-            // As Kafka has it: the greatest timestamp may be that of a record which is gone.
+            // As in Kafka, the maximum timestamp may belong to a removed record.
             (true, _) => Left::Written(batch.emptied(header.max_timestamp)),
             (false, true) => Left::Written(batch.emptied(-1)),
         }
@@ -146,7 +148,7 @@ mod tests {
 
     type Sent = (u8, Option<u8>);
 
-    /// One batch a list of records: key and value.
+    /// Builds one batch from each list of key-value pairs.
     fn log(batches: &[Vec<Sent>]) -> Vec<Batch> {
         let mut base = 0;
         let mut log = Vec::new();
@@ -172,7 +174,7 @@ mod tests {
         log.iter().flat_map(records).collect()
     }
 
-    /// A pass over the whole log, which knows of what lies in `dirty..end`.
+    /// Filters the whole log with an offset map built from `dirty..end`.
     fn pass(log: &[Batch], dirty: i64, end: i64, now_ms: i64) -> Vec<Batch> {
         let mut map = OffsetMap::new(1 << 20, 1000, dirty);
         for record in all(log).iter().filter(|record| (dirty..end).contains(&record.offset)) {
@@ -194,8 +196,8 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// For each key the newest record below the end of the passes is there and no older one; what lies
-        /// above is untouched; a tombstone is there until its time is over; nothing changes its offset.
+        /// Below the end of a pass, only each key's newest record remains. Later records are
+        /// untouched, tombstones remain until they expire, and no offset changes.
         #[test]
         fn each_key_keeps_its_newest_record(
             batches in prop::collection::vec(

@@ -1,8 +1,8 @@
-//! How far a partition was compacted, in two small files beside its segments.
+//! A partition's compaction progress, stored in two small files next to its segments.
 //!
-//! `cleaner-checkpoint`: every key below this offset is compacted. It is written after a pass and may lag.
-//! `compaction-point`: batches below this offset may be missing. It is written before a pass removes the
-//! first batch, and recovery treats a gap above it as damage.
+//! `cleaner-checkpoint`: every key below this offset is compacted. It is written after a pass and
+//! may lag. `compaction-point`: batches below this offset may be missing. It is written before a
+//! pass removes the first batch, and recovery treats a gap above it as damage.
 
 use crate::LogError;
 use crate::disk::atomic_file;
@@ -12,39 +12,43 @@ use crate::partition::recovery::recovery_point;
 
 use std::sync::atomic::Ordering;
 
-/// Release 46d8793 wrote `cleaner-offset-checkpoint`, and could move it past a tombstone without removing
-/// the key's older values. That file is ignored, so that the next pass removes them before the tombstone expires.
+/// Name of the cleaner checkpoint file. Version 0.1.0 wrote `cleaner-offset-checkpoint`, and could
+/// move it past a tombstone without removing the key's older values. That file is ignored, so that
+/// the next pass removes them before the tombstone expires.
 const CLEANED_TO: &str = "cleaner-checkpoint";
 const POINT: &str = "compaction-point";
 
 impl Place {
-    /// The offset below which batches may be missing; 0 where nothing was compacted.
+    /// Returns the offset below which batches may be missing, or 0 if the partition was never
+    /// compacted.
     pub(crate) fn read_compaction_point(&self) -> Result<i64, LogError> {
         let content = atomic_file::read(self.fs.as_ref(), &self.dir.join(POINT))?;
         Ok(content.and_then(|content| recovery_point::parse(&content)).unwrap_or(0))
     }
 
-    /// Raises it; safe on disk when this returns.
+    /// Durably raises the compaction point to at least `offset`.
     pub(crate) fn raise_compaction_point(&self, offset: i64) -> Result<(), LogError> {
-        // Written also where it is as high: what is read may not be safe yet, if a sync of it has failed.
+        // Write even an unchanged value: if an earlier fsync failed, the value just read may not be
+        // durable.
         let text = recovery_point::to_text(self.read_compaction_point()?.max(offset));
         atomic_file::replace(self.fs.as_ref(), &self.dir.join(POINT), text.as_bytes())
     }
 
-    /// Kafka's offset checkpoint, with this partition alone. It is safe once the folder was synced.
+    /// Writes the cleaner checkpoint in Kafka's offset checkpoint format. It is durable after the
+    /// folder is synced.
     pub(super) fn put_cleaned_to(&self, offset: i64) -> Result<(), LogError> {
         self.put_offset(CLEANED_TO, offset)
     }
 
-    /// What was noted, once the log is known to end at `log_end`: neither may lie above it, since what is
-    /// appended there was never compacted. Changes are safe once the folder was synced.
+    /// Caps both checkpoints at `log_end`, because later appends are not compacted, and returns the
+    /// cleaner checkpoint. Changes are durable after the folder is synced.
     pub(crate) fn settle_cleaned(&self, log_end: i64) -> Result<Option<i64>, LogError> {
         if self.read_compaction_point()? > log_end {
             let text = recovery_point::to_text(log_end);
             atomic_file::put(self.fs.as_ref(), &self.dir.join(POINT), text.as_bytes())?;
         }
         let cleaned_to = match self.read_offset(CLEANED_TO) {
-            // Without it everything is gone through again.
+            // Without a checkpoint, compaction starts again from the log start.
             Err(LogError::Damaged { .. }) => None,
             other => other?,
         };
@@ -56,7 +60,7 @@ impl Place {
 }
 
 impl Partition {
-    /// How far it was compacted, as far as that is known.
+    /// Returns the offset up to which the partition is compacted, if known.
     pub(crate) fn cleaned_to(&self) -> Option<i64> {
         Some(self.cleaned_to.load(Ordering::Relaxed)).filter(|offset| *offset >= 0)
     }

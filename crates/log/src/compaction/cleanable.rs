@@ -1,46 +1,47 @@
-//! Which part of a partition may be compacted now, and whether it is worth it. Pure; the rules are Kafka's.
+//! Decides which part of a partition may be compacted, and whether a pass is due. No I/O. The rules
+//! are Kafka's.
 
 use crate::topic::config::Compaction;
 
-/// What has to be known of a closed segment.
+/// Summary of a closed segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Closed {
     pub(crate) base: i64,
-    /// The offset behind it.
+    /// The offset after the segment's last record.
     pub(crate) end: i64,
     pub(crate) size: u64,
-    /// Of its records' times, in milliseconds, -1 if none bears one.
+    /// Maximum record timestamp in milliseconds, or -1 if no record has one.
     pub(crate) greatest: i64,
-    /// The time of its first batch, or -1.
+    /// Timestamp of the first batch, or -1.
     pub(crate) first: i64,
 }
 
-/// What bounds a pass.
+/// The offsets that limit a compaction pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Bounds {
     pub(crate) log_start: i64,
     pub(crate) log_end: i64,
-    /// The last stable offset: no transaction below it can still end either way.
+    /// The last stable offset. All transactions below it have ended.
     pub(crate) stable: i64,
-    /// How far it was compacted, as far as that is known.
+    /// The offset up to which the partition is compacted, if known.
     pub(crate) cleaned_to: Option<i64>,
 }
 
 /// The part of a partition that a pass would cover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Cleanable {
-    /// Below it everything was compacted before, and is gone through again.
+    /// The first uncompacted offset. The pass also rewrites the already compacted records below it.
     pub(crate) first_dirty: i64,
-    /// Where the pass ends: at the end of a closed segment.
+    /// The end offset of the pass, which is always the end of a closed segment.
     pub(crate) end: i64,
     pub(crate) clean_bytes: u64,
     pub(crate) dirty_bytes: u64,
-    /// True if a record waits longer than `max.compaction.lag.ms`.
+    /// True if a record has remained uncompacted for longer than `max.compaction.lag.ms`.
     pub(crate) is_overdue: bool,
 }
 
 impl Cleanable {
-    /// `closed` are the closed segments, oldest first.
+    /// Computes the cleanable range. `closed` lists the closed segments, oldest first.
     pub(crate) fn of(closed: &[Closed], bounds: &Bounds, config: &Compaction, now_ms: i64) -> Self {
         let first_dirty = bounds.first_dirty();
         let is_dirty = |segment: &&Closed| segment.end > first_dirty;
@@ -70,20 +71,21 @@ impl Cleanable {
         cleanable
     }
 
-    /// The share of bytes that was not compacted yet.
+    /// Returns the fraction of bytes that are not yet compacted.
     pub(crate) fn ratio(&self) -> f64 {
         let dirty = self.dirty_bytes as f64;
         if self.dirty_bytes == 0 { 0.0 } else { dirty / (dirty + self.clean_bytes as f64) }
     }
 
-    /// Whether a pass is due.
+    /// Returns true if a record is overdue or the dirty ratio exceeds the configured minimum.
     pub(crate) fn is_due(&self, config: &Compaction) -> bool {
         self.dirty_bytes > 0 && (self.is_overdue || self.ratio() > config.min_dirty_ratio)
     }
 }
 
 impl Bounds {
-    /// A point that does not lie in the log, after it was cut or its start was moved, says nothing.
+    /// Returns the first uncompacted offset. A checkpoint outside the log, left by truncation or a
+    /// moved log start, is ignored.
     fn first_dirty(&self) -> i64 {
         let lies = |point: &i64| (self.log_start..=self.log_end).contains(point);
         self.cleaned_to.filter(lies).unwrap_or(self.log_start)

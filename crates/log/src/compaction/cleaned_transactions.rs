@@ -1,5 +1,5 @@
-//! What compaction must know of transactions as it goes through a log: whose batches are aborted, and which
-//! marker has no batch of its transaction left. Pure; as Kafka's `CleanedTransactionMetadata`.
+//! Tracks transactions during compaction, to find aborted batches and markers whose transaction has
+//! no batches left. No I/O. Corresponds to Kafka's `CleanedTransactionMetadata`.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
@@ -9,34 +9,35 @@ use highwater_protocol::records::BatchHeader;
 use crate::MarkerKind;
 use crate::segment::transaction_index::Entry;
 
-/// A transaction that was aborted, whose marker was not met yet.
+/// An aborted transaction whose marker the scan has not reached yet.
 #[derive(Clone, Copy, Debug)]
 struct Ongoing {
     entry: Entry,
-    /// Whether a batch of it was met.
+    /// True if the scan has seen a batch of this transaction.
     is_seen: bool,
 }
 
-/// The transactions of a walk from the front to the back of a log.
+/// Transaction state of a forward scan over a log.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactions {
-    /// By first offset, the lowest first; those that the walk has not reached.
+    /// Aborted transactions that the scan has not reached, ordered by first offset.
     ahead: BinaryHeap<Reverse<(i64, i64, i64, i64)>>,
     aborted: HashMap<i64, Ongoing>,
     committed: HashSet<i64>,
 }
 
-/// What becomes of a marker.
+/// Compaction's decision about a transaction marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MarkerFate {
-    /// A batch of its transaction is there: it stays, with its entry in the index if it aborts.
+    /// The marker is retained because its transaction still has a batch. An abort marker carries
+    /// its index entry.
     Stays(Option<Entry>),
-    /// Nothing is left of its transaction: it may go, once its time is over.
+    /// The transaction has no batches left, so the marker may be removed after its delete horizon.
     MayGo,
 }
 
 impl CleanedTransactions {
-    /// A walk over a log with these aborted transactions.
+    /// Creates the state for a log with these aborted transactions.
     pub(crate) fn new(aborted: &[Entry]) -> Self {
         let key = |entry: &Entry| {
             let of = entry.aborted;
@@ -45,7 +46,7 @@ impl CleanedTransactions {
         Self { ahead: aborted.iter().map(key).collect(), ..Self::default() }
     }
 
-    /// Takes a batch of records; true if it belongs to a transaction that is aborted.
+    /// Processes a data batch. Returns true if it belongs to an aborted transaction.
     pub(super) fn meets_batch(&mut self, header: &BatchHeader) -> bool {
         self.reach(header);
         if !header.is_transactional() {
@@ -63,8 +64,8 @@ impl CleanedTransactions {
         }
     }
 
-    /// Takes a marker; `kind` is None for a control batch without a record, whose transaction is gone, and
-    /// for one of another sort, which stays.
+    /// Processes a control batch. `kind` is `None` for an emptied marker, which may be removed, and
+    /// for other types of control batch, which are retained.
     pub(super) fn meets_marker(
         &mut self,
         header: &BatchHeader,

@@ -1,30 +1,30 @@
-//! The newest offset of each key, in bounded memory: what a compaction pass goes by.
+//! Compaction's map from each key to its newest offset, in bounded memory.
 //!
-//! Keys are not kept, but 128 bits of hash under a secret that each map draws: two keys that are taken for
-//! one would lose the older one's record, and nobody can look for such a pair. (Kafka's map has 128 bits of
-//! MD5.)
+//! The map stores a 128-bit hash instead of the key. A collision would lose the older key's record,
+//! so each map hashes with its own random secret, which prevents crafted collisions. Kafka's map
+//! uses 128-bit MD5.
 
 use std::hash::{BuildHasher, RandomState};
 
-/// A slot takes so many bytes.
+/// Size of a slot, in bytes.
 const SLOT: usize = 24;
 
-/// Of so many slots this many are used at most, as in Kafka (`log.cleaner.io.buffer.load.factor`).
+/// Maximum load factor as a fraction, as in Kafka (`log.cleaner.io.buffer.load.factor`).
 const LOAD: (usize, usize) = (9, 10);
 
-/// The least number of slots.
+/// Minimum number of slots.
 const LEAST: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     hash: [u64; 2],
-    /// -1 in an empty slot.
+    /// The key's newest offset, or -1 in an empty slot.
     offset: i64,
 }
 
 const EMPTY: Slot = Slot { hash: [0; 2], offset: -1 };
 
-/// Keys and the newest offset of each. Up to [`OffsetMap::end`] it knows of every record.
+/// A hash table of each key's newest offset. It covers all records below [`OffsetMap::end`].
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     slots: Vec<Slot>,
@@ -34,8 +34,8 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map for `records` records that takes at most about `bytes` of memory and knows of all records
-    /// below `start`.
+    /// Creates a map for up to `records` records that uses at most about `bytes` of memory. Records
+    /// below `start` count as covered.
     pub(crate) fn new(bytes: usize, records: u64, start: i64) -> Self {
         let (used, of) = LOAD;
         let needed = usize::try_from(records).unwrap_or(usize::MAX);
@@ -45,7 +45,8 @@ impl OffsetMap {
         Self { slots: vec![EMPTY; slots], used: 0, hashers, end: start }
     }
 
-    /// Notes that the record at `offset`, above all noted before, has this key; false if there is no room.
+    /// Records `offset` as the newest offset of `key`. Offsets must increase. Returns false if the
+    /// map is full.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) -> bool {
         let most = self.slots.len() / LOAD.1 * LOAD.0 + self.slots.len() % LOAD.1;
         let (hash, place) = self.find(key);
@@ -63,28 +64,28 @@ impl OffsetMap {
         true
     }
 
-    /// One stays empty, so that every search ends.
+    /// Returns the usable capacity. One slot stays empty so that probing always terminates.
     fn slots_but_one(&self) -> usize {
         self.slots.len() - 1
     }
 
-    /// The newest offset noted for the key.
+    /// Returns the newest recorded offset of `key`.
     pub(crate) fn newest(&self, key: &[u8]) -> Option<i64> {
         let slot = self.slots.get(self.find(key).1)?;
         (slot.offset >= 0).then_some(slot.offset)
     }
 
-    /// It knows of all records below this offset.
+    /// Returns the offset below which the map covers all records.
     pub(crate) fn end(&self) -> i64 {
         self.end
     }
 
-    /// Notes that there is no further record with a key below `end`.
+    /// Advances the covered range to `end`. The caller has added all keys below it.
     pub(crate) fn reach(&mut self, end: i64) {
         self.end = self.end.max(end);
     }
 
-    /// The hash of a key, and its slot or the empty one where it belongs.
+    /// Returns a key's hash and the index of its slot, or of the empty slot where it belongs.
     fn find(&self, key: &[u8]) -> ([u64; 2], usize) {
         let hash = self.hashers.each_ref().map(|hasher| hasher.hash_one(key));
         let slots = self.slots.len();

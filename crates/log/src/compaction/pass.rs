@@ -1,5 +1,5 @@
-//! One compaction pass over a partition: the newest offset of each key is noted from what was not compacted
-//! yet, then closed segments are written anew without what is superseded, group by group.
+//! One compaction pass over a partition. It builds an offset map from the uncompacted records, then
+//! rewrites groups of closed segments without the superseded records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,26 +19,26 @@ use crate::topic::config::{Roll, TopicConfig};
 use crate::topic::hold;
 use crate::{EndMarker, LogError};
 
-/// What a pass may use.
+/// The time and resource limits of a compaction pass.
 #[derive(Debug)]
 pub(crate) struct Means {
     pub(crate) now_ms: i64,
-    /// Memory of the offset map.
+    /// Memory limit of the offset map, in bytes.
     pub(crate) buffer_bytes: usize,
     pub(crate) throttle: Throttle,
 }
 
-/// What a pass did.
+/// Statistics of a compaction pass.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Cleaned {
     pub(crate) bytes_read: u64,
     pub(crate) bytes_written: u64,
     pub(crate) records_removed: u64,
-    /// False if it was given up on the way: the partition was cut, or the log is to close.
+    /// False if the pass was abandoned because the partition was truncated or the log is closing.
     pub(crate) is_complete: bool,
 }
 
-/// A segment written in place of a group, under names of its own.
+/// The replacement for a group of segments, written under temporary file names.
 #[derive(Debug)]
 pub(crate) struct Rewritten {
     pub(crate) segment: Segment,
@@ -46,7 +46,8 @@ pub(crate) struct Rewritten {
 }
 
 impl Partition {
-    /// What could be compacted now; None for a topic that is not compacted. Blocks on the disk.
+    /// Returns the range that can be compacted now, or `None` if the topic is not compacted. Blocks
+    /// on disk I/O.
     pub(crate) fn cleanable(&self, now_ms: i64) -> Result<Option<Cleanable>, LogError> {
         let config = self.config();
         if !config.cleanup.compact {
@@ -68,27 +69,28 @@ impl Partition {
         Ok(Some(Cleanable::of(&closed, &bounds, &config.compaction, now_ms)))
     }
 
-    /// The offset from which on everything must stay as it is: an open transaction may end either way, and
-    /// what is held is held against compaction, too (rule L7).
+    /// Returns the first offset that compaction must not touch, because of an open transaction or a
+    /// retention hold (rule L7).
     fn clean_bound(&self, stable: i64, config: &TopicConfig, now_ms: i64) -> i64 {
         let held = hold::held_from(config, now_ms, self.place.index);
         held.map_or(stable, |from| from.min(stable))
     }
 
-    /// Compacts what was found cleanable. Blocks on the disk, and holds appends up only for the moments in
-    /// which files change places.
+    /// Compacts the cleanable range. Blocks on disk I/O, but delays appends only while segments are
+    /// swapped.
     ///
     /// # Errors
-    /// Of the disk, or [`LogError::Damaged`]; the partition goes on with what it had, or reopens itself.
+    /// An I/O error or [`LogError::Damaged`]. The partition keeps its old segments or reopens
+    /// itself.
     pub(crate) fn clean(&self, cleanable: &Cleanable, means: &Means) -> Result<Cleaned, LogError> {
-        // One at a time; who deletes the topic waits for it.
+        // Serializes passes. Topic deletion also waits for this lock.
         let _cleaning = self.cleaning.lock();
         let epoch = self.positions().leader_epoch;
         let mut cleaned = Cleaned::default();
         let done = self.clean_segments(cleanable, means, epoch, &mut cleaned);
         match done {
             Ok(is_complete) => cleaned.is_complete = is_complete,
-            // Cut, deleted or closed meanwhile: its files went away under the pass.
+            // The partition was truncated, deleted or closed, which removed files during the pass.
             Err(_) if self.check_usable().is_err() || self.positions().leader_epoch != epoch => {}
             Err(error) => return Err(error),
         }
@@ -115,7 +117,8 @@ impl Partition {
         let Some(map) = self.map(&covered, cleanable, &aborted, means)? else { return Ok(false) };
         covered.retain(|segment| segment.base_offset < map.end());
         let Some(last) = covered.last() else { return Ok(true) };
-        // Before the first hole is made: recovery takes a hole above it for damage.
+        // Do this before removing any batch: recovery treats a gap above the compaction point as
+        // damage.
         self.place.raise_compaction_point(last.segment_end().next_offset)?;
         let retention = config.compaction.delete_retention_ms;
         let mut filter = BatchFilter::new(&map, &aborted, means.now_ms, retention);
@@ -134,8 +137,8 @@ impl Partition {
         self.note_cleaned(map.end(), epoch)
     }
 
-    /// The newest offsets of the keys between the first dirty offset and the end of the pass, or less where
-    /// there is no room for more. None if the pass is to end.
+    /// Builds the offset map from the first dirty offset to the end of the pass, or until the map
+    /// is full. Returns `None` if the pass must stop.
     fn map(
         &self,
         segments: &[Arc<Segment>],
@@ -166,7 +169,8 @@ impl Partition {
         Ok(Some(map))
     }
 
-    /// Writes what is to be kept of a group into a segment of its own. None if the pass is to end.
+    /// Writes the retained batches of a group into a new segment. Returns `None` if the pass must
+    /// stop.
     fn rewrite(
         &self,
         group: &[Arc<Segment>],
@@ -193,7 +197,8 @@ impl Partition {
         }
     }
 
-    /// Whether anything was left out or changed; None if the pass is to end.
+    /// Appends the group's retained batches to `into`. Returns whether anything changed, or `None`
+    /// if the pass must stop.
     fn write_kept(
         &self,
         group: &[Arc<Segment>],
@@ -230,13 +235,14 @@ impl Partition {
         means.throttle.passes(bytes as u64) && self.check_usable().is_ok()
     }
 
-    /// Notes that everything below `end` is compacted; false if the partition was cut since `epoch`.
+    /// Checkpoints that all records below `end` are compacted. Returns false if the partition was
+    /// truncated since `epoch`.
     fn note_cleaned(&self, end: i64, epoch: i32) -> Result<bool, LogError> {
         let _writer = self.writer.lock();
         if self.positions().leader_epoch != epoch {
             return Ok(false);
         }
-        // Not synced: an older one has more gone through again.
+        // No folder sync is needed: a stale checkpoint only causes repeated work.
         self.place.put_cleaned_to(end)?;
         self.set_cleaned_to(Some(end));
         Ok(true)
@@ -244,7 +250,7 @@ impl Partition {
 }
 
 impl Closed {
-    /// Of a segment, and the one that follows it.
+    /// Summarizes the first segment of `pair`. The second segment supplies its end offset.
     fn of(pair: &[Arc<Segment>], config: &TopicConfig) -> Result<Self, LogError> {
         let [segment, next] = pair else { return Err(LogError::Closed) };
         let segment_end = segment.segment_end();
@@ -268,7 +274,7 @@ impl Cleaned {
     }
 }
 
-/// All transactions that were aborted, as the indexes tell.
+/// Returns all aborted transactions from the segments' transaction indexes.
 fn aborted(segments: &[Arc<Segment>]) -> Result<Vec<Entry>, LogError> {
     let mut all = Vec::new();
     for segment in segments {
@@ -277,7 +283,7 @@ fn aborted(segments: &[Arc<Segment>]) -> Result<Vec<Entry>, LogError> {
     Ok(all)
 }
 
-/// Notes the keys of a batch; false if there is no room for all of them.
+/// Adds the keys of a batch to the map. Returns false if they do not all fit.
 fn note(
     batch: &Batch,
     start: i64,
@@ -317,7 +323,7 @@ fn stamped(batch: &Batch, left: Left) -> Result<Option<Stamped>, String> {
     Ok(Some(Stamped { header: batch.header, bytes: batch.bytes }))
 }
 
-/// Segments that are written as one: together no larger than one may be.
+/// Groups consecutive segments so that each group fits into one segment.
 fn groups(segments: &[Arc<Segment>], roll: &Roll) -> Vec<Range<usize>> {
     let extents: Vec<Extent> = segments.iter().map(|segment| Extent::of(segment)).collect();
     let mut groups: Vec<Range<usize>> = Vec::new();
@@ -337,13 +343,13 @@ fn groups(segments: &[Arc<Segment>], roll: &Roll) -> Vec<Range<usize>> {
     groups
 }
 
-/// What a segment takes of what a segment may have.
+/// The offset range and sizes of a segment or a group of segments.
 #[derive(Clone, Copy, Default, Debug)]
 struct Extent {
     base: i64,
     end: i64,
     bytes: u64,
-    /// Of the larger index.
+    /// Size of the larger of the two indexes, in bytes.
     index_bytes: u64,
 }
 
@@ -360,7 +366,7 @@ impl Extent {
         }
     }
 
-    /// This one and the one behind it.
+    /// Combines this extent with the following one. Returns `None` on overflow.
     fn and(&self, next: &Self) -> Option<Self> {
         Some(Self {
             base: self.base,

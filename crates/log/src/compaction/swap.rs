@@ -1,10 +1,11 @@
-//! Putting a compacted segment in the place of those that it was made of, so that a crash at any point
-//! leaves the old ones or the new one, as Kafka does it.
+//! Crash-safe replacement of segments by their compacted version, as in Kafka. A crash leaves
+//! either the old segments or the new one.
 //!
-//! The new segment is written and synced under names that end with `.cleaned`, which a start removes. Once
-//! its data is called `.swap` and the folder is synced, it counts: a start that finds it removes what it
-//! replaces and gives it its name. Its end is that of the last segment it replaces, since the last batch of
-//! a group stays.
+//! The new segment is written and synced with the suffix `.cleaned`. Recovery removes such files.
+//! The swap is committed once the data file is renamed to `.swap` and the folder is synced.
+//! Recovery completes a committed swap by removing the replaced segments and renaming the file. The
+//! new segment ends where the last replaced segment ended, because the last batch of a group is
+//! always retained.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,23 +20,23 @@ use crate::partition::truncate::KINDS;
 use crate::segment::Segment;
 use crate::segment::scan::{Depth, Scan, Step};
 
-/// What the data of a segment is called that takes the place of others.
+/// Suffix of the data file of a committed swap.
 const SWAP: &str = ".swap";
 
-/// What is made anew with the data, or from it.
+/// The index files, which are replaced with the data or rebuilt from it.
 const INDEXES: [FileKind; 3] =
     [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
 
 impl Partition {
-    /// Puts `new`, which is finished, in the place of `old`; false if those are not there any more. Holds
-    /// appends up for two syncs of the folder.
+    /// Replaces `old` with the finished segment `new`. Returns false if `old` no longer exists.
+    /// Delays appends for two folder syncs.
     ///
     /// # Errors
-    /// Of the disk. The old ones stay then, or the partition is poisoned and finds the new one when it
-    /// reopens.
+    /// An I/O error. Either the old segments remain, or the partition is poisoned and finds the new
+    /// segment when it reopens.
     pub(crate) fn swap(&self, old: &[Arc<Segment>], new: &Segment) -> Result<bool, LogError> {
         let (base, segment_end) = (new.base_offset, new.segment_end());
-        // Retention, cuts and deletion hold it, too.
+        // Retention, truncation and deletion also take this lock.
         let _writer = self.writer.lock();
         let Some(at) = self.place_of(old).filter(|_| self.check_usable().is_ok()) else {
             self.place.remove_cleaned(base);
@@ -59,7 +60,7 @@ impl Partition {
         Ok(true)
     }
 
-    /// Where these segments stand, one behind the other.
+    /// Returns the index at which `old` appears consecutively in the segment list.
     fn place_of(&self, old: &[Arc<Segment>]) -> Option<usize> {
         let segments = self.segments.read();
         let first = old.first()?;
@@ -78,38 +79,39 @@ impl Place {
         self.fs.rename(&from, &to).map_err(LogError::io("rename", &from))
     }
 
-    /// From here on the new segment counts, or after an error the old ones do.
+    /// Commits the swap. After an error, the old segments remain in effect.
     fn begin_swap(&self, base: i64) -> Result<(), LogError> {
         let log = self.path(base, FileKind::Log);
         let swap = with_ending(&log, SWAP);
         let begun = self.rename(with_ending(&log, CLEANED), swap.clone()).and_then(|()| {
-            // What is replaced must not go before this is safe.
+            // The rename must be durable before the old segments are removed.
             site!("swap.folder", self.sync_dir())
         });
         begun.inspect_err(|_| {
-            // A power loss may bring it back: it says the same as what it would replace, and whatever
-            // changes that syncs the folder first.
+            // A power loss may restore the swap file. That is harmless: it is equivalent to the old
+            // segments, and any operation that changes them syncs the folder first.
             let _ = atomic_file::remove_if_there(self.fs.as_ref(), &swap);
             self.remove_cleaned(base);
         })
     }
 
-    /// Removes what is replaced and gives the new files their names.
+    /// Removes the replaced segments and gives the new files their final names.
     fn end_swap(&self, base: i64, replaced: &[i64]) -> Result<(), LogError> {
         self.remove_replaced(base, replaced)?;
         for kind in INDEXES {
             let path = self.path(base, kind);
             self.rename(with_ending(&path, CLEANED), path)?;
         }
-        // Old indexes must not stand beside new data.
+        // A crash must not leave old indexes with the new data file.
         site!("swap_indexes.folder", self.sync_dir())?;
         let log = self.path(base, FileKind::Log);
-        // Not synced: until it is, a start finds the swap and ends it; whatever changes the segment syncs
-        // the folder first.
+        // No sync is needed: recovery completes the swap, and any operation that changes the
+        // segment syncs the folder first.
         self.rename(with_ending(&log, SWAP), log)
     }
 
-    /// The indexes of the first segment, whose data is replaced by the rename, and all of the others.
+    /// Removes the replaced segments' files, except the first segment's data file, which the rename
+    /// overwrites.
     fn remove_replaced(&self, base: i64, replaced: &[i64]) -> Result<(), LogError> {
         let fs = self.fs.as_ref();
         for kind in INDEXES {
@@ -123,7 +125,7 @@ impl Place {
         Ok(())
     }
 
-    /// Removes the files of a segment that is not to be. One that is left over goes at the next start.
+    /// Removes the files of an abandoned `.cleaned` segment. The next start removes any leftovers.
     pub(super) fn remove_cleaned(&self, base: i64) {
         for kind in INDEXES.into_iter().chain([FileKind::Log]) {
             let path = with_ending(&self.path(base, kind), CLEANED);
@@ -131,7 +133,8 @@ impl Place {
         }
     }
 
-    /// Ends swaps that a crash interrupted, and removes what was not whole.
+    /// Completes committed swaps that a crash interrupted, and removes uncommitted `.cleaned`
+    /// files.
     pub(crate) fn end_swaps(&self) -> Result<(), LogError> {
         let entries = self.fs.list(&self.dir).map_err(LogError::io("list", &self.dir))?;
         let names = || entries.iter().map(|entry| entry.name.as_str());
@@ -147,12 +150,13 @@ impl Place {
                 end,
                 "finished an interrupted compaction"
             );
-            // The name may come from the page cache alone: what it replaces must not go before it is safe.
+            // The name may exist only in the page cache. It must be durable before the old segments
+            // are removed.
             site!("swap_seen.folder", self.sync_dir())?;
             let replaced: Vec<i64> =
                 names().filter_map(bases).filter(|other| (base..end).contains(other)).collect();
             self.remove_replaced(base, &replaced)?;
-            // Old indexes must not stand beside new data; they are made again.
+            // A crash must not leave old indexes with the new data file. Recovery rebuilds them.
             site!("swap_found.folder", self.sync_dir())?;
             let log = self.path(base, FileKind::Log);
             self.rename(with_ending(&log, SWAP), log)?;
@@ -160,7 +164,7 @@ impl Place {
         Ok(())
     }
 
-    /// The offset behind the last batch of a segment that is to be swapped in.
+    /// Returns the offset after the last batch of a `.swap` file.
     fn swap_end(&self, base: i64) -> Result<i64, LogError> {
         let path = with_ending(&self.path(base, FileKind::Log), SWAP);
         let file = self.fs.open(&path, OpenMode::Read).map_err(LogError::io("open", &path))?;

@@ -1,4 +1,4 @@
-//! A bound of the bytes that a thread moves a second.
+//! A limit on the bytes that a thread processes per second.
 
 use std::time::{Duration, Instant};
 
@@ -6,15 +6,15 @@ use parking_lot::Mutex;
 
 use crate::background::Stop;
 
-/// The most that a thread falls behind at once before it waits.
+/// Time by which a thread may run ahead of the rate before it sleeps.
 const BURST: Duration = Duration::from_millis(100);
 
-/// Counts what one thread moves.
+/// A rate limiter for one thread's I/O.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     bytes_per_second: Option<u64>,
     stop: Stop,
-    /// Until when what was moved so far keeps it busy.
+    /// The time at which the bytes counted so far are within the rate.
     busy_until: Mutex<Instant>,
 }
 
@@ -23,7 +23,7 @@ impl Throttle {
         Self { bytes_per_second, stop, busy_until: Mutex::new(Instant::now()) }
     }
 
-    /// Counts bytes and waits where they came too fast; false if the thread is to end.
+    /// Counts `bytes` and sleeps if the rate is exceeded. Returns false if the thread must stop.
     pub(crate) fn passes(&self, bytes: u64) -> bool {
         let now = Instant::now();
         let Some(rate) = self.bytes_per_second.filter(|rate| *rate > 0) else {

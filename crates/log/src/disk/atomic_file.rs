@@ -1,4 +1,4 @@
-//! Small files that are replaced as a whole: after a crash either the old content or the new.
+//! Atomic replacement of small files. A crash leaves either the old or the new content.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,22 +6,23 @@ use std::path::{Path, PathBuf};
 use super::fs::{FileSystem, OpenMode};
 use crate::LogError;
 
-/// What a file is called until it is whole. Such a file is never read, and removed at start.
+/// Suffix of a file that is still being written. Such files are never read, and are removed at
+/// startup.
 pub(crate) const UNFINISHED: &str = ".tmp";
 
-/// Puts `content` under `path`; safe on disk when this returns.
+/// Atomically and durably replaces the file at `path` with `content`.
 pub(crate) fn replace(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<(), LogError> {
     put(fs, path, content)?;
     site!("file.folder", sync_parent(fs, path))
 }
 
-/// As [`replace`], but the name is safe only once the caller has synced the folder.
+/// Like [`replace`], but the rename is durable only after the caller syncs the folder.
 pub(crate) fn put(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<(), LogError> {
     let unfinished = with_ending(path, UNFINISHED);
     let written = write_new(fs, &unfinished, content)
         .and_then(|()| fs.rename(&unfinished, path).map_err(LogError::io("rename", &unfinished)));
     if written.is_err() {
-        // What is left over does no harm: it is removed at start, or overwritten.
+        // A leftover file is harmless: it is removed at startup or overwritten.
         let _ = fs.remove(&unfinished);
     }
     written
@@ -33,22 +34,22 @@ fn write_new(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<(), Log
     site!("file.data", file.sync_data()).map_err(LogError::io("sync", path))
 }
 
-/// The path with something behind its name.
+/// Returns `path` with `ending` appended to its file name.
 pub(crate) fn with_ending(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(ending);
     PathBuf::from(name)
 }
 
-/// Syncs the folder in which `path` stands.
+/// Syncs the folder that contains `path`.
 pub(crate) fn sync_parent(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
     let Some(dir) = path.parent() else { return Ok(()) };
-    // A relative path of one name stands in the working folder.
+    // The parent of a bare file name is the working directory.
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     site!("parent.folder", fs.sync_dir(dir)).map_err(LogError::io("sync", dir))
 }
 
-/// The whole content; None if there is no such file.
+/// Reads a whole file. Returns `None` if it does not exist.
 pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Vec<u8>>, LogError> {
     let file = match fs.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -61,7 +62,7 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Vec<u8>>, 
     Ok(Some(content))
 }
 
-/// The whole content as text; None if there is no such file.
+/// Reads a whole file as UTF-8. Returns `None` if it does not exist.
 pub(crate) fn read_text(fs: &dyn FileSystem, path: &Path) -> Result<Option<String>, LogError> {
     let Some(content) = read(fs, path)? else { return Ok(None) };
     let text = String::from_utf8(content).map_err(|error| LogError::Damaged {
@@ -72,7 +73,7 @@ pub(crate) fn read_text(fs: &dyn FileSystem, path: &Path) -> Result<Option<Strin
     Ok(Some(text))
 }
 
-/// Removes a file if it is there.
+/// Removes a file if it exists.
 pub(crate) fn remove_if_there(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
     match fs.remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,4 +1,4 @@
-//! The data directory itself: whose it is, in what format, and how it was left.
+//! The data directory: its lock, cluster id, format version and clean-shutdown marker.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,13 +19,13 @@ const CLEAN: &str = "clean-shutdown.json";
 pub(crate) const CATALOG: &str = "topics.json";
 const PRODUCER_IDS: &str = "producer-ids";
 
-/// Stands in a directory into which a backup is restored, until it is whole.
+/// Name of the marker file that exists while a backup is being restored.
 pub(crate) const RESTORING: &str = "restore-unfinished";
 
 /// The format of the data directory that this program writes.
 const FORMAT: u32 = 1;
 
-/// A data directory that is ours as long as this lives.
+/// A data directory, locked until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     pub(crate) fs: Arc<dyn FileSystem>,
@@ -35,7 +35,7 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Takes the directory, making it if it is not there.
+    /// Locks and opens the directory, creating it if necessary.
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
         make_dirs(fs.as_ref(), dir)?;
         let lock = fs.lock(&dir.join(LOCK)).map_err(|error| match error.kind() {
@@ -48,25 +48,25 @@ impl DataDir {
         Ok(Self { fs, dir: dir.to_owned(), cluster_id, _lock: lock })
     }
 
-    /// Says that the log was closed, with the log end of each partition.
+    /// Writes the clean-shutdown marker with the log end offset of each partition.
     pub(crate) fn mark_clean(&self, log_ends: &BTreeMap<String, i64>) -> Result<(), LogError> {
         let path = self.dir.join(CLEAN);
         let bytes = serde_json::to_vec(log_ends).unwrap_or_default();
         atomic_file::replace(self.fs.as_ref(), &path, &bytes)
     }
 
-    /// Takes the mark away, so that from here on a crash counts as one; answers what it said. Empty
-    /// after a crash.
+    /// Removes the clean-shutdown marker, so that a later crash is detected, and returns its log
+    /// end offsets. The result is empty after a crash.
     pub(crate) fn take_clean_mark(&self) -> Result<BTreeMap<String, i64>, LogError> {
         let path = self.dir.join(CLEAN);
         let bytes = atomic_file::read(self.fs.as_ref(), &path)?;
         atomic_file::remove_if_there(self.fs.as_ref(), &path)?;
         site!("clean_mark.folder", atomic_file::sync_parent(self.fs.as_ref(), &path))?;
-        // A mark that cannot be read says nothing: recovery reads the data then.
+        // An unreadable marker is ignored, so recovery scans the data.
         Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
     }
 
-    /// The first producer id that was never given; 0 in a new directory.
+    /// Returns the lowest producer id that has never been allocated, or 0 in a new directory.
     pub(crate) fn read_producer_ids(&self) -> Result<i64, LogError> {
         let path = self.dir.join(PRODUCER_IDS);
         let Some(text) = atomic_file::read_text(self.fs.as_ref(), &path)? else { return Ok(0) };
@@ -81,21 +81,21 @@ impl DataDir {
     }
 }
 
-/// What can be told of a data directory without taking it.
+/// The state of a data directory, determined without locking it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Occupancy {
-    /// Nothing is there; a start makes it.
+    /// No log exists there. Opening the log creates it.
     Missing,
-    /// It stands, in a format that this program reads, and nobody has it.
+    /// The directory has a supported format and is not locked.
     Free,
-    /// Another process has it.
+    /// Another process holds the lock.
     InUse,
 }
 
-/// Looks at a data directory and leaves it as it is.
+/// Inspects a data directory without changing it.
 ///
 /// # Errors
-/// [`LogError::OtherVersion`], or of the disk.
+/// [`LogError::OtherVersion`] or an I/O error.
 pub fn look(fs: &dyn FileSystem, dir: &Path) -> Result<Occupancy, LogError> {
     let exists = |path: &Path| fs.exists(path).map_err(LogError::io("open", path));
     let (meta, lock) = (dir.join(META), dir.join(LOCK));
@@ -113,7 +113,7 @@ pub fn look(fs: &dyn FileSystem, dir: &Path) -> Result<Occupancy, LogError> {
     Ok(if locked { Occupancy::InUse } else { Occupancy::Free })
 }
 
-/// Refuses what a restore has left half done.
+/// Rejects a directory that contains an incomplete restore.
 fn check_restored(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
     if fs.exists(&dir.join(RESTORING)).map_err(LogError::io("open", dir))? {
         return Err(LogError::RestoreUnfinished { path: dir.to_owned() });
@@ -121,7 +121,7 @@ fn check_restored(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Makes the directory of a cluster that is known; its topics stand in it already.
+/// Writes the metadata files of a restored directory whose topics are already in place.
 pub(crate) fn make(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -137,7 +137,7 @@ fn meta(cluster_id: &str) -> String {
     format!("highwater.format={FORMAT}\ncluster.id={cluster_id}\n")
 }
 
-/// Who holds the directory is written in the lock's file.
+/// Builds the error for a locked directory, with the process id from the lock file.
 fn locked(fs: &dyn FileSystem, dir: &Path) -> LogError {
     let holder = atomic_file::read_text(fs, &dir.join(LOCK));
     let process = holder.ok().flatten().and_then(|text| text.trim().parse().ok());
@@ -155,8 +155,8 @@ fn make_dirs(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
     site!("directory.parent", atomic_file::sync_parent(fs, dir))
 }
 
-/// Makes a folder that its owner alone may look into, since connectors' passwords are in the log; its parents
-/// are made as they come, and one that stands stays as it is.
+/// Creates a folder that only its owner can access, because the log contains connector passwords.
+/// Parents get default permissions, and an existing folder is left unchanged.
 pub(crate) fn make_private_dir(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
     if fs.exists(dir).map_err(LogError::io("open", dir))? {
         return Ok(());
@@ -168,7 +168,7 @@ pub(crate) fn make_private_dir(fs: &dyn FileSystem, dir: &Path) -> Result<(), Lo
     site!("private.parent", atomic_file::sync_parent(fs, dir))
 }
 
-/// Reads whose directory it is, or makes it ours.
+/// Reads the cluster id, or generates and stores one in a new directory.
 fn cluster_id(fs: &dyn FileSystem, path: &Path) -> Result<String, LogError> {
     if let Some(text) = atomic_file::read_text(fs, path)? {
         return parse_meta(path, &text);
@@ -176,15 +176,16 @@ fn cluster_id(fs: &dyn FileSystem, path: &Path) -> Result<String, LogError> {
     check_new(fs, path)?;
     let cluster_id = kafka_uuid(Uuid::new_v4());
     atomic_file::replace(fs, path, meta(&cluster_id).as_bytes())?;
-    // Somebody else may have made the folder a moment ago, and not have synced its name.
+    // Another process may have just created the folder without syncing its parent.
     if let Some(dir) = path.parent() {
         site!("new_directory.parent", atomic_file::sync_parent(fs, dir))?;
     }
     Ok(cluster_id)
 }
 
-/// A directory without the file is new, unless something stands in it: then the file was lost, and another
-/// cluster id would have every client take the log for another one.
+/// Checks that a directory without `meta.properties` has none of the log's other metadata files.
+/// Otherwise the file was lost, and a new cluster id would make clients treat the log as a
+/// different cluster.
 fn check_new(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
     let dir = path.parent().unwrap_or(path);
     let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
@@ -225,7 +226,7 @@ fn remove_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Kafka writes ids as 22 characters of URL-safe base64.
+/// Formats an id as Kafka does, in 22 characters of URL-safe base64.
 pub(crate) fn kafka_uuid(id: Uuid) -> String {
     URL_SAFE_NO_PAD.encode(id.as_bytes())
 }

@@ -1,8 +1,8 @@
-//! How Kafka names the files of a partition.
+//! Kafka's naming scheme for the files of a partition.
 
 use std::path::{Path, PathBuf};
 
-/// What a file with an offset for a name holds.
+/// The type of a partition file that is named after an offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FileKind {
     Log,
@@ -10,7 +10,7 @@ pub(crate) enum FileKind {
     TimeIndex,
     TransactionIndex,
     Snapshot,
-    /// What recovery cut from a segment and kept aside.
+    /// A segment tail that recovery truncated and saved.
     Cut,
 }
 
@@ -23,7 +23,8 @@ const KINDS: [(FileKind, &str); 6] = [
     (FileKind::Cut, "cut"),
 ];
 
-/// The file of that kind: 20 digits of the first offset (of a snapshot: the next one), and the kind.
+/// Returns a file's path: a 20-digit offset and the kind's extension. The offset is a segment's
+/// base offset, or the next offset for a snapshot.
 pub(crate) fn path(dir: &Path, offset: i64, kind: FileKind) -> PathBuf {
     dir.join(format!("{offset:020}.{}", ending(kind)))
 }
@@ -31,21 +32,21 @@ pub(crate) fn path(dir: &Path, offset: i64, kind: FileKind) -> PathBuf {
 /// The suffix of the files of a segment that compaction is still writing.
 pub(crate) const CLEANED: &str = ".cleaned";
 
-/// Kinds that stand beside data and indexes, and are written once.
+/// The write-once files that accompany a segment's data, offset index and time index.
 pub(crate) const BESIDE: [FileKind; 2] = [FileKind::Snapshot, FileKind::TransactionIndex];
 
-/// How the name of a file of that kind ends.
+/// Returns the file extension of `kind`.
 pub(crate) fn ending(kind: FileKind) -> &'static str {
     KINDS.iter().find(|(known, _)| *known == kind).map_or("", |(_, ending)| ending)
 }
 
-/// The kind of a file that belongs to a segment, by the ending of its name.
+/// Returns the kind of segment file with this extension. `cut` files do not belong to a segment.
 pub(crate) fn of_segment(ending: &str) -> Option<FileKind> {
     let kind = KINDS.iter().find(|(_, known)| *known == ending)?.0;
     (kind != FileKind::Cut).then_some(kind)
 }
 
-/// Reads a name; None for a file of another sort.
+/// Parses a file name into its offset and kind. Returns `None` for other files.
 pub(crate) fn parse(name: &str) -> Option<(i64, FileKind)> {
     let (digits, ending) = name.split_once('.')?;
     let kind = KINDS.iter().find(|(_, known)| *known == ending)?.0;

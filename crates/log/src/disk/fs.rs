@@ -1,7 +1,7 @@
-//! What the log asks of a file system, and the real one.
+//! The [`FileSystem`] trait and its operating-system implementation.
 //!
-//! The log goes through [`FileSystem`] for everything, so that a test can put a model in its place
-//! which forgets whatever was not synced (rule L4).
+//! All of the log's I/O uses this trait, so that tests can substitute a model that loses unsynced
+//! data (rule L4).
 
 use std::fmt::Debug;
 use std::fs;
@@ -14,18 +14,18 @@ use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
 
-/// How a file is opened.
+/// The access mode for opening a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
-    /// An existing file, to be read only.
+    /// Opens an existing file read-only.
     Read,
-    /// An existing file, to be read and written.
+    /// Opens an existing file for reading and writing.
     Write,
-    /// A new file; what stood under the name is emptied.
+    /// Creates a file, or truncates an existing one.
     Create,
 }
 
-/// A name in a folder.
+/// A directory entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// The name, without the folder.
@@ -34,74 +34,78 @@ pub struct Entry {
     pub is_dir: bool,
 }
 
-/// The volume on which a folder lies.
+/// The size and free space of a file system volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Volume {
-    /// Bytes in all.
+    /// Total size, in bytes.
     pub total: u64,
-    /// Bytes that are free for us.
+    /// Bytes available to this process.
     pub free: u64,
     /// Files that can still be created, if the file system has a fixed number of inodes.
     pub free_inodes: Option<u64>,
 }
 
-/// Held while the data directory is ours; dropping it gives the directory free.
+/// An exclusive file lock, released on drop.
 pub trait Lock: Send + Sync + Debug {}
 
 /// An open file. Positions and lengths are in bytes.
 pub trait File: Send + Sync + Debug {
     /// Writes all of `data` at `position`, extending the file where needed.
     fn write_at(&self, data: &[u8], position: u64) -> io::Result<()>;
-    /// Reads at `position`; fewer bytes than asked for only at the end of the file.
+    /// Reads at `position` and returns the byte count. A short read occurs only at the end of the
+    /// file.
     fn read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Sets space aside for `len` bytes at `position` without changing the file's length, so that a
-    /// full disk is met here and not in the middle of a write.
+    /// Preallocates `len` bytes at `position` without changing the file's length, so that a full
+    /// disk is detected before a write begins.
     fn allocate(&self, position: u64, len: u64) -> io::Result<()>;
     /// Returns once content and length are on stable storage.
     fn sync_data(&self) -> io::Result<()>;
-    /// The length.
+    /// Returns the file's length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Cuts the file to `len`, and gives back space that was set aside behind it.
+    /// Truncates the file to `len` and releases preallocated space after it.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// The open file of the operating system, where there is one: what is sent need not be read then.
+    /// Returns the file descriptor, if there is one, for zero-copy sends.
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
     }
-    /// True for a file without content.
+    /// Returns true if the file's length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
 
-/// A file system. A name made, renamed or removed is safe once its folder was synced.
+/// A file system. A creation, rename or removal is durable only after the containing folder is
+/// synced.
 pub trait FileSystem: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// Makes a folder; its parent must be there.
+    /// Creates a folder whose parent exists.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// As [`FileSystem::create_dir`], for its owner's eyes alone where the system knows owners.
+    /// Like [`FileSystem::create_dir`], but only the owner has access, if the system supports
+    /// permissions.
     fn create_private_dir(&self, path: &Path) -> io::Result<()> {
         self.create_dir(path)
     }
     /// Returns once the names in the folder are on stable storage.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Renames a file, replacing what stood there.
+    /// Renames a file, replacing any existing file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Removes an empty folder.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
-    /// The names in a folder, in any order.
+    /// Lists a folder's entries in unspecified order.
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>>;
-    /// Takes a lock that ends with the process, whose number the file tells;
-    /// [`io::ErrorKind::WouldBlock`] if another holds it.
+    /// Takes an exclusive lock and writes the process id into the lock file. The lock is released
+    /// when the process exits. Fails with [`io::ErrorKind::WouldBlock`] if another process holds
+    /// it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
-    /// Whether somebody holds the lock. It is asked without taking it for oneself and without
-    /// writing, so that who may only read can ask.
+    /// Returns true if a process holds the lock. Needs only read access, and does not keep the
+    /// lock.
     fn is_locked(&self, path: &Path) -> io::Result<bool>;
-    /// True if something stands under the name.
+    /// Returns true if a file or folder exists at `path`.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// The volume on which a folder lies, where that can be told.
+    /// Returns the space of the volume that contains a folder, if known.
     fn volume(&self, _path: &Path) -> Option<Volume> {
         None
     }
@@ -170,7 +174,7 @@ impl FileSystem for RealFileSystem {
             .truncate(false)
             .open(path)?;
         take(&file)?;
-        // As wide as any number, so that nothing of an earlier one is left behind it.
+        // Pad to the maximum width, so that a longer previous process id is fully overwritten.
         file.write_all_at(format!("{:<10}\n", std::process::id()).as_bytes(), 0)?;
         Ok(Box::new(RealLock(file)))
     }
@@ -196,8 +200,8 @@ impl FileSystem for RealFileSystem {
     }
 }
 
-/// Locks a file for this process alone. Who merely asks for the lock shares it for a moment
-/// ([`FileSystem::is_locked`]): that is waited for.
+/// Locks a file exclusively. Retries once, because [`FileSystem::is_locked`] briefly takes a shared
+/// lock.
 fn take(file: &fs::File) -> io::Result<()> {
     const MOMENT: Duration = Duration::from_millis(100);
     let lock = || flock(file, FlockOperation::NonBlockingLockExclusive);
@@ -208,7 +212,8 @@ fn take(file: &fs::File) -> io::Result<()> {
     Ok(())
 }
 
-/// flock(2) ends when the last descriptor closes, so a killed process never leaves a stale lock.
+/// A flock(2) lock. It is released when the last descriptor closes, so a killed process never
+/// leaves a stale lock.
 #[derive(Debug)]
 struct RealLock(#[allow(dead_code, reason = "held, never read")] fs::File);
 
@@ -237,8 +242,8 @@ impl File for RealFile {
 
     fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
         match fallocate(&self.0, FallocateFlags::KEEP_SIZE, position, len) {
-            // Not every file system can (NFS, some FUSE): there a full disk is met by the write,
-            // which the append undoes.
+            // NFS and some FUSE file systems cannot preallocate. There the write detects a full
+            // disk, and the append rolls back.
             Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
             other => Ok(other?),
         }

@@ -116,7 +116,8 @@ impl Reserve {
         Loan(self)
     }
 
-    /// Allocates as much of the missing space as the disk has, unless it is lent.
+    /// Allocates as much of the reserve's missing space as the disk has. Does nothing while the
+    /// reserve is on loan.
     pub(crate) fn refill(&self) {
         let mut state = self.state.lock();
         if state.loans > 0 {

@@ -1,8 +1,8 @@
-//! How many bytes the log may hold in all, and how many it holds.
+//! Accounting of the log's total size against its limit.
 //!
-//! At the limit, and where the disk is full, an append is refused and retention comes early; then holds are
-//! broken. Nothing is removed that its topic's own retention would keep: an operator who lowers retention
-//! decides what goes, the limit does not.
+//! At the limit, or on a full disk, appends are rejected and retention runs early. If that frees
+//! nothing, retention holds are broken. Records within their topic's own retention are never
+//! removed: the operator decides what to delete by lowering retention.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -65,10 +65,10 @@ struct Fullness {
     since_ms: Option<i64>,
 }
 
-/// The bytes of all segments, indexes not counted.
+/// The total size of all segments, excluding indexes, and its limit.
 #[derive(Debug)]
 pub(crate) struct Space {
-    /// [`ALL`] where there is no limit.
+    /// The limit in bytes, or [`ALL`] if there is none.
     most: AtomicU64,
     held: AtomicU64,
     refused: AtomicBool,
@@ -76,10 +76,10 @@ pub(crate) struct Space {
     pub(crate) reserve: Reserve,
 }
 
-/// As much as fits.
+/// Sentinel value for no limit.
 const ALL: u64 = u64::MAX;
 
-/// What one partition holds of it.
+/// One partition's contribution to the log's total size.
 #[derive(Debug)]
 pub(crate) struct Share {
     pub(crate) space: Arc<Space>,
@@ -93,7 +93,7 @@ impl Space {
         Self { most, held, refused, fullness, reserve }
     }
 
-    /// The limit, if there is one.
+    /// Returns the limit in bytes, if there is one.
     pub(crate) fn most(&self) -> Option<u64> {
         Some(self.most.load(Ordering::Relaxed)).filter(|most| *most != ALL)
     }
@@ -111,7 +111,7 @@ impl Space {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// True if an append was refused since the last call.
+    /// Returns true if an append was rejected since the last call.
     pub(crate) fn take_refusal(&self) -> bool {
         self.refused.swap(false, Ordering::Relaxed)
     }
@@ -168,12 +168,12 @@ impl Space {
 }
 
 impl Share {
-    /// Of a partition that holds nothing yet.
+    /// Creates the share of an empty partition.
     pub(crate) fn new(space: Arc<Space>) -> Self {
         Self { space, held: AtomicU64::new(0) }
     }
 
-    /// Refuses bytes for which there is no room. Partitions that ask at the same time may pass the limit
+    /// Checks that `bytes` more bytes fit. Partitions that check concurrently may exceed the limit
     /// by one append each.
     pub(crate) fn check(&self, bytes: u64, is_control: bool) -> Result<(), LogError> {
         if is_control {
@@ -188,7 +188,7 @@ impl Share {
         self.space.held.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// What the partition holds now, whatever it held before.
+    /// Sets the partition's size and adjusts the total.
     pub(crate) fn set(&self, bytes: u64) {
         let before = self.held.swap(bytes, Ordering::Relaxed);
         // Wraps on purpose: the difference may be negative.

@@ -1,4 +1,4 @@
-//! Bringing data that was found in the page cache to stable storage.
+//! Syncs data that recovery may have read only from the page cache.
 
 use std::path::Path;
 
@@ -6,16 +6,16 @@ use super::atomic_file::{self, UNFINISHED, with_ending};
 use super::fs::{File, FileSystem, OpenMode};
 use crate::LogError;
 
-/// What is appended to the name of a file to say that a sync of it failed. Like the file itself the note
-/// matters only as long as the page cache lives.
+/// Suffix of the marker that records a failed fsync of a file. The marker matters only while the
+/// page cache survives, so it need not be durable.
 const NOTE: &str = "-unsynced";
 
 /// Bytes copied at a time.
 const PIECE: u64 = 1 << 20;
 
-/// Returns once the content is on stable storage. Where the system refuses, the content may count as
-/// clean and never be written, whatever the next fsync says; so it is copied into a new file then, also
-/// when somebody tries again later.
+/// Makes a file's content durable. After a failed fsync, the kernel may mark the pages clean
+/// without writing them, and a later fsync would falsely succeed. The content is then copied to a
+/// new file, also on later attempts.
 pub(crate) fn settle(fs: &dyn FileSystem, path: &Path, file: &dyn File) -> Result<(), LogError> {
     let note = with_ending(path, NOTE);
     if !fs.exists(&note).map_err(LogError::io("open", &note))? {
@@ -29,8 +29,8 @@ pub(crate) fn settle(fs: &dyn FileSystem, path: &Path, file: &dyn File) -> Resul
     atomic_file::remove_if_there(fs, &note)
 }
 
-/// Copies what stands at `position` and behind it into the file `to`, or over the file itself; its name
-/// is safe once the folder was synced.
+/// Copies the file's content from `position` onward to `to`, which may be the file itself. The new
+/// name is durable after the folder is synced.
 pub(crate) fn copy_from(
     fs: &dyn FileSystem,
     path: &Path,

@@ -1,6 +1,7 @@
-//! More partitions for a topic that stands.
+//! Adding partitions to an existing topic.
 //!
-//! The catalog names the folders before they are made: a start after a crash in between clears them away.
+//! The catalog records the new folders before they are created, so that recovery can remove them
+//! after a crash.
 
 use std::sync::Arc;
 
@@ -11,11 +12,11 @@ use crate::topic::catalog::{Catalog, Stored};
 use crate::{Log, LogError, TopicInfo};
 
 impl Log {
-    /// Raises the number of a topic's partitions to `count`; safe on disk when this returns.
+    /// Durably increases a topic's partition count to `count`.
     ///
     /// # Errors
-    /// [`LogError::UnknownPartition`], [`LogError::InvalidPartitions`] if it would not grow or be too
-    /// many, or of the disk: then it has the partitions it had.
+    /// [`LogError::UnknownPartition`], [`LogError::InvalidPartitions`] if `count` is not an
+    /// increase or is too large, or an I/O error. The topic then keeps its previous partitions.
     pub fn add_partitions(&self, name: &str, count: i32) -> Result<TopicInfo, LogError> {
         let mut catalog = self.inner.catalog.lock();
         self.inner.check_open()?;
@@ -26,7 +27,7 @@ impl Log {
         self.inner.clear_growth(&mut catalog, name, &mut stored)?;
         let info = TopicInfo { partitions: count, ..stored.info(name)? };
         let added = self.inner.grow(&mut catalog, &info, &mut stored).inspect_err(|_| {
-            // What cannot be cleared away now is cleared away at the next attempt or start.
+            // If the cleanup fails, the next attempt or start retries it.
             let _ = self.inner.clear_growth(&mut catalog, name, &mut stored.clone());
         })?;
         for partition in &added {
@@ -41,7 +42,7 @@ impl Log {
 }
 
 impl Inner {
-    /// Makes the folders that `info` has more than `stored`, and notes that they are there.
+    /// Creates the folders of the new partitions and records them in the catalog.
     fn grow(
         &self,
         catalog: &mut Catalog,
@@ -62,7 +63,7 @@ impl Inner {
         Ok(added)
     }
 
-    /// Clears away the folders of partitions that were to be added when the log ended.
+    /// Removes the folders left by an interrupted attempt to add partitions.
     pub(super) fn clear_growth(
         &self,
         catalog: &mut Catalog,

@@ -9,13 +9,13 @@ use crate::log::{Inner, Topic};
 use crate::partition::archive::Archive;
 use crate::retention::{Spare, retained};
 
-/// How often closed segments are looked for.
+/// Interval between checks for closed segments.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// How long an archive that does not work is left alone.
+/// Backoff after an archive failure.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Archives until it is stopped.
+/// Archives closed segments until the thread is stopped.
 pub(crate) fn run(log: &Weak<Inner>, stop: &Stop) {
     let mut wait = EVERY;
     while stop.pause(wait) {
@@ -27,8 +27,8 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop) {
 }
 
 impl Inner {
-    /// Copies every closed segment that is not in the archive yet; answers how many. It ends at the first
-    /// error, which [`Archive::fault`] says.
+    /// Archives all closed segments that are not yet archived, and returns their number. Stops at
+    /// the first error, which [`Archive::fault`] reports.
     pub(crate) fn archive_closed(&self) -> usize {
         let Some(archive) = &self.archive else { return 0 };
         let topics: Vec<Topic> = self.topics.read().values().cloned().collect();
@@ -45,8 +45,8 @@ impl Inner {
         taken
     }
 
-    /// What cannot be archived goes all the same: the log is full, and the archive does not work. Answers
-    /// how many segments went.
+    /// Runs retention without waiting for the archive, if the archive is failing or absent. Called
+    /// when the log is full. Returns the number of deleted segments.
     pub(crate) fn give_up_archive(&self, now_ms: i64) -> usize {
         let without = self.archive.as_ref().is_none_or(|archive| archive.fault().is_some());
         if !without {
@@ -65,7 +65,7 @@ impl Inner {
 }
 
 impl Archive {
-    /// Ends a copy that is under way.
+    /// Cancels the copy in progress.
     pub(crate) fn stop(&self) {
         self.progress.stop();
     }

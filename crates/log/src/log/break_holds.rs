@@ -1,4 +1,5 @@
-//! Breaking holds where the log is full (rule L7): loudly, and one topic at a time.
+//! Breaking retention holds when the log is full (rule L7). Holds are broken one topic at a time,
+//! and each is logged as an error.
 
 use std::sync::Arc;
 
@@ -9,8 +10,8 @@ use crate::topic::hold::{self, Hold};
 use crate::{LogError, PartitionState, TopicConfig};
 
 impl Inner {
-    /// Marks holds that retention had to break: what they hold is not all there any more. Found by what is
-    /// gone, so that none is missed if a crash came in between.
+    /// Marks the holds whose records were deleted as broken. It compares holds with the log start
+    /// offsets, so that a crash cannot hide a broken hold.
     pub(crate) fn mark_broken_holds(&self, now_ms: i64) {
         let topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         for topic in topics.iter().filter(|topic| !topic.info.config.holds.is_empty()) {
@@ -46,8 +47,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Gives up what one topic holds, the one that gives most back: appends are refused, and nothing else
-    /// can go. Answers how many segments went.
+    /// Breaks the holds of the topic that frees the most space, as a last resort when appends are
+    /// rejected. Returns the number of deleted segments.
     pub(crate) fn break_holds(&self, now_ms: i64) -> usize {
         let works = self.archive.as_ref().is_some_and(|archive| archive.fault().is_none());
         let spare = if works { Spare::Unarchived } else { Spare::Nothing };
@@ -66,12 +67,12 @@ impl Inner {
 }
 
 impl Topic {
-    /// Names of holds of which something is gone.
+    /// Returns the names of the holds that have lost records.
     fn broken_holds(&self, now_ms: i64) -> Vec<String> {
         let gone = |hold: &&Hold| {
             (0..).zip(&self.partitions).any(|(index, partition)| {
                 let now = partition.watermarks_now();
-                // One that is offline has no log start to go by.
+                // An offline partition has no valid log start offset.
                 let known = matches!(now.state, PartitionState::Online | PartitionState::Poisoned);
                 known && hold.holds(index, now_ms).is_some_and(|from| from < now.log_start)
             })

@@ -1,4 +1,4 @@
-//! The thread that compacts: the partition with the most to gain first, one at a time.
+//! The compaction thread. It compacts one partition at a time, highest dirty ratio first.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -13,15 +13,16 @@ use crate::partition::Partition;
 use crate::retry::Retry;
 use crate::wall_clock::now_ms;
 
-/// How compaction works.
+/// Settings of the compaction thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CompactionConfig {
-    /// How often partitions are looked at (while there is housekeeping).
+    /// Interval between searches for partitions to compact. Applies only if housekeeping is
+    /// enabled.
     pub interval: Duration,
-    /// Memory for the newest offsets of keys, in bytes; a key takes 27. Where a pass meets more keys, it
+    /// Memory for the offset map, in bytes. Each key needs 27 bytes. If the keys do not fit, a pass
     /// covers less of the partition.
     pub buffer_bytes: usize,
-    /// The most bytes that it reads and writes a second. None: as fast as the disk goes.
+    /// Compaction I/O limit in bytes per second. `None` means unlimited.
     pub bytes_per_second: Option<u64>,
 }
 
@@ -31,7 +32,7 @@ impl Default for CompactionConfig {
     }
 }
 
-/// Compacts until it is stopped.
+/// Compacts partitions until the thread is stopped.
 pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
     while stop.pause(config.interval) {
         let means = || Means {
@@ -39,7 +40,7 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
             buffer_bytes: config.buffer_bytes,
             throttle: Throttle::new(config.bytes_per_second, stop.clone()),
         };
-        // The log is not held during a pass, so that it can end.
+        // Hold no strong reference to the log during a pass, so that the log can be dropped.
         while let Some((partition, cleanable)) =
             log.upgrade().and_then(|log| log.dirtiest(now_ms()))
             && partition.clean_and_tell(&cleanable, &means())
@@ -48,7 +49,7 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
 }
 
 impl Inner {
-    /// Compacts what is due; answers how many passes that took.
+    /// Runs all due compaction passes and returns their number.
     pub(crate) fn run_compaction(&self, now_ms: i64) -> usize {
         let buffer_bytes = self.config.compaction.buffer_bytes;
         let throttle = Throttle::new(None, Stop::default());
@@ -62,7 +63,7 @@ impl Inner {
         passes
     }
 
-    /// The partition that has the most to gain.
+    /// Returns the partition with the highest dirty ratio among those due for compaction.
     fn dirtiest(&self, now_ms: i64) -> Option<(Arc<Partition>, Cleanable)> {
         let mut dirtiest: Option<(Arc<Partition>, Cleanable)> = None;
         let (mut most, mut waiting) = (0.0, 0);
@@ -84,7 +85,8 @@ impl Inner {
 }
 
 impl Partition {
-    /// A pass that fails is told, and tried again after a while.
+    /// Runs a pass and records its metrics. A failure is logged and retried after a backoff.
+    /// Returns false if the pass was abandoned.
     fn clean_and_tell(&self, cleanable: &Cleanable, means: &Means) -> bool {
         let began = Instant::now();
         let partition = self.place.name();
@@ -103,7 +105,7 @@ impl Partition {
                 let wait_ms = self.uncleanable.lock().failed(means.now_ms);
                 tracing::error!(partition, code = error.code(), %error, wait_ms, "could not compact a partition; it remains available uncompacted");
                 counters::clean_failed();
-                // Others are not to wait for it.
+                // Continue with the other partitions.
                 true
             }
         }

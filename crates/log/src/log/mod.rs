@@ -34,36 +34,38 @@ use crate::{
 };
 use cleaner::CompactionConfig;
 
-/// Producer ids set aside on disk at a time; those not given are lost with a crash.
+/// Number of producer ids reserved on disk at a time. A crash skips the unused ones.
 const PRODUCER_ID_BLOCK: i64 = 1000;
 
-/// Ids from here on are a client's own invention.
+/// Producer ids at or above this value are assumed to be made up by a client.
 const NEVER_GIVEN: i64 = i64::MAX / 2;
 
-/// How a log works inside.
+/// Settings of a [`Log`].
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    /// Threads that sync partitions. With 0 nothing is synced until [`Partition::flush`] is called.
+    /// Number of threads that sync partitions. With 0, nothing is synced until [`Partition::flush`]
+    /// is called.
     pub flush_threads: usize,
-    /// How often partitions are looked at for reopening and time roll. None: only when
-    /// [`Log::housekeep`] is called.
+    /// Interval between checks for partitions to reopen and segments to roll by time. With `None`,
+    /// the checks run only in [`Log::housekeep`].
     pub housekeeping: Option<Duration>,
-    /// How often topics with `highwater.flush=interval` are synced (within housekeeping).
+    /// Sync interval for topics with `highwater.flush=interval`. Requires housekeeping.
     pub flush_interval: Duration,
-    /// How often retention runs (within housekeeping).
+    /// Interval between retention runs. Requires housekeeping.
     pub retention_interval: Duration,
-    /// The most bytes that all partitions may hold together; an append above it is refused until
-    /// something goes. None: as many as the disk takes.
+    /// Limit on the total size of all partitions, in bytes. Appends that exceed it are rejected
+    /// until space is freed. `None` means no limit.
     pub total_max_bytes: Option<u64>,
     /// Bytes that are set aside so that topics can be deleted and retention can run on a full disk.
     /// At most 1/32 of the volume is taken. With 0 there is no reserve.
     pub reserve_bytes: u64,
-    /// Where closed segments are kept before retention removes them. None: nowhere.
+    /// The archive that receives closed segments before retention deletes them. `None` disables
+    /// archiving.
     pub archive: Option<ArchiveConfig>,
-    /// How compacted topics are compacted.
+    /// Settings of the compaction thread.
     pub compaction: CompactionConfig,
-    /// A producer that was silent for so long is forgotten, unless its transaction is open (Kafka's
-    /// `producer.id.expiration.ms`). Looked at when retention runs, and at start.
+    /// Idle time after which a producer without an open transaction expires (Kafka's
+    /// `producer.id.expiration.ms`). Checked at startup and when retention runs.
     pub producer_id_expiration: Duration,
 }
 
@@ -83,8 +85,8 @@ impl Default for LogConfig {
     }
 }
 
-/// The log of one data directory. Clones share it; the directory is free again when the last one is
-/// gone.
+/// The log of one data directory. Clones share the log, and the directory is unlocked when the last
+/// clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Log {
     pub(crate) inner: Arc<Inner>,
@@ -95,7 +97,8 @@ pub(crate) struct Inner {
     pub(crate) directory: DataDir,
     opening: Arc<RecoveryProgress>,
     pub(crate) config: LogConfig,
-    /// Taken for the whole of a change of topics, so that changes come one after the other.
+    /// The topic catalog. Its lock is held throughout a topic change, which serializes such
+    /// changes.
     pub(crate) catalog: Mutex<Catalog>,
     pub(crate) topics: RwLock<BTreeMap<String, Topic>>,
     pub(crate) producer_ids: Mutex<ProducerIds>,
@@ -117,25 +120,25 @@ pub(crate) struct Topic {
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     next: i64,
-    /// The first id that is not set aside on disk.
+    /// The first id that is not reserved on disk.
     pub(crate) end: i64,
 }
 
 impl Log {
-    /// Opens a data directory, making it if it is not there, and recovers what a crash left. The
-    /// directory is ours until the log is dropped.
+    /// Opens a data directory, creating it if necessary, and runs crash recovery. The directory
+    /// stays locked until the log is dropped.
     ///
     /// # Errors
-    /// [`LogError::Locked`], [`LogError::OtherVersion`], or of the disk. A partition that cannot be
-    /// opened is no error here: it is offline and says why.
+    /// [`LogError::Locked`], [`LogError::OtherVersion`] or an I/O error. A partition that cannot be
+    /// opened does not fail this call. It goes offline and reports the cause.
     pub fn open(fs: Arc<dyn FileSystem>, dir: &Path, config: LogConfig) -> Result<Self, LogError> {
         Self::open_observed(fs, dir, config, Arc::default())
     }
 
-    /// As [`Log::open`], counting in `opening` how far it has come.
+    /// Like [`Log::open`], but reports recovery progress in `opening`.
     ///
     /// # Errors
-    /// As [`Log::open`].
+    /// See [`Log::open`].
     pub fn open_observed(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -188,7 +191,7 @@ impl Log {
         self.inner.opening.begin(partitions);
         for (name, mut stored) in topics {
             match stored.stage {
-                // What cannot be cleared away now stays unfinished, and is in nobody's way.
+                // If the cleanup fails, the topic stays unfinished and invisible.
                 Stage::Unfinished => {
                     if let Err(error) = self.inner.discard(&mut catalog, &name, &stored) {
                         tracing::warn!(topic = name, %error, "could not remove the leftover files of a topic");
@@ -214,22 +217,22 @@ impl Log {
         Ok(())
     }
 
-    /// How the log was found when it was opened.
+    /// Returns the results of the recovery that ran when the log was opened.
     pub fn opening(&self) -> &RecoveryProgress {
         &self.inner.opening
     }
 
-    /// The cluster id: 22 characters, made at first start.
+    /// Returns the 22-character cluster id, which was generated at the first start.
     pub fn cluster_id(&self) -> &str {
         &self.inner.directory.cluster_id
     }
 
-    /// The data directory.
+    /// Returns the path of the data directory.
     pub fn dir(&self) -> &Path {
         &self.inner.directory.dir
     }
 
-    /// The volume on which it lies, where that can be told.
+    /// Returns the size and free space of the data directory's volume, if known.
     pub fn volume(&self) -> Option<Volume> {
         self.inner.directory.fs.volume(self.dir())
     }
@@ -240,11 +243,11 @@ impl Log {
         self.inner.space.usage(self.volume(), now_ms())
     }
 
-    /// Makes a topic; safe on disk when this returns.
+    /// Durably creates a topic.
     ///
     /// # Errors
-    /// [`LogError::TopicExists`], [`LogError::InvalidTopic`], [`LogError::InvalidPartitions`], or of
-    /// the disk.
+    /// [`LogError::TopicExists`], [`LogError::InvalidTopic`], [`LogError::InvalidPartitions`] or an
+    /// I/O error.
     pub fn create_topic(
         &self,
         name: &str,
@@ -284,11 +287,12 @@ impl Log {
         Ok(info)
     }
 
-    /// Deletes a topic with its records. After an error of the disk the topic is there as before, or it is
-    /// gone for its users and what is left of its files goes at the next start; [`Log::topic`] tells.
+    /// Deletes a topic and its records. After an I/O error, the topic is either unchanged or
+    /// deleted, as [`Log::topic`] shows. The next start removes any leftover files.
     ///
     /// # Errors
-    /// [`LogError::UnknownPartition`], [`LogError::Held`] while a hold lasts, or of the disk.
+    /// [`LogError::UnknownPartition`], [`LogError::Held`] if a retention hold is active, or an I/O
+    /// error.
     pub fn delete_topic(&self, name: &str) -> Result<(), LogError> {
         let mut catalog = self.inner.catalog.lock();
         self.inner.check_open()?;
@@ -303,7 +307,7 @@ impl Log {
         // The partitions are dropped here, because an open file keeps its blocks.
         for partition in removed.into_iter().flat_map(|topic| topic.partitions) {
             partition.stop(PartitionState::Gone, unknown(&partition.place.name()));
-            // Whoever is about to write a file into its folder has done so.
+            // Wait for writers and compaction to finish creating files in the folder.
             drop(partition.writer.lock());
             drop(partition.cleaning.lock());
         }
@@ -314,7 +318,7 @@ impl Log {
     /// Replaces a topic's settings.
     ///
     /// # Errors
-    /// [`LogError::UnknownPartition`], [`LogError::InvalidConfig`], or of the disk.
+    /// [`LogError::UnknownPartition`], [`LogError::InvalidConfig`] or an I/O error.
     pub fn set_config(&self, name: &str, overrides: Overrides) -> Result<TopicInfo, LogError> {
         let config = Arc::new(TopicConfig::parse(overrides)?);
         let mut catalog = self.inner.catalog.lock();
@@ -323,10 +327,11 @@ impl Log {
         self.inner.put_config(&mut catalog, name, &config)
     }
 
-    /// Gives a topic the settings that `change` makes of those it has: no other change comes in between.
+    /// Atomically replaces a topic's settings with the result of applying `change` to the current
+    /// ones.
     ///
     /// # Errors
-    /// Of `change`, and as [`Log::set_config`].
+    /// The error of `change`, or any error of [`Log::set_config`].
     pub fn change_config<E: From<LogError>>(
         &self,
         name: &str,
@@ -340,45 +345,45 @@ impl Log {
         Ok(self.inner.put_config(&mut catalog, name, &config)?)
     }
 
-    /// What [`Log::set_config`] would refuse.
+    /// Validates settings like [`Log::set_config`], without applying them.
     ///
     /// # Errors
-    /// As [`Log::set_config`].
+    /// See [`Log::set_config`].
     pub fn check_config(&self, name: &str, overrides: Overrides) -> Result<(), LogError> {
         self.inner.check_holds(name, &TopicConfig::parse(overrides)?)
     }
 
-    /// All topics, by name.
+    /// Returns all topics, sorted by name.
     pub fn topics(&self) -> Vec<TopicInfo> {
         self.inner.topics.read().values().map(|topic| topic.info.clone()).collect()
     }
 
-    /// One topic.
+    /// Returns the topic with this name.
     pub fn topic(&self, name: &str) -> Option<TopicInfo> {
         self.inner.topics.read().get(name).map(|topic| topic.info.clone())
     }
 
-    /// The topic of this id.
+    /// Returns the topic with this id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<TopicInfo> {
         self.find_topic(|topic| topic.id == id)
     }
 
-    /// The first topic, by name, that is `wanted`.
+    /// Returns the first topic, in name order, that matches `wanted`.
     pub fn find_topic(&self, wanted: impl Fn(&TopicInfo) -> bool) -> Option<TopicInfo> {
         let topics = self.inner.topics.read();
         topics.values().map(|topic| &topic.info).find(|info| wanted(info)).cloned()
     }
 
-    /// One partition, also if it is offline.
+    /// Returns a partition, even if it is offline.
     pub fn partition(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         let topics = self.inner.topics.read();
         topics.get(topic)?.partitions.get(usize::try_from(index).ok()?).cloned()
     }
 
-    /// A producer id that was never given before, also across crashes.
+    /// Allocates a producer id that is unique even across crashes.
     ///
     /// # Errors
-    /// Of the disk.
+    /// An I/O error.
     pub fn next_producer_id(&self) -> Result<i64, LogError> {
         let mut ids = self.inner.producer_ids.lock();
         self.inner.check_open()?;
@@ -392,7 +397,8 @@ impl Log {
         Ok(ids.next - 1)
     }
 
-    /// Brings back partitions that are due, and closes segments that are over their time.
+    /// Reopens failed partitions whose backoff has elapsed, and rolls segments that have reached
+    /// their age limit.
     pub fn housekeep(&self, now_ms: i64) {
         self.inner.housekeep(now_ms);
     }
@@ -402,52 +408,53 @@ impl Log {
         self.inner.run_retention(now_ms)
     }
 
-    /// Makes room as it is made where appends are refused: retention, and where it may take nothing more, the
-    /// hold that keeps most is broken (rule L7). Returns how many segments went.
+    /// Frees space as if an append had been rejected. Runs retention, and if that frees nothing,
+    /// breaks the holds that retain the most data (rule L7). Returns the number of deleted
+    /// segments.
     pub fn make_room(&self, now_ms: i64) -> usize {
         self.inner.make_room(now_ms)
     }
 
-    /// Copies every closed segment that is not in the archive yet, as the archiving thread does; returns how
-    /// many.
+    /// Archives all closed segments that are not yet archived, as the archiver thread does. Returns
+    /// their number.
     pub fn archive_closed(&self) -> usize {
         self.inner.archive_closed()
     }
 
-    /// Why the archive does not work now.
+    /// Returns the archive's current error, if it is failing.
     pub fn archive_fault(&self) -> Option<CopyError> {
         self.inner.archive.as_ref().and_then(|archive| archive.fault())
     }
 
-    /// Names of archived topics of which records are missing between others in the archive.
+    /// Returns the names of the topics whose archived segments have gaps.
     pub fn archive_gaps(&self) -> Vec<String> {
         self.inner.archive.as_ref().map_or_else(Vec::new, |archive| archive.gaps())
     }
 
-    /// Compacts what is due; returns how many passes that took.
+    /// Runs all due compaction passes and returns their number.
     pub fn run_compaction(&self, now_ms: i64) -> usize {
         self.inner.run_compaction(now_ms)
     }
 
-    /// What it may hold at most, if there is a limit.
+    /// Returns the total size limit in bytes, if there is one.
     pub fn limit_bytes(&self) -> Option<u64> {
         self.inner.space.most()
     }
 
-    /// Sets what it may hold at most from now on, instead of [`LogConfig::total_max_bytes`].
+    /// Replaces the total size limit that [`LogConfig::total_max_bytes`] set.
     pub fn limit_to(&self, most: Option<u64>) {
         self.inner.space.set_most(most);
     }
 
-    /// Bytes of all partitions together, as `total_max_bytes` counts them.
+    /// Returns the total size of all partitions in bytes, as counted against `total_max_bytes`.
     pub fn held_bytes(&self) -> u64 {
         self.inner.space.held()
     }
 
-    /// Syncs everything and marks the directory as closed cleanly. Later calls fail.
+    /// Syncs all partitions and writes the clean-shutdown marker. Later operations on the log fail.
     ///
     /// # Errors
-    /// Of the disk; the next start then recovers as after a kill.
+    /// An I/O error. The next start then runs crash recovery.
     pub fn close(&self) -> Result<(), LogError> {
         let mut catalog = self.inner.catalog.lock();
         let mut closed = self.inner.closed.lock();
@@ -459,7 +466,7 @@ impl Log {
         self.inner.stop_threads();
         let mut log_ends = BTreeMap::new();
         for partition in self.inner.partitions() {
-            // One that does not work now is not closed cleanly: its next start reads it whole.
+            // A failed partition is left out of the marker, so the next start recovers it.
             if let Some(log_end) = partition.close() {
                 log_ends.insert(partition.place.name(), log_end);
             }
@@ -510,7 +517,7 @@ impl Inner {
         hold::check_new(config, &topic.info.config, &log_starts)
     }
 
-    /// What is held goes with its topic no more than by itself (rule L7).
+    /// Rejects the deletion of a topic that has held records (rule L7).
     fn check_not_held(&self, name: &str) -> Result<(), LogError> {
         let topics = self.topics.read();
         let partitions = topics.get(name).into_iter().flat_map(|topic| &topic.partitions);
@@ -546,7 +553,7 @@ impl Inner {
         }
     }
 
-    /// The topic with its partitions, still to be opened.
+    /// Builds a topic and its partitions without opening them.
     pub(crate) fn topic(&self, info: TopicInfo) -> Topic {
         let partitions = (0..info.partitions).map(|index| self.partition(&info, index)).collect();
         Topic { info, partitions }
@@ -576,7 +583,7 @@ impl Inner {
             catalog.put(&topic.info.name, stored.clone())
         });
         if let Err(error) = made {
-            // What cannot be cleared away now is cleared away at the next attempt or start.
+            // If the cleanup fails, the next attempt or start retries it.
             let _ = self
                 .cleanup(|| catalog.abandon(&topic.info.name))
                 .and_then(|()| self.discard(catalog, &topic.info.name, &stored));
@@ -586,8 +593,8 @@ impl Inner {
         Ok(topic)
     }
 
-    /// A folder that stands already is of a topic that the list forgot: an attempt to make it again would
-    /// end by clearing it away.
+    /// Checks that none of the partition folders exists. An existing folder belongs to a topic
+    /// missing from the catalog, and the cleanup after a failed creation would delete it.
     pub(crate) fn check_no_folders(
         &self,
         info: &TopicInfo,
@@ -610,8 +617,9 @@ impl Inner {
         site!("topic_made.folder", self.sync_dir())
     }
 
-    /// Removes what is left of a topic that is unfinished, then its entry. That it is unfinished must be
-    /// safe on disk: by the change of the catalogue, or at start by the sync that took the clean mark away.
+    /// Removes an unfinished topic's files, then its catalog entry. The unfinished state must
+    /// already be durable, through the catalog change or, at startup, the sync that removed the
+    /// clean-shutdown marker.
     pub(crate) fn discard(
         &self,
         catalog: &mut Catalog,
@@ -631,8 +639,9 @@ impl Inner {
             .map_err(LogError::io("sync", dir))
     }
 
-    /// An id that stands in a partition must not be given again: its producer would be taken for the
-    /// other, and what it sends for sent already. Only a folder that was copied badly has such ids.
+    /// Raises the next producer id above all ids found in the partitions. A reused id would make a
+    /// new producer's batches look like duplicates. This is needed only if the directory was copied
+    /// inconsistently.
     pub(crate) fn pass_known_producers(&self) {
         let partitions = self.partitions();
         let known = partitions.iter().filter_map(|partition| partition.greatest_producer());
@@ -647,7 +656,7 @@ impl Inner {
         }
     }
 
-    /// What is done from time to time, if the log is to do something by itself.
+    /// Starts the housekeeper, archiver and compaction threads, if housekeeping is enabled.
     fn start_threads(self: &Arc<Self>) -> Result<(), LogError> {
         let Some(every) = self.config.housekeeping else { return Ok(()) };
         self.start_thread("log-housekeeper", move |log, stop| scheduler::run(log, stop, every))?;
@@ -677,7 +686,7 @@ impl Inner {
 }
 
 impl Drop for Inner {
-    /// As a kill would leave it: only [`Log::close`] marks the directory as clean.
+    /// Stops the log without a clean-shutdown marker, which only [`Log::close`] writes.
     fn drop(&mut self) {
         self.stop_threads();
         for partition in self.partitions() {
@@ -686,7 +695,7 @@ impl Drop for Inner {
     }
 }
 
-/// Opens a partition that was just made.
+/// Opens a newly created partition.
 fn now_open(partition: &Partition) {
     partition.open(Ended::Cleanly { log_end: 0 }, now_ms());
 }

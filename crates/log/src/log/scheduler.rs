@@ -1,4 +1,4 @@
-//! What has to be done from time to time.
+//! Periodic tasks: flushing, retention, segment rolling and reopening failed partitions.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -12,10 +12,10 @@ use crate::retention::{Spare, retained};
 use crate::wall_clock::now_ms;
 use crate::{Flush, LogError, PartitionState};
 
-/// How often retention runs while the log is full or close to it.
+/// Retention interval while the log is full or nearly full.
 const AT_LIMIT: Duration = Duration::from_secs(1);
 
-/// Looks after the partitions until it is stopped.
+/// Runs the periodic tasks until the thread is stopped.
 pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, every: Duration) {
     let (mut flushed, mut retained) = (Instant::now(), Instant::now());
     while stop.pause(every) {
@@ -48,14 +48,14 @@ impl Inner {
         }
     }
 
-    /// Appends were refused for want of space: retention comes early; where it may take nothing more, what
-    /// waits for an archive that does not work goes; then a hold is broken (rule L7).
+    /// Frees space after rejected appends. Tries these steps until one deletes segments: normal
+    /// retention, retention without waiting for a failing archive, and breaking holds (rule L7).
     pub(super) fn make_room(&self, now_ms: i64) -> usize {
         let steps = [Self::run_retention, Self::give_up_archive, Self::break_holds];
         steps.iter().map(|step| step(self, now_ms)).find(|removed| *removed > 0).unwrap_or(0)
     }
 
-    /// Has those synced whose policy says so, or whose `flush.ms` is over.
+    /// Requests a sync of the partitions that use interval flushing or have exceeded `flush.ms`.
     fn flush_due(&self, now_ms: i64) {
         for partition in self.partitions() {
             let config = partition.config();
@@ -67,7 +67,7 @@ impl Inner {
         }
     }
 
-    /// Forgets producers that have been silent too long.
+    /// Expires idle producers in all partitions.
     pub(super) fn expire_producers(&self, now_ms: i64) {
         let after = self.config.producer_id_expiration.as_millis();
         let after = i64::try_from(after).unwrap_or(i64::MAX);
@@ -84,7 +84,7 @@ impl Inner {
 }
 
 impl Partition {
-    /// Whether records have not been synced for so long, as far as this was asked.
+    /// Returns true if `bound_ms` has passed since a call last found the partition fully synced.
     fn is_flush_due(&self, now_ms: i64, bound_ms: i64) -> bool {
         if self.unsynced() == 0 {
             self.unsynced_since_ms.store(now_ms, Ordering::Relaxed);
@@ -92,7 +92,7 @@ impl Partition {
         now_ms.saturating_sub(self.unsynced_since_ms.load(Ordering::Relaxed)) >= bound_ms
     }
 
-    /// Closes an active segment that is over its time, so that retention can take it.
+    /// Rolls an active segment that has reached its age limit, so that retention can delete it.
     fn roll_if_old(&self, now_ms: i64) {
         let mut writer = self.writer.lock();
         if self.check_usable().is_err() {
@@ -103,8 +103,8 @@ impl Partition {
         }
     }
 
-    /// Syncs all, writes the producer snapshot and refuses everything from now on. The log end if all
-    /// went well.
+    /// Syncs the partition, writes the producer snapshot and rejects all later operations. Returns
+    /// the log end offset on success.
     pub(super) fn close(&self) -> Option<i64> {
         let mut writer = self.writer.lock();
         let sync = self.sync.lock();

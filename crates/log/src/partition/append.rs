@@ -1,4 +1,5 @@
-//! Appending: each batch is checked once (rule L3), stamped, and written as it came.
+//! The append path. Each batch is validated once (rule L3), assigned offsets and written as
+//! received.
 
 use std::sync::atomic::Ordering;
 
@@ -20,50 +21,51 @@ use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Flush, StoredAs, TopicConfig};
 use crate::{LogError, OpenTransaction};
 
-/// Topics that accept writes when the log is full, so that an operator can still pause, change and
-/// delete connectors and streams, and so that open transactions, which hold retention back, can end.
+/// Topics that accept writes when the log is full. This lets an operator pause, change and delete
+/// connectors and streams, and lets open transactions, which block retention, end.
 const CONTROL_TOPICS: [&str; 4] =
     ["highwater.configs", "highwater.status", "highwater.streams", "__transaction_state"];
 
-/// How an append is to be taken.
+/// Options of an append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AppendOptions {
-    /// Now, in milliseconds since 1970.
+    /// The current time, in milliseconds since 1970.
     pub now_ms: i64,
-    /// Who appends.
+    /// The origin of the batches, which determines how they are validated.
     pub origin: Origin,
 }
 
 impl AppendOptions {
-    /// Those of a client's append.
+    /// Returns the options for a client's append.
     pub fn client(now_ms: i64) -> Self {
         Self { now_ms, origin: Origin::Client }
     }
 }
 
-/// What an append was given.
+/// The offsets and timestamp that an append received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Appended {
-    /// Offset of the first record; -1 if it was appended so long ago that nobody remembers.
+    /// Offset of the first record, or -1 for a duplicate whose offsets are no longer known.
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// The time the records bear, if the topic stamps them; of a batch sent again its greatest time.
+    /// The log append time, if the topic uses it. For a duplicate, the original batch's maximum
+    /// timestamp.
     pub log_append_time_ms: Option<i64>,
-    /// The first offset kept.
+    /// The partition's log start offset.
     pub log_start_offset: i64,
     /// The leader epoch of the append; [`Partition::durable`] needs it.
     pub leader_epoch: i32,
 }
 
 impl Partition {
-    /// Appends whole batches, as a client sends them: checks them, gives them offsets, writes them to
-    /// the page cache. They are visible and safe later, see [`Partition::durable`]. A batch of an
-    /// idempotent producer comes alone; sent again, it is answered with the offsets it was given first.
-    /// May block on the disk when a segment ends.
+    /// Validates a client's batches, assigns offsets and writes them to the page cache.
+    /// [`Partition::durable`] waits until they are visible and durable. An idempotent producer must
+    /// send one batch per call, and a duplicate returns the original offsets. May block on disk I/O
+    /// when a segment rolls.
     ///
     /// # Errors
-    /// Nothing is written then; see [`LogError`] for the kinds.
+    /// See [`LogError`]. Nothing is written on error.
     pub fn append(&self, batches: Bytes, options: AppendOptions) -> Result<Appended, LogError> {
         let bytes = batches.len() as u64;
         let appended = if self.is_control() {
@@ -109,13 +111,14 @@ impl Partition {
         Ok(appended)
     }
 
-    /// Appends the marker that ends a producer's transaction here. Without an open transaction it is
-    /// appended all the same: it may fence the producer. It is taken also where the log holds as much as
-    /// it may, since it sets readers free. Visible and safe as any append, see [`Partition::durable`].
+    /// Appends the marker that ends a producer's transaction in this partition. The marker is
+    /// appended even without an open transaction, because it may fence the producer. It is also
+    /// accepted at the size limit, because it unblocks readers. [`Partition::durable`] waits for
+    /// it, as for any append.
     ///
     /// # Errors
-    /// [`LogError::InvalidProducerEpoch`] or [`LogError::CoordinatorFenced`], or of the disk; nothing is
-    /// written then.
+    /// [`LogError::InvalidProducerEpoch`], [`LogError::CoordinatorFenced`] or an I/O error. Nothing
+    /// is written on error.
     pub fn append_marker(&self, marker: EndMarker, now_ms: i64) -> Result<Appended, LogError> {
         let appended = self.spend(Purpose::Control, || self.check_and_write_marker(marker, now_ms));
         self.tell_space(&appended, 1);
@@ -146,7 +149,8 @@ impl Partition {
         }
     }
 
-    /// Says once that the partition cannot grow, and once that it grows again.
+    /// Records a rejection for lack of space. Logs once when the partition becomes full, and once
+    /// when it accepts writes again.
     fn tell_space(&self, appended: &Result<Appended, LogError>, bytes: u64) {
         let full = match appended {
             Ok(_) => false,
@@ -184,7 +188,8 @@ impl Partition {
         match writer.producers.check(&batch, origin)? {
             Verdict::New => Ok(None),
             Verdict::Duplicate { base_offset, last_offset, timestamp } => {
-                // Kafka tells the batch's time also where the topic does not stamp it.
+                // Kafka returns the batch's timestamp even if the topic does not use log append
+                // time.
                 let time = Some(timestamp).filter(|time| *time >= 0);
                 Ok(Some(self.answer(base_offset, last_offset, time)))
             }
@@ -202,7 +207,7 @@ impl Partition {
         }
     }
 
-    /// Writes what was found good; `marker` is what the one batch is, if it is one.
+    /// Writes validated batches. If `marker` is set, `checked` holds only that marker's batch.
     fn write(
         &self,
         writer: &mut Writer,
@@ -236,7 +241,8 @@ impl Partition {
             let time = stamped.first().map_or(now_ms, |batch| batch.header.max_timestamp);
             writer.producers.end(marker, before.next_offset, time, now_ms);
         }
-        // Only now: who sees the new end must know what is not settled below it.
+        // Do this last: a reader that sees the new log end must also see the unstable transactions
+        // below it.
         self.move_log_end();
         let time = (config.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms);
         Ok(self.answer(before.next_offset, at.offset - 1, time))
@@ -252,7 +258,7 @@ impl Partition {
         checked.into_iter().map(stamp).collect()
     }
 
-    /// Takes a batch that lies at `at` into the state of its producer.
+    /// Updates the producer and transaction state for a batch written at `at`.
     fn remember(&self, writer: &mut Writer, header: &BatchHeader, at: LogPosition, now_ms: i64) {
         let Some(batch) = Sequenced::of(header) else { return };
         if writer.producers.record(batch, now_ms) {
@@ -285,7 +291,7 @@ impl Partition {
         };
         written.inspect_err(|_| {
             if let Err(error) = segment.undo_to(before) {
-                // What lies after the end can be neither used nor removed now.
+                // The partial write after the log end can be neither used nor removed.
                 self.poison(&error);
             }
         })
@@ -298,7 +304,8 @@ impl Partition {
     }
 }
 
-/// A valid batch that can be stamped. It was copied only if its memory was shared.
+/// A validated batch that is ready for offset assignment. Its bytes were copied only if their
+/// memory was shared.
 #[derive(Debug)]
 struct Checked {
     header: BatchHeader,
@@ -315,7 +322,7 @@ impl Checked {
     }
 }
 
-/// Checks what a client sent and gives the batches their time.
+/// Validates a client's batches and sets their timestamps.
 fn check(
     sent: Bytes,
     config: &TopicConfig,
@@ -349,7 +356,7 @@ fn check_batch(
     stamp_time(batch.header, as_stored(batch, config)?, &valid, config, options.now_ms)
 }
 
-/// Gives a batch that was found good its time.
+/// Sets the timestamp type and maximum timestamp of a validated batch.
 fn stamp_time(
     came: BatchHeader,
     mut bytes: BytesMut,
@@ -362,7 +369,7 @@ fn stamp_time(
         TimestampType::LogAppendTime => {
             stamp.set_max_timestamp(TimestampType::LogAppendTime, now_ms)
         }
-        // A producer that calls its times the log's is not believed; Kafka sets the bit right, too.
+        // Like Kafka, reset the timestamp type if a producer claims `LogAppendTime`.
         TimestampType::CreateTime
             if valid.max_timestamp != came.max_timestamp
                 || came.timestamp_type() == TimestampType::LogAppendTime =>
@@ -394,7 +401,7 @@ fn check_header(batch: &Batch, config: &TopicConfig, origin: Origin) -> Result<(
     Ok(())
 }
 
-/// The bytes as they came, or compressed anew where the topic has a codec of its own.
+/// Returns the batch's bytes, recompressed if the topic specifies a different codec.
 fn as_stored(batch: Batch, config: &TopicConfig) -> Result<BytesMut, LogError> {
     let came = batch.header.compression().map_err(classify)?;
     let Some(StoredAs { codec, level }) = config.stored_as.filter(|stored| stored.codec != came)
@@ -411,8 +418,8 @@ fn check_size(size: usize, config: &TopicConfig) -> Result<(), LogError> {
     if size > most { Err(LogError::RecordTooLarge { size, most }) } else { Ok(()) }
 }
 
-/// Damage on the way is told apart from a batch that its producer made wrongly: only the first is worth
-/// sending again.
+/// Distinguishes corruption in transit, which is retriable, from a batch that the producer built
+/// incorrectly.
 pub(super) fn classify(error: BatchError) -> LogError {
     match error {
         BatchError::Cut { .. } | BatchError::Crc { .. } | BatchError::Length { .. } => {

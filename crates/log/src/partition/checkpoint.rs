@@ -1,4 +1,4 @@
-//! The small files beside the segments: leader epochs, log start, topic id, producers.
+//! A partition's metadata files: leader epochs, log start offset, topic id and producer snapshots.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const EPOCHS: &str = "leader-epoch-checkpoint";
 const LOG_START: &str = "log-start-offset-checkpoint";
 const METADATA: &str = "partition.metadata";
 
-/// Where a partition lives.
+/// A partition's identity and folder.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     pub(crate) fs: Arc<dyn FileSystem>,
@@ -29,7 +29,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Topic and number, as the folder is named.
+    /// Returns the partition's name, `topic-index`, which is also its folder's name.
     pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
     }
@@ -38,7 +38,7 @@ impl Place {
         site!("place.folder", self.fs.sync_dir(&self.dir)).map_err(LogError::io("sync", &self.dir))
     }
 
-    /// The leader epochs. They are safe once the folder was synced.
+    /// Writes the leader epoch checkpoint. It is durable after the folder is synced.
     pub(crate) fn put_epochs(&self, epochs: &LeaderEpochs) -> Result<(), LogError> {
         self.put(EPOCHS, &epochs.to_text())
     }
@@ -49,12 +49,13 @@ impl Place {
         LeaderEpochs::parse(&text).map_err(|reason| LogError::damaged(&path, reason))
     }
 
-    /// Kafka's offset checkpoint, with this partition alone. It is safe once the folder was synced.
+    /// Writes the log start offset in Kafka's offset checkpoint format. It is durable after the
+    /// folder is synced.
     pub(crate) fn put_log_start(&self, offset: i64) -> Result<(), LogError> {
         self.put_offset(LOG_START, offset)
     }
 
-    /// The log start; 0 as long as nothing was removed.
+    /// Reads the log start offset, which is 0 if no records were ever deleted.
     pub(crate) fn read_log_start(&self) -> Result<i64, LogError> {
         Ok(self.read_offset(LOG_START)?.unwrap_or(0))
     }
@@ -63,7 +64,7 @@ impl Place {
         self.put(name, &format!("0\n1\n{} {} {offset}\n", self.topic, self.index))
     }
 
-    /// What an offset checkpoint says of this partition, if it is there.
+    /// Reads this partition's offset from the checkpoint file `name`, if the file exists.
     pub(crate) fn read_offset(&self, name: &str) -> Result<Option<i64>, LogError> {
         let (path, text) = self.read(name)?;
         let Some(text) = text else { return Ok(None) };
@@ -75,7 +76,7 @@ impl Place {
             })
     }
 
-    /// The snapshot of the producers at an offset. It is safe once the folder was synced.
+    /// Writes the producer snapshot for `offset`. It is durable after the folder is synced.
     pub(crate) fn put_snapshot(
         &self,
         producers: &ProducerStateManager,
@@ -85,7 +86,7 @@ impl Place {
         atomic_file::put(self.fs.as_ref(), &path, &snapshot::encode(producers))
     }
 
-    /// The topic id. It is safe once the folder was synced.
+    /// Writes the topic id to `partition.metadata`. It is durable after the folder is synced.
     pub(crate) fn put_metadata(&self) -> Result<(), LogError> {
         self.put(METADATA, &self.metadata())
     }

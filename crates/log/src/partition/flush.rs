@@ -1,8 +1,8 @@
-//! Group commit: the writers of a partition share its fsync, and partitions are synced side by side by a
-//! bounded pool of threads (rule L2).
+//! Group commit (rule L2). A partition's writers share its fsync, and a bounded thread pool syncs
+//! different partitions in parallel.
 //!
-//! An append asks for a sync and goes on. While one sync of a partition runs, everything appended
-//! meanwhile waits together for the next one.
+//! An append requests a sync and returns. All appends made during one sync of a partition wait
+//! together for the next one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::counters;
 use crate::partition::Partition;
 use crate::{LogError, PartitionState};
 
-/// The partitions that wait for a sync. Each stands in it once at most.
+/// The queue of partitions that are waiting for a sync. Each appears at most once.
 #[derive(Debug, Default)]
 pub(crate) struct FlushQueue {
     waiting: Mutex<Waiting>,
@@ -25,21 +25,21 @@ pub(crate) struct FlushQueue {
 #[derive(Debug, Default)]
 struct Waiting {
     partitions: VecDeque<Arc<Partition>>,
-    /// False before the start, after the end, and in a log without a pool: then nothing waits.
+    /// True while the pool has running threads. Otherwise nothing is queued.
     manned: bool,
 }
 
-/// Where a partition stands with the pool.
+/// A partition's state in the flush pool.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) enum FlushTurn {
-    /// Nothing to do.
+    /// No sync is requested.
     #[default]
     Idle,
-    /// In the queue.
+    /// The partition is queued.
     Waiting,
-    /// A thread syncs it.
+    /// A sync is in progress.
     Running,
-    /// A thread syncs it, and something was appended since.
+    /// A sync is in progress, and another one has been requested.
     RunningAgain,
 }
 
@@ -57,7 +57,7 @@ impl FlushQueue {
         })
     }
 
-    /// Ends the threads once they have done what they are at.
+    /// Stops the threads after their current sync.
     pub(crate) fn stop(&self) {
         let mut waiting = self.waiting.lock();
         waiting.manned = false;
@@ -109,7 +109,7 @@ impl Partition {
         }
     }
 
-    /// How many records no sync covers yet.
+    /// Returns the number of records that are not yet synced.
     pub(crate) fn unsynced(&self) -> i64 {
         let positions = self.positions();
         positions.log_end.offset - positions.synced.offset
@@ -117,7 +117,7 @@ impl Partition {
 
     fn take_turn(self: Arc<Self>) {
         *self.turn.lock() = FlushTurn::Running;
-        // The error has stopped the partition and reached those who wait.
+        // A failed sync has already poisoned the partition and notified the waiters.
         let _ = self.flush();
         let mut turn = self.turn.lock();
         let again = *turn == FlushTurn::RunningAgain;
@@ -129,13 +129,13 @@ impl Partition {
         }
     }
 
-    /// Syncs what was appended so far. Blocks on the disk.
+    /// Syncs all records appended so far. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`LogError::Poisoned`] if the disk refuses.
+    /// [`LogError::Poisoned`] if the fsync fails.
     pub fn flush(&self) -> Result<(), LogError> {
-        // One sync at a time: an error must have stopped the partition before the next one could
-        // report success for the data that this one lost.
+        // Serialize syncs. A failure must poison the partition before the next sync can report
+        // success for the lost data.
         let _sync = self.sync.lock();
         self.check_usable()?;
         let (active, then) = {
@@ -151,8 +151,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Stops a partition whose data may not be on disk. After a failed fsync the system may have thrown
-    /// the data away and would report success the next time, so the sync is never tried again; the
+    /// Stops a partition whose data may not be on disk. After a failed fsync, the kernel may
+    /// discard the data and report success next time. The sync is therefore never retried, and the
     /// partition is reopened instead.
     pub(crate) fn poison(&self, error: &LogError) -> LogError {
         let poisoned = self.poisoned(&error.cause());

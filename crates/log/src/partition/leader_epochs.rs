@@ -1,27 +1,28 @@
-//! Leader epochs: which began at which offset (Kafka's `leader-epoch-checkpoint`).
+//! Leader epochs and their start offsets (Kafka's `leader-epoch-checkpoint`).
 //!
 //! An epoch begins whenever history may have changed: after a truncation, after a failed fsync, and
-//! after an unclean start of a log that shows records before they are fsynced (rules L1, L2). The last
-//! entry is the current epoch, also while it holds no record.
+//! after an unclean shutdown of a topic whose records are visible before they are fsynced (rules
+//! L1, L2). The last entry is the current epoch, even if it has no records.
 
-/// The epochs of one partition, oldest first; epochs and starts both rise strictly.
+/// The leader epochs of one partition, oldest first. Epochs and start offsets both increase
+/// strictly.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LeaderEpochs {
     entries: Vec<(i32, i64)>,
 }
 
 impl LeaderEpochs {
-    /// Those of a new partition: epoch 0 from offset 0.
+    /// Returns the epochs of a new partition: epoch 0 from offset 0.
     pub(crate) fn new() -> Self {
         Self { entries: vec![(0, 0)] }
     }
 
-    /// Those that were kept elsewhere; the error says what does not fit.
+    /// Validates and wraps stored pairs of epoch and start offset.
     pub(crate) fn from_entries(entries: Vec<(i32, i64)>) -> Result<Self, String> {
         Self::parse(&Self { entries }.to_text())
     }
 
-    /// Each epoch and where it began, of what lies below an offset.
+    /// Returns the first epoch and all others that start below `end`, with their start offsets.
     pub(crate) fn below(&self, end: i64) -> Vec<(i32, i64)> {
         let (first, others) = match self.entries.split_first() {
             Some((first, others)) => (Some(*first), others),
@@ -31,8 +32,8 @@ impl LeaderEpochs {
         first.into_iter().chain(others).collect()
     }
 
-    /// Each epoch and where it began, of what lies below an offset, and the current one, also where it holds
-    /// no record of that: the next one must be greater.
+    /// Returns the epochs that start below `end`, with their start offsets. The current epoch is
+    /// always included, so that the next epoch is greater.
     pub(crate) fn up_to(&self, end: i64) -> Vec<(i32, i64)> {
         let mut known = self.entries.clone();
         known.retain(|(_, start)| *start < end);
@@ -42,12 +43,13 @@ impl LeaderEpochs {
         known
     }
 
-    /// The epoch in which appends are made now.
+    /// Returns the current leader epoch.
     pub(crate) fn current(&self) -> i32 {
         self.entries.last().map_or(0, |(epoch, _)| *epoch)
     }
 
-    /// The oldest epoch if it began at or below `log_start`, as ListOffsets earliest answers; else -1.
+    /// Returns the epoch for ListOffsets earliest: the oldest epoch if it starts at or below
+    /// `log_start`, otherwise -1.
     pub(crate) fn earliest(&self, log_start: i64) -> i32 {
         self.entries
             .first()
@@ -55,14 +57,15 @@ impl LeaderEpochs {
             .map_or(-1, |(epoch, _)| *epoch)
     }
 
-    /// Begins the next epoch at the log end `start`, forgetting what began at or after it.
+    /// Starts the next epoch at the log end offset `start`, and drops epochs that start at or after
+    /// it.
     pub(crate) fn begin(&mut self, start: i64) {
         let next = self.current().saturating_add(1);
         self.entries.retain(|(_, began)| *began < start);
         self.entries.push((next, start));
     }
 
-    /// Forgets epochs that ended at or below the new log start.
+    /// Drops the epochs that ended at or below the new log start offset.
     pub(crate) fn cut_start(&mut self, log_start: i64) {
         let ended = self.entries.partition_point(|(_, start)| *start <= log_start);
         self.entries.drain(..ended.saturating_sub(1));
@@ -71,16 +74,16 @@ impl LeaderEpochs {
         }
     }
 
-    /// True if an epoch began above the log end: records of it were lost.
+    /// Returns true if an epoch starts after `log_end`, which means that records were lost.
     pub(crate) fn passes(&self, log_end: i64) -> bool {
         self.entries.last().is_some_and(|(_, start)| *start > log_end)
     }
 
-    /// The greatest known epoch at or below `epoch` and its exclusive end, by Kafka's rule for
-    /// OffsetForLeaderEpoch; (-1, -1) if unknown.
+    /// Returns the greatest known epoch at or below `epoch` and its exclusive end offset, following
+    /// Kafka's rule for OffsetForLeaderEpoch. Returns (-1, -1) if unknown.
     pub(crate) fn end(&self, epoch: i32, log_end: i64) -> (i32, i64) {
         if epoch == -1 {
-            // No epoch, which has no end.
+            // -1 is the undefined epoch, which has no end offset.
             return (-1, -1);
         }
         if epoch == self.current() {
@@ -94,7 +97,8 @@ impl LeaderEpochs {
         }
     }
 
-    /// Kafka's text: version, number of entries, then `epoch start` a line.
+    /// Formats Kafka's checkpoint: the version, the entry count, then one `epoch start` line per
+    /// entry.
     pub(crate) fn to_text(&self) -> String {
         let mut text = format!("0\n{}\n", self.entries.len());
         for (epoch, start) in &self.entries {
@@ -103,7 +107,7 @@ impl LeaderEpochs {
         text
     }
 
-    /// Reads [`LeaderEpochs::to_text`]; the error says what does not fit.
+    /// Parses the output of [`LeaderEpochs::to_text`]. The error describes the invalid content.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut lines = text.lines();
         if lines.next() != Some("0") {

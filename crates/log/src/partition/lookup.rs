@@ -1,4 +1,4 @@
-//! ListOffsets, as Kafka 3.8 and later answer it.
+//! ListOffsets, with the semantics of Kafka 3.8 and later.
 
 use std::sync::Arc;
 
@@ -9,17 +9,18 @@ use crate::segment::Segment;
 use crate::{FoundOffset, Isolation, LogError, OffsetSpec, Visible};
 
 impl Partition {
-    /// Answers ListOffsets as Kafka 3.8 and later do. None is "no answer". Blocks on the disk.
+    /// Looks up an offset as ListOffsets does in Kafka 3.8 and later. Returns `None` if no offset
+    /// matches. Blocks on disk I/O.
     ///
     /// # Errors
-    /// Of the disk.
+    /// An I/O error.
     pub fn list_offset(
         &self,
         spec: OffsetSpec,
         isolation: Isolation,
     ) -> Result<Option<FoundOffset>, LogError> {
         self.check_readable()?;
-        // Held while reading, so that nothing is cut away under it.
+        // Hold the lock to prevent truncation during the lookup.
         let segments = self.segments.read();
         let positions = self.positions();
         let end = positions.watermarks().end(visible(isolation));
@@ -33,7 +34,7 @@ impl Partition {
             OffsetSpec::MaxTimestamp => greatest(&segments)?,
             OffsetSpec::Timestamp(target) => first_at(&segments, target, positions.log_start)?,
         };
-        // Kafka does not look for the next best where the record found is not visible yet.
+        // If the match is not yet visible, Kafka does not look for the next best one.
         Ok(found.filter(|found| found.offset < end))
     }
 }
@@ -57,7 +58,8 @@ fn found(record: RecordTime, header: &BatchHeader) -> FoundOffset {
     }
 }
 
-/// The first record with the greatest timestamp (KIP-734): one batch is read, however long the log.
+/// Returns the first record with the maximum timestamp (KIP-734). Reads one batch, regardless of
+/// the log's size.
 fn greatest(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> {
     let mut best: Option<(&Arc<Segment>, i64)> = None;
     for segment in segments {
@@ -76,8 +78,9 @@ fn greatest(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> 
     Ok(record.map(|record| found(record, &header)))
 }
 
-/// The first record at or after a time, in the first segment that has one. Kafka never goes on into a
-/// later segment, also where the log start has passed the only record.
+/// Returns the first record with a timestamp at or after `target`, searching only the first segment
+/// that has one. Kafka never continues in a later segment, even if the only match is below the log
+/// start.
 fn first_at(
     segments: &[Arc<Segment>],
     target: i64,

@@ -46,36 +46,36 @@ use recovery::recovery_point::Written;
 use recovery::{Ended, Recovered, recover};
 use reopen::Reopening;
 
-/// One partition of a topic. All calls may be made from many threads at once; those that say so block
-/// on the disk.
+/// One partition of a topic. All methods are thread-safe. Those that block on disk I/O say so.
 #[derive(Debug)]
 pub struct Partition {
     pub(crate) place: Place,
     config: RwLock<Arc<TopicConfig>>,
     pub(crate) writer: Mutex<Writer>,
-    /// Oldest first; the last one is active. Empty as long as the partition could not be opened.
+    /// The segments, oldest first. The last one is active. Empty until the partition is opened
+    /// successfully.
     pub(crate) segments: RwLock<Vec<Arc<Segment>>>,
     /// Held while the partition is synced.
     pub(crate) sync: Mutex<()>,
     pub(crate) epochs: RwLock<LeaderEpochs>,
     positions: Mutex<Positions>,
-    /// The transactions that hold readers at read_committed back.
+    /// The transactions that hold back the last stable offset.
     pub(crate) unstable: Mutex<UnstableTransactions>,
     fault: Mutex<Option<LogError>>,
     pub(crate) share: Share,
-    /// Where closed segments are kept before they are removed.
+    /// The archive that receives closed segments before they are deleted.
     pub(crate) archive: Option<Arc<Archive>>,
-    /// How many partitions its topic has.
+    /// The topic's partition count.
     pub(crate) siblings: usize,
-    /// True while appends are refused for want of space.
+    /// True while appends are rejected for lack of space.
     pub(crate) is_full: AtomicBool,
-    /// Held while the partition is compacted, and taken before the writer.
+    /// Held during compaction. Lock it before `writer`.
     pub(crate) cleaning: Mutex<()>,
-    /// How far it was compacted; -1 where that is not known.
+    /// The offset up to which the partition is compacted, or -1 if unknown.
     pub(crate) cleaned_to: AtomicI64,
-    /// When compaction is retried after a failed pass, whose cause is unlikely to clear soon.
+    /// Backoff after a failed compaction pass, whose cause is unlikely to clear soon.
     pub(crate) uncleanable: Mutex<Retry<60_000, 3_600_000>>,
-    /// When housekeeping last found everything synced.
+    /// The time at which housekeeping last found all records synced.
     pub(crate) unsynced_since_ms: AtomicI64,
     watermarks: watch::Sender<Watermarks>,
     pub(crate) queue: Arc<FlushQueue>,
@@ -83,19 +83,20 @@ pub struct Partition {
     pub(crate) me: Weak<Self>,
 }
 
-/// What only the appending thread needs.
+/// Partition state that is protected by the writer lock.
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     pub(crate) producers: ProducerStateManager,
     pub(crate) retry: Reopening,
-    /// When the active segment took its first record, in milliseconds; None while it is empty.
+    /// Time of the active segment's first append, in milliseconds. `None` while the segment is
+    /// empty.
     pub(crate) active_since_ms: Option<i64>,
-    /// None until it is written for what stands now.
+    /// The last recovery point written, or `None` if none was written since recovery.
     pub(crate) recovery_point: Option<Written>,
 }
 
 impl Partition {
-    /// A partition that is offline until [`Partition::open`] succeeds.
+    /// Creates a partition that is offline until [`Partition::open`] succeeds.
     pub(crate) fn new(
         place: Place,
         config: Arc<TopicConfig>,
@@ -129,7 +130,7 @@ impl Partition {
         })
     }
 
-    /// Makes the files of a new partition in its folder.
+    /// Creates the folder and files of a new partition.
     pub(crate) fn create(place: &Place) -> Result<(), LogError> {
         place.fs.create_dir(&place.dir).map_err(LogError::io("create", &place.dir))?;
         place.put_metadata()?;
@@ -138,12 +139,14 @@ impl Partition {
         site!("partition_made.folder", place.sync_dir())
     }
 
-    /// Opens the stored partition; an error leaves it offline, saying why.
+    /// Recovers and opens the partition. On error, the partition stays offline and records the
+    /// cause.
     pub(crate) fn open(&self, ended: Ended, now_ms: i64) -> Found {
         let mut writer = self.writer.lock();
         let opened = self.recover(ended, now_ms).and_then(|mut found| {
             let batches_cut = found.batches_cut;
-            // Records may have been shown and lost: their offsets come again under another epoch.
+            // Visible records may have been lost, so their offsets must be reused under a new
+            // epoch.
             if !found.clean && self.config().flush != Flush::Durable {
                 found.epochs.begin(end_of(&found.segments).offset);
                 self.place.put_epochs(&found.epochs)?;
@@ -164,7 +167,7 @@ impl Partition {
         recover(&self.place, self.config().index_interval_bytes, ended, now_ms)
     }
 
-    /// Puts in place what recovery found, which is synced and therefore shown.
+    /// Installs the recovered state. All recovered records are synced and therefore visible.
     fn install(
         &self,
         writer: &mut Writer,
@@ -190,22 +193,23 @@ impl Partition {
         Ok(())
     }
 
-    /// What stopped it, while it is poisoned or offline.
+    /// Returns the error that stopped the partition, if it is poisoned or offline.
     pub fn fault(&self) -> Option<LogError> {
         self.fault.lock().clone()
     }
 
-    /// A view of the watermarks; woken when anything but the log end moves.
+    /// Subscribes to the watermarks. The receiver is notified of every change except a move of the
+    /// log end alone.
     pub fn watermarks(&self) -> watch::Receiver<Watermarks> {
         self.watermarks.subscribe()
     }
 
-    /// The watermarks now.
+    /// Returns the current watermarks.
     pub fn watermarks_now(&self) -> Watermarks {
         *self.watermarks.borrow()
     }
 
-    /// The settings now.
+    /// Returns the topic's current settings.
     pub fn config(&self) -> Arc<TopicConfig> {
         Arc::clone(&self.config.read())
     }
@@ -215,10 +219,11 @@ impl Partition {
         self.change(|_| {});
     }
 
-    /// Waits until an append is visible: fsynced under `flush=durable`, at once otherwise.
+    /// Waits until an append is visible: after its fsync with `flush=durable`, and immediately
+    /// otherwise.
     ///
     /// # Errors
-    /// [`LogError::Poisoned`] if the append was lost to a failed fsync: send it again.
+    /// [`LogError::Poisoned`] if a failed fsync lost the append. The records must be resent.
     pub async fn durable(&self, appended: &Appended) -> Result<(), LogError> {
         let mut watermarks = self.watermarks();
         loop {
@@ -236,7 +241,8 @@ impl Partition {
     fn is_shown(&self, appended: &Appended, now: &Watermarks) -> Result<bool, LogError> {
         let shown = now.high_watermark > appended.last_offset;
         if now.leader_epoch != appended.leader_epoch {
-            // Cut since then: the records are there if their epoch ended behind them.
+            // The partition was truncated since the append. The records survive only if their epoch
+            // ended after them.
             let kept = self.epoch_end(appended.leader_epoch).1 > appended.last_offset;
             return if shown && kept {
                 Ok(true)
@@ -250,7 +256,7 @@ impl Partition {
         self.check_usable().map(|()| false)
     }
 
-    /// Compares a client's leader epoch with the current one; -1 asks for no check.
+    /// Compares a client's leader epoch with the current one. -1 skips the check.
     ///
     /// # Errors
     /// [`LogError::FencedLeaderEpoch`] or [`LogError::UnknownLeaderEpoch`].
@@ -264,20 +270,20 @@ impl Partition {
         }
     }
 
-    /// OffsetForLeaderEpoch: the greatest epoch at or below the one asked for and where it ended
-    /// (exclusive); (-1, -1) if unknown.
+    /// Returns the greatest epoch at or below `epoch` and its exclusive end offset, for
+    /// OffsetForLeaderEpoch. Returns (-1, -1) if unknown.
     pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         let epochs = self.epochs.read();
         let log_end = self.positions().log_end.offset;
         epochs.end(epoch, log_end)
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of the segments, in bytes.
     pub fn size(&self) -> u64 {
         size_of(&self.segments.read())
     }
 
-    /// The greatest id of a producer that this partition remembers.
+    /// Returns the highest producer id in the partition's producer state.
     pub(crate) fn greatest_producer(&self) -> Option<i64> {
         self.writer.lock().producers.greatest_id()
     }
@@ -286,13 +292,13 @@ impl Partition {
         *self.positions.lock()
     }
 
-    /// The marks, which do not move as long as they are held. They are held of many partitions at once by
-    /// a backup alone, which takes nothing else meanwhile.
+    /// Locks the positions so that they cannot move. Only a backup holds this lock for several
+    /// partitions at once, and it takes no other lock meanwhile.
     pub(crate) fn hold_positions(&self) -> MutexGuard<'_, Positions> {
         self.positions.lock()
     }
 
-    /// Moves the marks and tells the watchers.
+    /// Applies `change` to the positions, recomputes the watermarks and notifies subscribers.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Positions)) {
         let flush = self.config().flush;
         let mut positions = self.positions.lock();
@@ -308,7 +314,7 @@ impl Partition {
         });
     }
 
-    /// Stops the partition with an error, which every call gets from now on; answers the marks at which
+    /// Stops the partition, so that later calls fail with `error`. Returns the positions at which
     /// it stopped.
     pub(crate) fn stop(&self, state: PartitionState, error: LogError) -> Positions {
         let mut fault = self.fault.lock();
@@ -330,7 +336,7 @@ impl Partition {
         stopped.unwrap_or_else(|| self.positions())
     }
 
-    /// Refuses appends to a partition that does not work.
+    /// Checks that the partition accepts writes.
     pub(crate) fn check_usable(&self) -> Result<(), LogError> {
         match &*self.fault.lock() {
             None => Ok(()),
@@ -346,7 +352,8 @@ impl Partition {
         }
     }
 
-    /// Refuses reads of a partition that has nothing to read; a poisoned one still shows what is safe.
+    /// Checks that the partition can be read. A poisoned partition still serves its visible
+    /// records.
     pub(crate) fn check_readable(&self) -> Result<(), LogError> {
         match self.check_usable() {
             Err(LogError::Poisoned { .. }) => Ok(()),
@@ -367,7 +374,7 @@ fn size_of(segments: &[Arc<Segment>]) -> u64 {
     segments.iter().map(|segment| segment.segment_end().size).sum()
 }
 
-/// The mark behind the last record.
+/// Returns the position after the last record.
 fn end_of(segments: &[Arc<Segment>]) -> LogPosition {
     segments.last().map_or(LogPosition::start(0), |segment| {
         let segment_end = segment.segment_end();
@@ -379,7 +386,8 @@ fn end_of(segments: &[Arc<Segment>]) -> LogPosition {
     })
 }
 
-/// When a segment found at start took its first record, as far as its timestamps tell.
+/// Estimates the time of a recovered active segment's first append from its first batch's
+/// timestamp.
 fn first_time(active: Option<&Arc<Segment>>, now_ms: i64) -> Result<Option<i64>, LogError> {
     match active.filter(|segment| segment.segment_end().size > 0) {
         None => Ok(None),

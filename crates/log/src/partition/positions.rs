@@ -1,4 +1,4 @@
-//! How far a partition has come: written, synced, shown. Pure.
+//! A partition's written, synced and visible positions. No I/O.
 
 use crate::segment::end::LogPosition;
 use crate::{Flush, PartitionState, Watermarks};
@@ -7,33 +7,32 @@ use crate::{Flush, PartitionState, Watermarks};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Positions {
     pub(crate) log_start: i64,
-    /// Behind the last record.
+    /// The position after the last record.
     pub(crate) log_end: LogPosition,
-    /// Behind the last record that an fsync covers.
+    /// The position after the last fsynced record.
     pub(crate) synced: LogPosition,
-    /// Behind the last record that is shown. It never goes back, save by a cut.
+    /// The high watermark. It moves back only on truncation.
     pub(crate) shown: LogPosition,
-    /// Behind the last record that a reader at read_committed is shown: before the first transaction
-    /// that is not settled, or `shown`.
+    /// The last stable offset: the start of the first unstable transaction, or `shown`.
     pub(crate) stable: LogPosition,
     pub(crate) leader_epoch: i32,
     pub(crate) state: PartitionState,
 }
 
 impl Positions {
-    /// Those of a partition in which everything is synced.
+    /// Returns the positions of a fully synced partition.
     pub(super) fn all_at(end: LogPosition, log_start: i64, leader_epoch: i32) -> Self {
         let state = PartitionState::Online;
         Self { log_start, log_end: end, synced: end, shown: end, stable: end, leader_epoch, state }
     }
 
-    /// Those of a partition that could not be opened.
+    /// Returns the positions of an offline partition.
     pub(crate) fn offline() -> Self {
         let state = PartitionState::Offline;
         Self { state, ..Self::all_at(LogPosition::start(0), 0, 0) }
     }
 
-    /// Shows what the flush policy allows (rule L1).
+    /// Advances the high watermark as far as the flush policy allows (rule L1).
     pub(crate) fn show(&mut self, flush: Flush) {
         let end = match flush {
             Flush::Durable => self.synced,
@@ -44,8 +43,8 @@ impl Positions {
         }
     }
 
-    /// Holds readers at read_committed before the first transaction that is not settled. A log start
-    /// that was moved into that transaction is where they are held then.
+    /// Sets the last stable offset to the start of the first unstable transaction, or to the log
+    /// start if that is higher.
     pub(crate) fn hold(&mut self, unstable: Option<LogPosition>) {
         self.stable = match unstable {
             Some(first) if first.offset < self.shown.offset => {
@@ -55,15 +54,15 @@ impl Positions {
         };
     }
 
-    /// Takes a sync that was begun when the marks were `then`. One that ends after the partition was
-    /// poisoned counts for nothing.
+    /// Records a completed sync that started at the positions `then`. A sync that completes after
+    /// the partition was poisoned is ignored.
     pub(super) fn synced_since(&mut self, then: &Self) {
         if self.state == PartitionState::Online && self.synced.offset < then.log_end.offset {
             self.synced = then.log_end;
         }
     }
 
-    /// Nothing lies behind `to` any more. What lies before it is synced no further than it was.
+    /// Moves all positions after `to` back to `to`. The synced position never advances here.
     pub(crate) fn cut(&mut self, to: LogPosition) {
         for mark in [&mut self.log_end, &mut self.synced, &mut self.shown] {
             if mark.offset > to.offset {

@@ -1,4 +1,4 @@
-//! Reading: whole batches as they lie in the file.
+//! The read path, which returns whole batches exactly as they are stored.
 
 use std::sync::Arc;
 
@@ -12,19 +12,19 @@ use crate::segment::Segment;
 use crate::segment::end::LogPosition;
 use crate::{Aborted, LogError, Visible};
 
-/// How much a read may bring.
+/// The size limit of a read.
 #[derive(Clone, Copy, Debug)]
 struct Room {
-    /// Bytes.
+    /// Maximum size, in bytes.
     most: usize,
-    /// Whether the first batch comes also where it is larger.
+    /// Whether the first batch is returned even if it exceeds the limit.
     min_one: bool,
 }
 
 impl Partition {
-    /// Whole batches of one segment, from the one that holds `offset` (its base offset may be lower), at
-    /// most `max_bytes`; with `min_one` the first batch comes even if it is larger. Empty at the end of
-    /// what is visible. Blocks on the disk.
+    /// Reads up to `max_bytes` of whole batches from one segment. The first batch contains
+    /// `offset`, and may start before it. With `min_one`, that batch is returned even if it exceeds
+    /// the limit. The result is empty at the end of the visible range. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`LogError::OffsetOutOfRange`] below the log start or above the log end.
@@ -39,11 +39,11 @@ impl Partition {
         slice.map_or(Ok(Bytes::new()), |slice| slice.read())
     }
 
-    /// As [`Partition::read`], without reading: where the batches lie. None where it would be empty.
-    /// Blocks on the disk, since the index is asked.
+    /// Like [`Partition::read`], but only locates the batches. Returns `None` if there are none.
+    /// Blocks on disk I/O for the index lookup.
     ///
     /// # Errors
-    /// As [`Partition::read`].
+    /// See [`Partition::read`].
     pub fn slice(
         &self,
         offset: i64,
@@ -55,11 +55,11 @@ impl Partition {
         self.slice_of(&self.segments.read(), offset, Room { most: max_bytes, min_one }, visible)
     }
 
-    /// As [`Partition::slice`] up to the last stable offset, and the aborted transactions that have
-    /// records in it from `offset` on. Blocks on the disk.
+    /// Like [`Partition::slice`] up to the last stable offset. Also returns the aborted
+    /// transactions that overlap the slice from `offset` on. Blocks on disk I/O.
     ///
     /// # Errors
-    /// As [`Partition::read`].
+    /// See [`Partition::read`].
     pub fn slice_committed(
         &self,
         offset: i64,
@@ -67,7 +67,8 @@ impl Partition {
         min_one: bool,
     ) -> Result<Option<(Slice, Vec<Aborted>)>, LogError> {
         self.check_readable()?;
-        // Held for both: retention must not take the index of what was found.
+        // Hold the lock for both lookups, so that retention cannot delete the slice's transaction
+        // index.
         let segments = self.segments.read();
         let room = Room { most: max_bytes, min_one };
         let slice = self.slice_of(&segments, offset, room, Visible::LastStable)?;
@@ -78,10 +79,10 @@ impl Partition {
         slice.map(with_aborted).transpose()
     }
 
-    /// As [`Partition::slice_committed`], read.
+    /// Like [`Partition::slice_committed`], but also reads the batches.
     ///
     /// # Errors
-    /// As [`Partition::read`].
+    /// See [`Partition::read`].
     pub fn read_committed(
         &self,
         offset: i64,
@@ -94,11 +95,11 @@ impl Partition {
         }
     }
 
-    /// The aborted transactions that have records, or their marker, in `from..to`, in the order in which
-    /// they were aborted. Blocks on the disk.
+    /// Returns the aborted transactions with records or a marker in `from..to`, in marker order.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
-    /// Of the disk.
+    /// An I/O error.
     pub fn aborted(&self, from: i64, to: i64) -> Result<Vec<Aborted>, LogError> {
         self.check_readable()?;
         aborted(&self.segments.read(), from, to)
@@ -129,12 +130,13 @@ impl Partition {
     }
 }
 
-/// The number of the segment that holds `offset`.
+/// Returns the index of the segment that contains `offset`.
 fn holder(segments: &[Arc<Segment>], offset: i64) -> usize {
     segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
 }
 
-/// A transaction stands in the index of the segment that has its marker: in that of `from` or behind it.
+/// Collects the aborted transactions that overlap `from..to`. Each is indexed in the segment of its
+/// marker, so the search starts at the segment of `from`.
 fn aborted(segments: &[Arc<Segment>], from: i64, to: i64) -> Result<Vec<Aborted>, LogError> {
     let mut found = Vec::new();
     for segment in segments.get(holder(segments, from)..).unwrap_or_default() {
@@ -161,8 +163,8 @@ fn end(positions: &Positions, visible: Visible) -> LogPosition {
     }
 }
 
-/// How many bytes of whole batches from `position` on fit, and the offset behind them. `limit` is where
-/// what may be read ends: position and offset.
+/// Returns the size of the whole batches from `position` that fit into `room`, and the offset after
+/// them. `limit` is the position and offset at which the readable range ends.
 fn extent(
     segment: &Segment,
     first: &BatchHeader,
@@ -178,7 +180,7 @@ fn extent(
     if limit.0 - position <= most {
         return Ok(Some((limit.0 - position, limit.1)));
     }
-    // The index knows a batch close before the end of the room: only what lies between is looked at.
+    // Start at the last indexed batch within the size limit, so that few headers are read.
     let mut end = segment.offset_index.floor_position(position + most)?.max(position);
     loop {
         let header = segment.header_at(end)?;

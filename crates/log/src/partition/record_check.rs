@@ -1,30 +1,30 @@
-//! Records that a topic does not take: without a key where it is compacted, or with a time too far from
-//! now (KIP-937). An answer names each of them (KIP-467).
+//! Record validation. Rejects records without a key in a compacted topic, and timestamps too far
+//! from the current time (KIP-937). The error lists the invalid records (KIP-467).
 
 use highwater_protocol::records::{Batch, DECOMPRESSED_MAX, TimestampType, Validated};
 
 use super::append::classify;
 use crate::{LogError, TopicConfig};
 
-/// So many records are named at most.
+/// Maximum number of invalid records listed in an error.
 const MOST_NAMED: usize = 100;
 
-/// What is wrong with a record.
+/// The reason why a record is invalid.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
     Keyless,
     Time(i64),
-    /// The batch says that its times are the log's.
+    /// The batch claims timestamp type `LogAppendTime`.
     Claimed,
 }
 
-/// What a topic takes now.
+/// The validation rules for the records of one batch.
 #[derive(Clone, Copy)]
 struct Terms {
     keyless: bool,
-    /// The batch says that its times are the log's.
+    /// True if the batch has timestamp type `LogAppendTime`.
     claims: bool,
-    /// They are to be.
+    /// True if the topic uses `LogAppendTime`.
     stamps: bool,
     least: i64,
     most: i64,
@@ -42,7 +42,8 @@ impl Terms {
         }
     }
 
-    /// As Kafka's `LogValidator`: where a record's own time does not count, its batch must not claim the log's.
+    /// Validates a timestamp as Kafka's `LogValidator` does. If the record's own timestamp is
+    /// absent or unused, the batch must not claim `LogAppendTime`.
     fn time_fault(&self, timestamp: i64) -> Option<Fault> {
         if self.stamps || timestamp == -1 {
             return self.claims.then_some(Fault::Claimed);
@@ -58,7 +59,7 @@ impl Terms {
         }
     }
 
-    /// Kafka's error is that of the first one.
+    /// Builds the error. As in Kafka, the first invalid record determines its kind.
     fn refusal(&self, first: Fault, records: Vec<i32>) -> LogError {
         match first {
             Fault::Keyless => {
@@ -77,7 +78,8 @@ impl Terms {
     }
 }
 
-/// Refuses a batch that holds such a record. Of most batches nothing is opened: what `valid` says is enough.
+/// Rejects a batch that contains an invalid record. For most batches the summary in `valid`
+/// suffices, and no record is decoded.
 pub(super) fn check_records(
     batch: &Batch,
     valid: &Validated,

@@ -1,4 +1,4 @@
-//! Cutting a partition, and reopening one by itself after a failed fsync.
+//! Truncating a partition, and reopening it automatically after a failed fsync.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -14,20 +14,19 @@ use crate::wall_clock::now_ms;
 
 const PROBE: &str = "probe.tmp";
 
-/// What the probe writes, in bytes: enough that the disk has to give a block.
+/// Size of the probe write in bytes, large enough to require a disk block.
 const PROBE_BYTES: usize = 4096;
 
-/// When a partition is tried again that is poisoned or could not be opened.
+/// Backoff for reopening a poisoned or offline partition.
 pub(crate) type Reopening = Retry<100, 10_000>;
 
 impl Partition {
-    /// Cuts everything from `offset` on and begins a new leader epoch; a batch that holds `offset`
-    /// inside goes as a whole. Blocks on the disk.
+    /// Removes all records from `offset` on and starts a new leader epoch. A batch that contains
+    /// `offset` is removed entirely. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`LogError::OffsetOutOfRange`] below the log start or above the log end, or where the batch that
-    /// would go begins below the log start. After an error of the disk the cut is completed when the
-    /// partition reopens.
+    /// [`LogError::OffsetOutOfRange`] if `offset` is outside the log, or its batch begins below the
+    /// log start. After an I/O error, the truncation is completed when the partition reopens.
     pub fn truncate(&self, offset: i64) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         self.check_usable()?;
@@ -38,13 +37,14 @@ impl Partition {
             return Err(LogError::OffsetOutOfRange { offset, log_start, log_end });
         }
         let _sync = self.sync.lock();
-        // From here on it is cut: if the disk fails half way, reopening goes on from these marks.
+        // This commits the truncation. After an I/O error, reopening continues from these
+        // positions.
         self.change(|positions| positions.cut(to));
         self.cut(&mut writer, to, now_ms()).map_err(|error| self.poison(&error))
     }
 
-    /// Where the batch that holds `offset` begins, with the hole that compaction has left before it; None at
-    /// the log end.
+    /// Returns the start of the batch that contains `offset`, including any compaction gap before
+    /// it. Returns `None` at the log end.
     fn mark_at(&self, offset: i64) -> Result<Option<LogPosition>, LogError> {
         let segments = self.segments.read();
         let after = segments.partition_point(|segment| segment.base_offset <= offset);
@@ -52,7 +52,7 @@ impl Partition {
             return Ok(None);
         };
         let before = Cell::new(segment.base_offset);
-        // So that the walk meets the batch before, too.
+        // Start early enough that the scan also sees the previous batch.
         let from = segment.offset_index.position_before(offset - 1)?;
         let found = segment.find_from(from, |header| {
             let holds = header.last_offset() >= offset;
@@ -68,7 +68,7 @@ impl Partition {
         }))
     }
 
-    /// Tries to bring back a partition that is poisoned or could not be opened, once it is due.
+    /// Tries to reopen a poisoned or offline partition if its backoff has elapsed.
     pub(crate) fn revive(&self, now_ms: i64) {
         let due = self.writer.lock().retry.is_due(now_ms);
         match self.fault() {
@@ -94,10 +94,10 @@ impl Partition {
         }
     }
 
-    /// Removes everything behind `to`, reads the rest again from the disk, and goes on in a new segment
-    /// under a new leader epoch.
+    /// Removes everything after `to`, recovers the rest from disk, and starts a new segment and
+    /// leader epoch.
     fn cut(&self, writer: &mut Writer, to: LogPosition, now_ms: i64) -> Result<(), LogError> {
-        // Nobody reads while data goes away under the marks.
+        // Block readers while the data is removed.
         let mut segments = self.segments.write();
         let mut found = self.recover(Ended::Cut(to), now_ms)?;
         if let Some(last) = found.segments.last().filter(|_| to.is_inside()) {
@@ -109,7 +109,7 @@ impl Partition {
     }
 }
 
-/// Writes and syncs a file of its own, to see whether the disk takes data again.
+/// Writes and syncs a temporary file to test whether the disk works again.
 fn probe(place: &Place) -> Result<(), LogError> {
     let path = place.dir.join(PROBE);
     let file = place.fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;

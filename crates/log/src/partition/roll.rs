@@ -1,4 +1,4 @@
-//! Closing the active segment and beginning the next.
+//! Rolling: closing the active segment and starting the next.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use crate::segment::{offset_index, time_index};
 use crate::topic::config::{Roll, TopicConfig};
 
 impl Partition {
-    /// Closes the active segment and begins a new one; nothing happens while it is empty. Blocks on the
-    /// disk.
+    /// Closes the active segment and starts a new one. Does nothing if the segment is empty. Blocks
+    /// on disk I/O.
     ///
     /// # Errors
-    /// Of the disk; on [`LogError::NoSpace`] the active segment stays in use.
+    /// An I/O error. On [`LogError::NoSpace`], the active segment stays in use.
     pub fn roll(&self) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         self.check_usable()?;
         self.roll_locked(&mut writer)
     }
 
-    /// Rolls if an append of `bytes` asks for it.
+    /// Rolls the segment if it is too old, or too full for an append of `bytes`.
     pub(crate) fn roll_if_due(
         &self,
         writer: &mut Writer,
@@ -50,7 +50,7 @@ impl Partition {
         Ok(())
     }
 
-    /// A number of the segment's own, the same after a start.
+    /// Returns a per-segment pseudo-random number that is stable across restarts.
     fn jitter(&self, base_offset: i64) -> u64 {
         let mut hasher = DefaultHasher::new();
         (self.place.name(), base_offset).hash(&mut hasher);
@@ -67,18 +67,18 @@ impl Partition {
         active.transactions.make(self.place.fs.as_ref())?;
         let _sync = self.sync.lock();
         self.check_usable()?;
-        // Synced as a whole before the next one is made: recovery relies on it.
+        // Recovery relies on a segment being fully synced before the next one is created.
         active.finish(self.place.fs.as_ref()).inspect_err(|error| {
             self.poison(error);
         })?;
         self.begin_segment(writer, base)
     }
 
-    /// Makes the segment that begins at `base`, the log end, and appends to it from now on. Everything
-    /// before it must have been synced.
+    /// Creates a segment at the log end offset `base` and makes it active. All earlier records must
+    /// be synced.
     fn begin_segment(&self, writer: &mut Writer, base: i64) -> Result<(), LogError> {
         let segment = self.make_segment(&writer.producers, base).inspect_err(|_| {
-            // A segment that is left over would begin below what is still to be appended.
+            // A leftover segment would overlap later appends to the current one.
             if let Err(error) = self.place.remove_segment(base) {
                 self.poison(&error);
             }
@@ -105,7 +105,7 @@ impl Partition {
         Ok(segment)
     }
 
-    /// Writes the snapshot of a clean end; the answer is the log end.
+    /// Writes the producer snapshot for a clean shutdown. Returns the log end offset.
     pub(crate) fn write_snapshot(&self, producers: &ProducerStateManager) -> Result<i64, LogError> {
         let log_end = self.positions().log_end.offset;
         self.place.put_snapshot(producers, log_end)?;
@@ -114,22 +114,23 @@ impl Partition {
     }
 }
 
-/// How full the active segment is.
+/// The size and age of the active segment, for the roll decision.
 #[derive(Clone, Copy, Debug)]
 struct Fill {
     segment_end: SegmentEnd,
     base_offset: i64,
-    /// In the offset index and in the time index.
+    /// Entry counts of the offset index and the time index.
     entries: (u64, u64),
-    /// Since its first append; None while it is empty.
+    /// Milliseconds since the first append. `None` while the segment is empty.
     age_ms: Option<i64>,
     jitter: u64,
 }
 
 impl Fill {
-    /// Whether the segment is to be closed before `bytes` more.
+    /// Returns true if the segment must roll before `bytes` more bytes are appended.
     fn is_due(&self, bytes: u64, roll: &Roll) -> bool {
-        // Offsets in the indexes are 31 bits above the base. One append holds far fewer records than half.
+        // Indexes store 31-bit offsets relative to the base. Rolling at half that range leaves
+        // ample room for one append.
         let offsets_full =
             self.segment_end.next_offset - self.base_offset > i64::from(i32::MAX / 2);
         let full =
@@ -137,7 +138,8 @@ impl Fill {
         self.segment_end.size > 0 && (full || self.is_old(roll))
     }
 
-    /// As Kafka counts: the time index keeps one entry free for the end of the segment.
+    /// Returns true if an index is full. As in Kafka, the time index reserves one entry for the
+    /// segment's end.
     fn has_full_index(&self, roll: &Roll) -> bool {
         let (offsets, times) = self.entries;
         offsets >= roll.index_bytes / offset_index::ENTRY as u64

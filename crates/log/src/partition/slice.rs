@@ -1,4 +1,4 @@
-//! A slice: whole batches where they lie in a segment's file, not read yet.
+//! A reference to unread batches in a segment file.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -9,11 +9,11 @@ use bytes::Bytes;
 use crate::LogError;
 use crate::segment::Segment;
 
-/// Bytes that one call takes through memory, where the file system cannot send by itself.
+/// Buffer size in bytes for one send, if the file does not support zero-copy.
 const PIECE: u64 = 64 << 10;
 
-/// Whole batches of one segment. It keeps the file open: retention and compaction may take the segment
-/// from the log meanwhile, its bytes stay.
+/// A range of whole batches in one segment. It keeps the file open, so the bytes stay readable if
+/// retention or compaction deletes the segment.
 #[derive(Clone, Debug)]
 pub struct Slice {
     segment: Arc<Segment>,
@@ -27,45 +27,45 @@ impl Slice {
         Self { segment, position, len, next_offset }
     }
 
-    /// Bytes that are left in it.
+    /// Returns the number of remaining bytes.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// True when nothing is left in it.
+    /// Returns true if no bytes remain.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The offset from which reading goes on behind it.
+    /// Returns the offset after the slice's last batch.
     pub fn next_offset(&self) -> i64 {
         self.next_offset
     }
 
-    /// All that is left. Blocks on the disk.
+    /// Reads all remaining bytes. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] where the file ends too early; or of the disk.
+    /// [`LogError::Damaged`] if the file ends too early, or an I/O error.
     pub fn read(&self) -> Result<Bytes, LogError> {
         self.segment.read(self.position, self.len)
     }
 
-    /// Takes up to `most` bytes off its front. Blocks on the disk.
+    /// Reads and consumes up to `most` bytes. Blocks on disk I/O.
     ///
     /// # Errors
-    /// As [`Slice::read`].
+    /// See [`Slice::read`].
     pub fn take(&mut self, most: u64) -> Result<Bytes, LogError> {
         let piece = self.segment.read(self.position, self.len.min(most))?;
         self.advance(piece.len());
         Ok(piece)
     }
 
-    /// Sends what a socket takes now, from the page cache where the file system can (sendfile(2)), and
-    /// says how much that was. Blocks on the disk, and on the socket if it blocks.
+    /// Sends as many bytes as the socket accepts and returns their number. Uses sendfile(2) if the
+    /// file has a descriptor. Blocks on disk I/O, and on the socket if it is blocking.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] when the socket is full; [`io::ErrorKind::UnexpectedEof`] when the
-    /// file ends too early; or of the disk and the socket.
+    /// [`io::ErrorKind::WouldBlock`] if the socket is full, [`io::ErrorKind::UnexpectedEof`] if the
+    /// file ends too early, or a disk or socket error.
     pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
         if self.is_empty() {
             return Ok(0);

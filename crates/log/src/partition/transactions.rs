@@ -1,4 +1,4 @@
-//! What a partition tells of its producers and their transactions.
+//! Queries and checks of a partition's producers and transactions.
 
 use highwater_protocol::records::BatchHeader;
 
@@ -7,24 +7,23 @@ use crate::producer::state::Sequenced;
 use crate::{LogError, OpenTransaction, Origin, ProducerState};
 
 impl Partition {
-    /// What is known of each producer that numbers its batches, by producer id.
+    /// Returns the state of each idempotent or transactional producer, sorted by producer id.
     pub fn producer_states(&self) -> Vec<ProducerState> {
         self.writer.lock().producers.states()
     }
 
-    /// The oldest transaction that is open here: what holds readers at read_committed back, whose it is
-    /// and since when (rule L8).
+    /// Returns the oldest open transaction, which blocks `read_committed` readers (rule L8).
     pub fn oldest_open_transaction(&self) -> Option<OpenTransaction> {
         self.unstable.lock().oldest_open()
     }
 
-    /// Whether the producer has a transaction open here. What it appends next belongs to it; without one
-    /// a transactional batch begins one, which its coordinator must know of first (KIP-890).
+    /// Returns true if the producer has an open transaction in this partition. If not, a
+    /// transactional batch starts one, which the coordinator must verify first (KIP-890).
     pub fn is_in_transaction(&self, producer_id: i64) -> bool {
         self.writer.lock().producers.is_open(producer_id)
     }
 
-    /// Refuses a producer of which a newer epoch has written here, or was fenced here.
+    /// Rejects a producer epoch that a newer batch or marker in this partition has fenced.
     ///
     /// # Errors
     /// [`LogError::InvalidProducerEpoch`].
@@ -32,11 +31,12 @@ impl Partition {
         self.writer.lock().producers.check_epoch(producer_id, epoch)
     }
 
-    /// Says how a transactional batch is to be appended once its coordinator has said that it belongs to an open
-    /// transaction. Until it is appended, none of its producer with a higher sequence number is (KIP-890).
+    /// Starts the verification of a transactional batch (KIP-890). Returns the origin with which to
+    /// append the batch once the coordinator confirms its transaction. Until then, the producer's
+    /// batches with higher sequence numbers are rejected.
     ///
     /// # Errors
-    /// [`LogError::InvalidProducerEpoch`] where a newer epoch of the producer is known.
+    /// [`LogError::InvalidProducerEpoch`] if a newer epoch of the producer is known.
     pub fn begin_verification(
         &self,
         header: &BatchHeader,

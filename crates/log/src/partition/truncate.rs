@@ -1,4 +1,5 @@
-//! Cutting a stored partition at a mark, and remembering across a kill that it must be cut.
+//! Truncation of a partition's files, and the marker that preserves a pending truncation across a
+//! process crash.
 
 use super::checkpoint::Place;
 use crate::LogError;
@@ -7,7 +8,8 @@ use crate::disk::file_name::{self, FileKind};
 use crate::disk::fs::OpenMode;
 use crate::segment::end::LogPosition;
 
-/// A note is an empty file whose name says all, so that it can neither be torn nor fail half way.
+/// Name prefix of a truncation marker. The marker is an empty file with all data in its name, so it
+/// cannot be torn.
 const NOTE: &str = "cut-at";
 
 pub(crate) const KINDS: [FileKind; 6] = [
@@ -29,39 +31,40 @@ impl Place {
         site!("removed.folder", self.sync_dir())
     }
 
-    /// Removes everything behind the mark. `bases` are the segments' first offsets, in rising order.
+    /// Removes everything after `at`. `bases` lists the segments' base offsets in ascending order.
     pub(crate) fn cut(&self, bases: &[i64], at: LogPosition) -> Result<(), LogError> {
         self.forget_recovery_point()?;
-        // Before anything goes: neither the point nor a segment that was removed before this, and not yet
-        // safely, may come back behind the cut.
+        // Sync first, so that a power loss cannot restore the recovery point or a previously
+        // removed segment after the truncation.
         site!("cut.folder", self.sync_dir())?;
-        // The newest goes first and its name with it: what a crash leaves has no hole.
+        // Remove the newest segment first and sync each removal, so that a crash leaves no gap.
         for base in bases.iter().rev().filter(|base| **base > at.segment) {
             self.remove_segment(*base)?;
         }
         let path = file_name::path(&self.dir, at.segment, FileKind::Log);
         let file = self.fs.open(&path, OpenMode::Write).map_err(LogError::io("open", &path))?;
-        // Synced with the rest when it is read again.
+        // Recovery syncs the file when it rescans it.
         site!("cut.data", file.set_len(at.position)).map_err(LogError::io("truncate", &path))
     }
 
-    /// Notes that what lies behind the mark is not to be believed. After a failed fsync the page cache
-    /// still shows it, also to a process started anew, and another fsync would succeed without writing
-    /// it. The note needs no sync: if the power goes, the page cache goes too.
+    /// Records that the data after `at` must be truncated. After a failed fsync, the page cache
+    /// still serves that data, even to a new process, and another fsync would succeed without
+    /// writing it. The marker needs no sync, because a power loss also clears the page cache.
     pub(super) fn note_cut(&self, at: LogPosition, epoch: i32) -> Result<(), LogError> {
         let path = self.dir.join(name(at, epoch));
         self.fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;
         Ok(())
     }
 
-    /// The cut that was noted in this leader epoch; one of an earlier epoch was made.
+    /// Returns the pending truncation of this leader epoch. Those of earlier epochs are already
+    /// complete.
     pub(crate) fn noted_cut(&self, epoch: i32) -> Result<Option<LogPosition>, LogError> {
         let notes = self.notes()?;
         let noted = notes.iter().filter_map(|name| parse(name)).filter(|note| note.0 == epoch);
         Ok(noted.map(|(_, mark)| mark).min_by_key(|mark| mark.offset))
     }
 
-    /// Removes the notes; gone for good once the folder was synced.
+    /// Removes the truncation markers. The removal is durable after the folder is synced.
     pub(crate) fn forget_cut(&self) -> Result<(), LogError> {
         for note in self.notes()? {
             atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(note))?;
@@ -90,7 +93,7 @@ fn parse(name: &str) -> Option<(i32, LogPosition)> {
 }
 
 impl LogPosition {
-    /// True if the mark lies behind at least one batch of its segment.
+    /// Returns true if at least one batch of the segment precedes this position.
     pub(super) fn is_inside(&self) -> bool {
         self.position > 0
     }

@@ -1,51 +1,53 @@
-//! How far a partition has come, as its watchers see it.
+//! A partition's state and offsets, as published to subscribers.
 
-/// Whether a partition works.
+/// The availability of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum PartitionState {
-    /// Reads and appends go on.
+    /// The partition accepts reads and appends.
     #[default]
     Online,
-    /// An fsync failed; reads of what is visible go on, appends wait until it has reopened itself.
+    /// An fsync failed. Visible records remain readable, but appends fail until the partition has
+    /// reopened.
     Poisoned,
-    /// It could not be opened; everything fails with the reason.
+    /// The partition could not be opened. All operations fail with the cause.
     Offline,
     /// The topic was deleted, or the log closed.
     Gone,
 }
 
-/// Offsets of a partition. All are exclusive ends save `log_start`.
+/// The offsets of a partition. All except `log_start` are exclusive ends.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Watermarks {
-    /// The first offset kept.
+    /// The first retained offset.
     pub log_start: i64,
-    /// One past the last visible record: the last fsynced offset under `flush=durable`, else the log
-    /// end (rule L1).
+    /// The offset after the last visible record: the synced end with `flush=durable`, otherwise the
+    /// log end (rule L1).
     pub high_watermark: i64,
-    /// One past the last record that a reader at read_committed sees: the high watermark, or the first
-    /// offset of a transaction that is open or whose marker is not visible yet.
+    /// The end offset for `read_committed` readers. It is the first offset of the oldest
+    /// transaction that is open or whose marker is not yet visible, or otherwise the high
+    /// watermark.
     pub last_stable_offset: i64,
-    /// The next offset to be given. Watchers are not woken when only this one moves.
+    /// The next offset to be assigned. Subscribers are not notified if only this field changes.
     pub log_end: i64,
     /// The current leader epoch.
     pub leader_epoch: i32,
-    /// See [`PartitionState`].
+    /// The partition's availability. See [`PartitionState`].
     pub state: PartitionState,
 }
 
-/// How far a read may go.
+/// The upper bound of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Visible {
-    /// To the high watermark: a client at read_uncommitted.
+    /// The high watermark, for `read_uncommitted` clients.
     HighWatermark,
-    /// To the last stable offset: a client at read_committed.
+    /// The last stable offset, for `read_committed` clients.
     LastStable,
-    /// To the log end: the log's own tools.
+    /// The log end, for internal use.
     LogEnd,
 }
 
 impl Watermarks {
-    /// The exclusive end of what a reader of this kind sees.
+    /// Returns the exclusive end offset for this kind of reader.
     pub fn end(&self, visible: Visible) -> i64 {
         match visible {
             Visible::HighWatermark => self.high_watermark,

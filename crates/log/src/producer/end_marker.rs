@@ -1,44 +1,45 @@
-//! The end of a transaction, as it stands in the log: a control batch of one record (KIP-98).
+//! The marker that ends a transaction: a control batch with one record (KIP-98).
 //!
-//! Key: version 0 and the kind, 16 bits each. Value: version 0 (16 bits), then the epoch of the
-//! coordinator that wrote it (32 bits). All big-endian.
+//! The key is version 0 and the marker type, 16 bits each. The value is version 0 (16 bits) and the
+//! coordinator epoch (32 bits). All fields are big-endian.
 
 use bytes::{BufMut, Bytes};
 use highwater_protocol::records::{Batch, BatchBuilder, BatchError, Compression, Marker};
 
-/// The one version of key and value.
+/// The only version of the key and value.
 const VERSION: i16 = 0;
 
 /// Bytes of the value: version and coordinator epoch. A later version may have more.
 const VALUE: usize = 6;
 
-/// The most that the one record is opened to, in bytes, many times what it has.
+/// Decompression limit for the marker's record, in bytes. It far exceeds the record's real size.
 const OPENED_MAX: usize = 64 * 1024;
 
-/// How a transaction ends.
+/// The outcome of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MarkerKind {
-    /// Its records count.
+    /// The transaction's records are committed.
     Commit,
-    /// Its records are passed over by a reader at read_committed.
+    /// The transaction's records are skipped by `read_committed` readers.
     Abort,
 }
 
 /// The marker that ends a producer's transaction in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMarker {
-    /// Whose transaction.
+    /// The producer that owns the transaction.
     pub producer_id: i64,
-    /// The epoch under which it ends; a higher one than the producer's fences the producer.
+    /// The producer epoch of the marker. An epoch above the producer's current one fences the
+    /// producer.
     pub producer_epoch: i16,
-    /// How it ends.
+    /// The transaction's outcome.
     pub kind: MarkerKind,
-    /// The epoch of the transaction coordinator; a lower one than was seen is refused.
+    /// The transaction coordinator's epoch. An epoch below the last one seen is rejected.
     pub coordinator_epoch: i32,
 }
 
 impl EndMarker {
-    /// The batch to be appended.
+    /// Encodes the marker as a control batch.
     pub(crate) fn to_batch(self, now_ms: i64) -> Result<Bytes, BatchError> {
         let kind: i16 = match self.kind {
             MarkerKind::Abort => 0,
@@ -58,7 +59,7 @@ impl EndMarker {
         batch.build()
     }
 
-    /// Reads a control batch; None if it is of another sort, or compaction has left no record in it.
+    /// Parses a control batch. Returns `None` if it has another type or compaction has emptied it.
     pub(crate) fn parse(batch: &Batch) -> Option<Self> {
         let mut records = batch.records(OPENED_MAX).ok()?;
         let record = records.next()?.ok()?;

@@ -1,19 +1,20 @@
-//! Sequence numbers of producers: 31 bits that go round.
+//! Producer sequence numbers, which have 31 bits and wrap around.
 
-/// That of a batch without one: only a coordinator writes such batches for a producer.
+/// Sentinel for a batch without a sequence number. Only a coordinator writes such batches for a
+/// producer.
 const NO_SEQUENCE: i32 = -1;
 
-/// The sequence number after `sequence`; after the greatest comes 0.
+/// Returns the next sequence number, wrapping to 0.
 pub(crate) fn after(sequence: i32) -> i32 {
     sequence.checked_add(1).unwrap_or(0)
 }
 
-/// The sequence number `count` further; after the greatest comes 0.
+/// Adds `count` to a sequence number, with wraparound.
 pub(crate) fn advance(sequence: i32, count: i32) -> i32 {
     if sequence == NO_SEQUENCE { NO_SEQUENCE } else { sequence.wrapping_add(count) & i32::MAX }
 }
 
-/// The sequence number `count` before.
+/// Subtracts `count` from a sequence number, with wraparound.
 pub(super) fn go_back(sequence: i32, count: i32) -> i32 {
     if sequence == NO_SEQUENCE { NO_SEQUENCE } else { sequence.wrapping_sub(count) & i32::MAX }
 }

@@ -1,8 +1,10 @@
-//! Producer snapshots (`.snapshot`) in Kafka's format, so that recovery need not read the whole log.
+//! Producer snapshots (`.snapshot`) in Kafka's format, so that recovery need not read the whole
+//! log.
 //!
-//! Version (16 bits), CRC-32C of what follows (32 bits), number of entries (32 bits), entries; all
-//! big-endian, open transactions with them. Kafka keeps one batch a producer in them, so after a start from a snapshot the
-//! offsets of older ones are not known again; a duplicate of one is still told from a new batch.
+//! A snapshot has a version (16 bits), a CRC-32C of the rest (32 bits), an entry count (32 bits)
+//! and the entries, which include open transactions. All fields are big-endian. The format stores
+//! only one batch per producer. After recovery from a snapshot, a duplicate of an older batch is
+//! still detected, but its offsets are unknown.
 
 use bytes::{Buf, BufMut};
 
@@ -13,7 +15,7 @@ const VERSION: i16 = 1;
 const HEADER: usize = 2 + 4;
 const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
-/// The snapshot of what the producers sent last.
+/// Encodes the producer state as a snapshot.
 pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
     let all = producers.kept();
     let mut body = Vec::with_capacity(4 + all.len() * ENTRY);
@@ -35,7 +37,7 @@ pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
     out
 }
 
-/// Reads a snapshot; None if it is not whole.
+/// Decodes a snapshot. Returns `None` if it is truncated or corrupt.
 pub(crate) fn decode(mut bytes: &[u8]) -> Option<ProducerStateManager> {
     if bytes.len() < HEADER + 4 || bytes.get_i16() != VERSION {
         return None;

@@ -1,5 +1,5 @@
-//! One producer in one partition: what it sent last, and its transaction. Pure; the rules are Kafka's
-//! (KIP-98, KIP-360).
+//! One producer's recent batches and open transaction in one partition. No I/O. The rules are
+//! Kafka's (KIP-98, KIP-360).
 
 use std::collections::VecDeque;
 
@@ -9,25 +9,26 @@ use super::end_marker::EndMarker;
 use super::sequence::{advance, after, go_back};
 use crate::LogError;
 
-/// Who appends, which says what is checked.
+/// The origin of an append, which determines how it is validated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// A client, whose batches of a producer are numbered.
+    /// A client. Batches with a producer id must have sequence numbers.
     Client,
-    /// A client whose transactional batch was found to belong to an open transaction when the log ended
-    /// at `at`: it is refused if that transaction was ended since (KIP-890).
+    /// A client whose transaction the coordinator verified when the log ended at `at`. The batch is
+    /// rejected if the transaction has ended since (KIP-890).
     Verified {
         /// The log end, taken before the transaction coordinator was asked.
         at: i64,
     },
-    /// A coordinator of ours: its transactional batches bear no sequence numbers.
+    /// An internal coordinator, whose transactional batches have no sequence numbers.
     Coordinator,
 }
 
-/// Batches remembered for each producer; a client has at most as many in flight (KIP-98).
+/// Number of batches remembered per producer, which is the most that a client may have in flight
+/// (KIP-98).
 const REMEMBERED: usize = 5;
 
-/// What of a batch counts for its producer.
+/// The fields of a batch header that affect producer state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Sequenced {
     pub(crate) producer_id: i64,
@@ -41,7 +42,7 @@ pub(crate) struct Sequenced {
 }
 
 impl Sequenced {
-    /// None for a batch of a producer without an id, and for a marker.
+    /// Extracts the fields. Returns `None` for a control batch or a batch without a producer id.
     pub(crate) fn of(header: &BatchHeader) -> Option<Self> {
         (header.producer_id >= 0 && !header.is_control()).then(|| Self {
             producer_id: header.producer_id,
@@ -56,11 +57,12 @@ impl Sequenced {
     }
 }
 
-/// Whether a batch is to be appended.
+/// The result of duplicate detection for a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
     New,
-    /// It is there already; these are its offsets (base -1 and the last at most, if nobody knows).
+    /// The batch is already in the log at these offsets. If they are unknown, `base_offset` is -1
+    /// and `last_offset` is an upper bound.
     Duplicate {
         base_offset: i64,
         last_offset: i64,
@@ -68,16 +70,16 @@ pub(crate) enum Verdict {
     },
 }
 
-/// What a snapshot keeps of a producer: the newest batch alone.
+/// A producer's entry in a snapshot, which describes only its newest batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Kept {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
-    /// Of the newest batch; -1 where there is none or it has none.
+    /// Last sequence number of the newest batch, or -1 if there is none.
     pub(crate) last_sequence: i32,
-    /// Of the newest batch; -1 where there is none.
+    /// Last offset of the newest batch, or -1 if there is none.
     pub(crate) last_offset: i64,
-    /// Records of the newest batch, less one.
+    /// The newest batch's last offset minus its base offset.
     pub(crate) offset_delta: i32,
     pub(crate) seen_ms: i64,
     pub(crate) coordinator_epoch: i32,
@@ -89,23 +91,25 @@ pub(crate) struct Kept {
 pub(crate) struct Producer {
     pub(crate) epoch: i16,
     batches: VecDeque<Sequenced>,
-    /// True if the oldest batch comes from a snapshot, which keeps no more than one: all that the
-    /// producer sent before it is in the log too.
+    /// True if the oldest remembered batch came from a snapshot. The producer's earlier batches are
+    /// then also in the log.
     restored: bool,
-    /// When it was last heard of, by the log's clock: a producer's timestamps may be years old.
+    /// Time of the last append by the server's clock, because a producer's timestamps may be years
+    /// old.
     pub(crate) seen_ms: i64,
-    /// The timestamp of its newest batch or marker; after a start from a snapshot the time of that.
+    /// Timestamp of the newest batch or marker. After recovery from a snapshot, the time stored in
+    /// the snapshot.
     pub(crate) last_timestamp: i64,
-    /// The greatest epoch of a coordinator that ended a transaction of it; -1 as long as none did.
+    /// The highest coordinator epoch in this producer's markers, or -1 if there were none.
     pub(crate) coordinator_epoch: i32,
     /// First offset of the open transaction.
     pub(crate) open: Option<i64>,
-    /// Offset of the newest marker; None as long as this process saw none.
+    /// Offset of the newest marker. `None` until this process has seen one.
     marker: Option<i64>,
 }
 
 impl Producer {
-    /// One of which nothing is in the log.
+    /// Creates the state of a producer that has no batches in the log.
     pub(crate) fn new(epoch: i16, now_ms: i64) -> Self {
         Self {
             epoch,
@@ -155,12 +159,12 @@ impl Producer {
         }
     }
 
-    /// Of the newest batch, or -1.
+    /// Returns the last sequence number of the newest batch, or -1.
     pub(crate) fn last_sequence(&self) -> i32 {
         self.batches.back().map_or(-1, |batch| batch.last)
     }
 
-    /// Decides about a batch.
+    /// Validates a batch's epoch, sequence number and transaction state, and detects duplicates.
     pub(crate) fn check(&self, batch: &Sequenced, origin: Origin) -> Result<Verdict, LogError> {
         self.check_epoch(batch.producer_id, batch.epoch)?;
         if origin != Origin::Coordinator
@@ -190,11 +194,12 @@ impl Producer {
         Ok(())
     }
 
-    /// None if the batch is the next one.
+    /// Returns `None` if the batch has the expected sequence number, or the result for a duplicate.
+    /// A gap is an error.
     fn check_sequence(&self, batch: &Sequenced) -> Result<Option<Verdict>, LogError> {
         let expected = match self.batches.back() {
             Some(newest) if batch.epoch == self.epoch => after(newest.last),
-            // A new epoch begins at 0, also where only a marker has brought it.
+            // A new epoch starts at sequence 0, even if a marker introduced the epoch.
             _ => 0,
         };
         if batch.first == expected {
@@ -205,8 +210,8 @@ impl Producer {
         self.duplicate_of(batch).map(Some).ok_or(gap)
     }
 
-    /// Decides about a marker. One of the same epoch is in order, also where no transaction is open: the
-    /// coordinator may not know that it wrote it.
+    /// Validates a marker's epochs. A marker of the current epoch is accepted even without an open
+    /// transaction, because the coordinator may retry a write.
     pub(crate) fn check_marker(&self, marker: &EndMarker) -> Result<(), LogError> {
         self.check_epoch(marker.producer_id, marker.producer_epoch)?;
         if marker.coordinator_epoch < self.coordinator_epoch {
@@ -219,7 +224,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Remembers a batch that is in the log; true if a transaction begins with it.
+    /// Records an appended batch. Returns true if it starts a transaction.
     pub(crate) fn record(&mut self, batch: Sequenced, now_ms: i64) -> bool {
         self.move_to(batch.epoch);
         if self.batches.len() == REMEMBERED {
@@ -236,7 +241,7 @@ impl Producer {
         begins
     }
 
-    /// Takes a marker that is in the log.
+    /// Records an appended marker.
     pub(crate) fn end(&mut self, marker: &EndMarker, offset: i64, timestamp: i64, now_ms: i64) {
         self.move_to(marker.producer_epoch);
         self.coordinator_epoch = marker.coordinator_epoch;
@@ -266,7 +271,7 @@ impl Producer {
         known.or_else(|| self.duplicate_before(batch))
     }
 
-    /// A batch from before a snapshot is in the log, at offsets that nobody remembers.
+    /// Detects a duplicate of a batch that precedes the snapshot. Its offsets are unknown.
     fn duplicate_before(&self, batch: &Sequenced) -> Option<Verdict> {
         let oldest = self.batches.front().filter(|_| self.restored)?;
         let before = batch.epoch == oldest.epoch && batch.last < oldest.first;

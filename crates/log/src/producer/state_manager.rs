@@ -1,5 +1,5 @@
-//! The producers of a partition that number their batches: so that a batch sent again is not appended
-//! again, a producer that was replaced is refused, and transactions have a beginning and an end.
+//! The state of a partition's idempotent and transactional producers. It detects duplicate batches,
+//! rejects fenced producers and tracks transaction boundaries.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,16 +9,17 @@ use super::verification::PendingVerifications;
 use crate::segment::transaction_index::{Aborted, Entry};
 use crate::{LogError, Origin};
 
-/// Producers that a partition remembers; whoever writes may name as many ids as it likes.
+/// Maximum number of producers tracked per partition. A limit is needed because a client can use
+/// arbitrarily many ids.
 pub(super) const MOST: usize = 100_000;
 
-/// So many are forgotten when there is room for no more.
+/// Number of producers evicted when the limit is reached.
 const FORGOTTEN_AT_ONCE: usize = MOST / 10;
 
-/// What a partition knows of a producer, as DescribeProducers tells it.
+/// A producer's state in one partition, as reported by DescribeProducers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerState {
-    /// Its id.
+    /// The producer id.
     pub producer_id: i64,
     /// The newest epoch seen.
     pub producer_epoch: i16,
@@ -36,7 +37,7 @@ pub struct ProducerState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Ended {
     pub(crate) kind: MarkerKind,
-    /// Its entry in the transaction index, if it is aborted.
+    /// The entry for the transaction index, which is written only for an abort.
     pub(crate) entry: Entry,
 }
 
@@ -44,14 +45,14 @@ pub(crate) struct Ended {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ProducerStateManager {
     by_id: HashMap<i64, Producer>,
-    /// Whose transactions are open, by their first offsets.
+    /// Producer ids of the open transactions, by first offset.
     open: BTreeMap<i64, i64>,
     verifications: PendingVerifications,
 }
 
 impl ProducerStateManager {
-    /// Decides about a batch. A producer that is not known may begin anywhere, since it may have been
-    /// forgotten; not above what it sent before and is to send again.
+    /// Validates a batch and detects duplicates. An unknown producer may have expired, so it may
+    /// start at any sequence number, but not above a batch that is pending verification.
     pub(crate) fn check(&self, batch: &Sequenced, origin: Origin) -> Result<Verdict, LogError> {
         let known = self.by_id.get(&batch.producer_id);
         let verdict = known.map_or(Ok(Verdict::New), |producer| producer.check(batch, origin))?;
@@ -61,8 +62,8 @@ impl ProducerStateManager {
         Ok(verdict)
     }
 
-    /// Notes a transactional batch before its coordinator is asked whether its transaction is open, unless one
-    /// is open here.
+    /// Records a transactional batch as pending verification, unless its transaction is already
+    /// open in this partition.
     pub(crate) fn begin_verification(
         &mut self,
         batch: &Sequenced,
@@ -77,19 +78,19 @@ impl ProducerStateManager {
         Ok(())
     }
 
-    /// Refuses an epoch older than the newest one seen.
+    /// Rejects an epoch older than the newest one seen.
     pub(crate) fn check_epoch(&self, producer_id: i64, epoch: i16) -> Result<(), LogError> {
         let known = self.by_id.get(&producer_id);
         known.map_or(Ok(()), |producer| producer.check_epoch(producer_id, epoch))
     }
 
-    /// Decides about a marker.
+    /// Validates a marker's producer epoch and coordinator epoch.
     pub(crate) fn check_marker(&self, marker: &EndMarker) -> Result<(), LogError> {
         let known = self.by_id.get(&marker.producer_id);
         known.map_or(Ok(()), |producer| producer.check_marker(marker))
     }
 
-    /// Remembers a batch that is in the log; true if a transaction begins with it.
+    /// Records an appended batch. Returns true if it starts a transaction.
     pub(crate) fn record(&mut self, batch: Sequenced, now_ms: i64) -> bool {
         if batch.is_transactional {
             self.verifications.forget(batch.producer_id);
@@ -102,11 +103,11 @@ impl ProducerStateManager {
         begins
     }
 
-    /// The transaction that a marker at `offset` ends, if there is one.
+    /// Returns the transaction that a marker at `offset` would end, if any.
     pub(crate) fn ended_by(&self, marker: &EndMarker, offset: i64) -> Option<Ended> {
         let producer_id = marker.producer_id;
         let first_offset = self.by_id.get(&producer_id)?.open?;
-        // The oldest one that stays open holds the last stable offset back from here on.
+        // The oldest remaining open transaction determines the new last stable offset.
         let others = self.open.iter().find(|(_, whose)| **whose != producer_id);
         let entry = Entry {
             aborted: Aborted { producer_id, first_offset, last_offset: offset },
@@ -115,7 +116,7 @@ impl ProducerStateManager {
         Some(Ended { kind: marker.kind, entry })
     }
 
-    /// Takes a marker that is in the log.
+    /// Records an appended marker.
     pub(crate) fn end(&mut self, marker: &EndMarker, offset: i64, timestamp: i64, now_ms: i64) {
         self.verifications.forget(marker.producer_id);
         let producer = self.entry(marker.producer_id, marker.producer_epoch, now_ms);
@@ -126,7 +127,7 @@ impl ProducerStateManager {
         }
     }
 
-    /// The producer, remembered from now on if need be.
+    /// Returns a producer's state, creating it if necessary.
     fn entry(&mut self, producer_id: i64, epoch: i16, now_ms: i64) -> &mut Producer {
         if self.by_id.len() >= MOST && !self.by_id.contains_key(&producer_id) {
             self.forget_some();
@@ -134,7 +135,7 @@ impl ProducerStateManager {
         self.by_id.entry(producer_id).or_insert_with(|| Producer::new(epoch, now_ms))
     }
 
-    /// Forgets those that have been silent for longest, as if their time were over.
+    /// Evicts the producers that have been idle longest, except those with an open transaction.
     fn forget_some(&mut self) {
         let at_rest = self.by_id.values().filter(|producer| producer.open.is_none());
         let mut seen: Vec<i64> = at_rest.map(|producer| producer.seen_ms).collect();
@@ -154,7 +155,7 @@ impl ProducerStateManager {
         });
     }
 
-    /// Remembers a producer of which a snapshot tells.
+    /// Restores a producer from its snapshot entry.
     pub(crate) fn restore(&mut self, kept: &Kept) {
         if let Some(first) = kept.open {
             self.open.insert(first, kept.producer_id);
@@ -162,7 +163,7 @@ impl ProducerStateManager {
         self.by_id.insert(kept.producer_id, Producer::restored(kept));
     }
 
-    /// Forgets producers that have been silent for so long; never one whose transaction is open.
+    /// Expires producers that have been idle for `after_ms`, except those with an open transaction.
     pub(crate) fn expire(&mut self, now_ms: i64, after_ms: i64) {
         self.verifications.expire(now_ms, after_ms);
         self.by_id.retain(|_, producer| {
@@ -170,30 +171,30 @@ impl ProducerStateManager {
         });
     }
 
-    /// The greatest id that is remembered.
+    /// Returns the highest tracked producer id.
     pub(crate) fn greatest_id(&self) -> Option<i64> {
         self.by_id.keys().copied().max()
     }
 
-    /// Whether the producer's transaction is open.
+    /// Returns true if the producer has an open transaction.
     pub(crate) fn is_open(&self, producer_id: i64) -> bool {
         self.by_id.get(&producer_id).is_some_and(|producer| producer.open.is_some())
     }
 
-    /// The producers whose transactions are open: first offset, id and state.
+    /// Returns the first offset, producer id and producer state of each open transaction.
     pub(crate) fn open(&self) -> impl Iterator<Item = (i64, i64, &Producer)> {
         let state = |(first, id): (&i64, &i64)| Some((*first, *id, self.by_id.get(id)?));
         self.open.iter().filter_map(state)
     }
 
-    /// What a snapshot keeps, by producer id.
+    /// Returns the snapshot entries, sorted by producer id.
     pub(crate) fn kept(&self) -> Vec<Kept> {
         let mut all: Vec<_> = self.by_id.iter().map(|(id, producer)| producer.kept(*id)).collect();
         all.sort_unstable_by_key(|kept| kept.producer_id);
         all
     }
 
-    /// What DescribeProducers tells, by producer id.
+    /// Returns the states for DescribeProducers, sorted by producer id.
     pub(crate) fn states(&self) -> Vec<ProducerState> {
         let state = |(id, producer): (&i64, &Producer)| ProducerState {
             producer_id: *id,
@@ -415,7 +416,7 @@ mod tests {
         let kept: Vec<i64> = producers.kept().iter().map(|kept| kept.producer_id).collect();
         assert_eq!(kept.len(), MOST - FORGOTTEN_AT_ONCE + 1);
         let forgotten = i64::try_from(FORGOTTEN_AT_ONCE).unwrap();
-        // The first has its transaction open, the fifth was heard of again.
+        // Producer 0 has an open transaction, and producer 5 wrote again recently.
         assert_eq!(kept[..3], [0, 5, forgotten + 2]);
     }
 }

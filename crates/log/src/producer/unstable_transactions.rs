@@ -1,5 +1,5 @@
-//! The transactions that hold the last stable offset back: those that are open, and those whose marker is
-//! not shown yet. Pure.
+//! The transactions that hold back the last stable offset: those that are open, and those whose
+//! marker is not yet visible. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,14 @@ use crate::segment::end::LogPosition;
 /// The oldest transaction that is open in a partition (rule L8).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OpenTransaction {
-    /// Whose.
+    /// The producer that owns the transaction.
     pub producer_id: i64,
     /// The epoch under which it began.
     pub producer_epoch: i16,
-    /// Its first offset; a reader at read_committed sees nothing from here on.
+    /// The transaction's first offset. `read_committed` readers see nothing from this offset on.
     pub first_offset: i64,
-    /// When it began, in milliseconds since 1970; after a start as the record's timestamp tells.
+    /// Start time in milliseconds since 1970. After a restart, it is estimated from the first
+    /// batch's timestamp.
     pub since_ms: i64,
 }
 
@@ -22,16 +23,16 @@ pub struct OpenTransaction {
 struct Held {
     transaction: OpenTransaction,
     first: LogPosition,
-    /// Offset of the marker that has ended it.
+    /// Offset of the transaction's marker. `None` while it is open.
     ended_at: Option<i64>,
 }
 
-/// The transactions that are not settled, by their first offsets.
+/// The unstable transactions, by first offset.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct UnstableTransactions(BTreeMap<i64, Held>);
 
 impl UnstableTransactions {
-    /// `first` is where its first batch lies.
+    /// Adds a transaction whose first batch is at `first`.
     pub(crate) fn begin(&mut self, transaction: OpenTransaction, first: LogPosition) {
         self.0.insert(transaction.first_offset, Held { transaction, first, ended_at: None });
     }
@@ -42,7 +43,8 @@ impl UnstableTransactions {
         }
     }
 
-    /// Forgets those whose marker lies below `shown`; the answer is where the first of the others begins.
+    /// Drops the leading transactions whose marker is below the high watermark `shown`. Returns the
+    /// start of the first remaining one.
     pub(crate) fn settle(&mut self, shown: i64) -> Option<LogPosition> {
         while let Some(first) = self.0.first_entry() {
             if first.get().ended_at.is_none_or(|marker| marker >= shown) {
@@ -53,7 +55,7 @@ impl UnstableTransactions {
         None
     }
 
-    /// The oldest one that has not ended.
+    /// Returns the oldest transaction that has no marker yet.
     pub(crate) fn oldest_open(&self) -> Option<OpenTransaction> {
         self.0.values().find(|held| held.ended_at.is_none()).map(|held| held.transaction)
     }

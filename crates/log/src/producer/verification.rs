@@ -1,16 +1,18 @@
-//! The transactional batches of a partition whose transactions had to be asked for, and that are not in the log
-//! (KIP-890). One that is refused comes again; until then none of a higher sequence number may be taken first, else
-//! the producer would hear of its lower one that it is out of order, for ever.
+//! Transactional batches that are pending verification and not yet in the log (KIP-890).
+//!
+//! The producer retries a rejected batch. Until then, no batch with a higher sequence number may be
+//! appended, or every retry would fail as out of order.
 
 use std::collections::HashMap;
 
 use super::state::Sequenced;
 use crate::LogError;
 
-/// Producers remembered; a refused batch may name any id. Without an entry a producer may begin anywhere.
+/// Maximum number of tracked producers, because a rejected batch may carry any id. A producer
+/// without an entry may start at any sequence number.
 const MOST: usize = 1_000;
 
-/// Of one producer.
+/// One producer's lowest pending sequence number.
 #[derive(Clone, Copy, Debug)]
 struct Lowest {
     epoch: i16,
@@ -18,12 +20,12 @@ struct Lowest {
     since_ms: i64,
 }
 
-/// The lowest sequence number that each producer sent since it last had a batch or a marker in the log.
+/// The lowest sequence number that each producer has sent since its last appended batch or marker.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct PendingVerifications(HashMap<i64, Lowest>);
 
 impl PendingVerifications {
-    /// Notes a batch. A new epoch begins anew; what an older one sends changes nothing.
+    /// Records a pending batch. A newer epoch resets the entry, and an older epoch is ignored.
     pub(crate) fn note(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) {
         if self.0.len() >= MOST && !self.0.contains_key(&producer_id) {
             self.0.clear();
@@ -37,7 +39,7 @@ impl PendingVerifications {
         }
     }
 
-    /// Refuses what does not come first.
+    /// Rejects a batch whose sequence number is above the lowest pending one.
     pub(crate) fn check(&self, batch: &Sequenced) -> Result<(), LogError> {
         let Sequenced { producer_id, first: found, .. } = *batch;
         match self.0.get(&producer_id) {
@@ -48,12 +50,12 @@ impl PendingVerifications {
         }
     }
 
-    /// Something transactional of the producer is in the log.
+    /// Clears a producer's entry after one of its transactional batches or markers is appended.
     pub(crate) fn forget(&mut self, producer_id: i64) {
         self.0.remove(&producer_id);
     }
 
-    /// Forgets those that did not come again for so long.
+    /// Removes entries that are at least `after_ms` old.
     pub(crate) fn expire(&mut self, now_ms: i64, after_ms: i64) {
         self.0.retain(|_, lowest| now_ms.saturating_sub(lowest.since_ms) < after_ms);
     }

@@ -1,14 +1,14 @@
-//! The whole batches of a segment from front to back, read in pieces and checked.
+//! Sequential reading of a segment's batches, with checksum verification.
 
 use highwater_protocol::records::{Batch, Batches, batches};
 
 use crate::LogError;
 use crate::segment::Segment;
 
-/// Bytes read at a time; more where a batch is larger.
+/// Bytes read at a time, unless a batch is larger.
 const PIECE: u64 = 1 << 20;
 
-/// A walk over the batches of a segment up to its end.
+/// A buffered reader of a segment's batches.
 #[derive(Debug)]
 pub(crate) struct BatchReader<'a> {
     segment: &'a Segment,
@@ -18,16 +18,16 @@ pub(crate) struct BatchReader<'a> {
 }
 
 impl<'a> BatchReader<'a> {
-    /// A walk from `position`, where a batch begins.
+    /// Creates a reader at `position`, which must be the start of a batch.
     pub(crate) fn new(segment: &'a Segment, position: u64) -> Self {
         let piece = batches(bytes::Bytes::new());
         Self { segment, position, end: segment.segment_end().size, piece }
     }
 
-    /// The next batch.
+    /// Returns the next batch, or `None` at the end.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] for a batch that is not whole or whose checksum is wrong; or of the disk.
+    /// [`LogError::Damaged`] for a truncated batch or a wrong checksum, or an I/O error.
     pub(crate) fn next(&mut self) -> Result<Option<Batch>, LogError> {
         let damaged = |position, error: String| self.segment.damaged(position, error);
         if let Some(batch) = self.piece.next() {

@@ -1,17 +1,17 @@
-//! Where a segment ends, and what its indexes must say about each batch. Pure: the same decision is
-//! made on append and in recovery, so that both write the same indexes.
+//! Tracks the end of a segment and decides which batches get index entries. No I/O. Appends and
+//! recovery share this code, so both write the same indexes.
 
 use highwater_protocol::records::BatchHeader;
 
 use super::time_index::Greatest;
 
-/// An offset and where it lies.
+/// An offset and its physical location.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LogPosition {
     pub(crate) offset: i64,
-    /// First offset of the segment.
+    /// Base offset of the segment.
     pub(crate) segment: i64,
-    /// Position in the segment.
+    /// Byte position in the segment.
     pub(crate) position: u64,
 }
 
@@ -28,13 +28,14 @@ pub(crate) struct SegmentEnd {
     pub(crate) size: u64,
     /// The offset after the last record.
     pub(crate) next_offset: i64,
-    /// The greatest timestamp. Kept as one value, so that nobody sees a mixed pair (KAFKA-12981).
+    /// The maximum timestamp and its offset. They form one value so that readers never see a
+    /// mismatched pair (KAFKA-12981).
     pub(crate) greatest: Greatest,
     /// Position of the last batch that has an index entry.
     pub(crate) indexed_to: u64,
 }
 
-/// Entries due for both indexes.
+/// The data for one entry in the offset index and one in the time index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct IndexPoint {
     pub(crate) last_offset: i64,
@@ -43,7 +44,7 @@ pub(crate) struct IndexPoint {
 }
 
 impl SegmentEnd {
-    /// That of an empty segment.
+    /// Returns the end of an empty segment.
     pub(crate) fn new(base_offset: i64) -> Self {
         Self {
             size: 0,
@@ -53,10 +54,10 @@ impl SegmentEnd {
         }
     }
 
-    /// Takes the batch that follows; the answer is what is to be indexed.
+    /// Advances the end past the next batch. Returns the index entries to write, if any are due.
     pub(crate) fn take(&mut self, header: &BatchHeader, interval: u64) -> Option<IndexPoint> {
         let (position, last_offset) = (self.size, header.last_offset());
-        // Only a strictly greater time counts: the first batch that reached it is the answer.
+        // On a tie, keep the first batch that reached the timestamp.
         if header.max_timestamp > self.greatest.timestamp {
             self.greatest =
                 Greatest { timestamp: header.max_timestamp, last_offset, position: Some(position) };

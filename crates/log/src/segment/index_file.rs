@@ -1,7 +1,7 @@
-//! A file of entries of one size, in rising order: what the indexes are made of.
+//! A sorted file of fixed-size entries, on which all indexes are built.
 //!
-//! Nothing is mapped into memory (rule L2); a look-up is a binary search of small reads, which the page
-//! cache answers.
+//! No file is memory-mapped (rule L2). A lookup is a binary search with small reads, which the page
+//! cache serves.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,10 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::LogError;
 use crate::disk::fs::{File, FileSystem, OpenMode};
 
-/// Space set aside ahead of an index, in bytes.
+/// Preallocation step of an index, in bytes.
 const AHEAD: u64 = 4096;
 
-/// Entries among which one look-up searches in memory: a page of them costs as little to read as one.
+/// Number of entries at which a lookup switches to searching in memory. Reading a page costs as
+/// little as reading one entry.
 const NEAR: u64 = 256;
 
 /// A file of entries of `N` bytes. One thread appends, any may read.
@@ -26,7 +27,7 @@ pub(crate) struct IndexFile<const N: usize> {
 }
 
 impl<const N: usize> IndexFile<N> {
-    /// Opens an existing file; None if its length is no multiple of an entry.
+    /// Opens an existing file. Returns `None` if its length is not a multiple of the entry size.
     pub(crate) fn open(fs: &dyn FileSystem, path: &Path) -> Result<Option<Self>, LogError> {
         let file = fs.open(path, OpenMode::Write).map_err(LogError::io("open", path))?;
         let len = file.len().map_err(LogError::io("read", path))?;
@@ -43,14 +44,14 @@ impl<const N: usize> IndexFile<N> {
         self.count.load(Ordering::Acquire)
     }
 
-    /// The entry of that number, which must be below [`IndexFile::count`].
+    /// Reads entry `number`, which must be below [`IndexFile::count`].
     pub(crate) fn get(&self, number: u64) -> Result<[u8; N], LogError> {
         let mut entry = [0; N];
         self.fill(&mut entry, number)?;
         Ok(entry)
     }
 
-    /// Reads entries from that number on, all of which must be below [`IndexFile::count`].
+    /// Fills `entries`, starting at entry `number`. All of them must be below [`IndexFile::count`].
     fn fill(&self, entries: &mut [u8], number: u64) -> Result<(), LogError> {
         let position = number * N as u64;
         let read =
@@ -69,7 +70,7 @@ impl<const N: usize> IndexFile<N> {
         self.count().checked_sub(1).map(|number| self.get(number)).transpose()
     }
 
-    /// The last entry for which `before` holds; all for which it does must come first.
+    /// Returns the last entry that satisfies `before`. Such entries must precede all others.
     pub(crate) fn floor(
         &self,
         before: impl Fn(&[u8; N]) -> bool,
@@ -77,7 +78,7 @@ impl<const N: usize> IndexFile<N> {
         self.partition_point(before)?.checked_sub(1).map(|number| self.get(number)).transpose()
     }
 
-    /// How many entries there are for which `before` holds; all for which it does must come first.
+    /// Returns the number of entries that satisfy `before`. Such entries must precede all others.
     pub(crate) fn partition_point(
         &self,
         before: impl Fn(&[u8; N]) -> bool,
@@ -96,7 +97,7 @@ impl<const N: usize> IndexFile<N> {
         Ok(low + near.partition_point(before) as u64)
     }
 
-    /// All entries, as they stand in the file.
+    /// Returns the raw bytes of all entries.
     pub(crate) fn content(&self) -> Result<Vec<u8>, LogError> {
         let mut content = vec![0; usize::try_from(self.count()).unwrap_or(0) * N];
         let read = self.file.read_at(&mut content, 0).map_err(LogError::io("read", &self.path))?;
@@ -104,7 +105,7 @@ impl<const N: usize> IndexFile<N> {
         Ok(content)
     }
 
-    /// Sets space aside for `entries` more.
+    /// Preallocates space for `entries` more entries.
     pub(crate) fn reserve(&self, entries: u64) -> Result<(), LogError> {
         let end = (self.count() + entries) * N as u64;
         let allocated = self.allocated.load(Ordering::Relaxed);
@@ -123,14 +124,14 @@ impl<const N: usize> IndexFile<N> {
         Ok(())
     }
 
-    /// Forgets what was pushed after there were `count` entries.
+    /// Truncates the index to `count` entries.
     pub(crate) fn undo_to(&self, count: u64) -> Result<(), LogError> {
-        // Also where none was counted: part of one may have been written.
+        // Truncate even if the count is unchanged, because an entry may be partially written.
         self.count.store(count.min(self.count()), Ordering::Release);
         self.trim()
     }
 
-    /// Cuts the file to its entries and gives back the space set aside.
+    /// Truncates the file to its entries and releases the preallocated space.
     pub(crate) fn trim(&self) -> Result<(), LogError> {
         let len = self.count() * N as u64;
         site!("index.cut", self.file.set_len(len)).map_err(LogError::io("truncate", &self.path))?;

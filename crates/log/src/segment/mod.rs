@@ -26,7 +26,7 @@ use scan::{Depth, Scan};
 use time_index::{Greatest, TimeIndex};
 use transaction_index::{Entry, TransactionIndex};
 
-/// Space is set aside in steps that grow with the segment, between these bounds in bytes.
+/// Minimum preallocation step, in bytes. The step grows with the segment, up to `MOST_AHEAD`.
 const LEAST_AHEAD: u64 = 64 * 1024;
 const MOST_AHEAD: u64 = 16 * 1024 * 1024;
 
@@ -37,7 +37,7 @@ pub(crate) struct Stamped {
     pub(crate) bytes: Bytes,
 }
 
-/// What an append changes, as it was before.
+/// A segment's end and index sizes, saved so that a failed append can be rolled back.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct State {
     pub(crate) segment_end: SegmentEnd,
@@ -60,15 +60,15 @@ pub(crate) struct Segment {
 }
 
 impl State {
-    /// In the offset index and in the time index.
+    /// Returns the entry counts of the offset index and the time index.
     pub(crate) fn entries(&self) -> (u64, u64) {
         (self.offsets, self.times)
     }
 }
 
 impl Segment {
-    /// Makes an empty segment, in place of whatever stood under its names; safe once the folder was
-    /// synced.
+    /// Creates an empty segment, replacing any files with its names. It is durable after the folder
+    /// is synced.
     pub(crate) fn create(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -83,8 +83,8 @@ impl Segment {
             .ok_or_else(|| not_empty(dir))
     }
 
-    /// Makes an empty segment under the names of one that is to take the place of others. Nothing of it
-    /// is safe before [`Segment::finish`].
+    /// Creates an empty `.cleaned` segment for compaction. Nothing in it is durable before
+    /// [`Segment::finish`].
     pub(crate) fn create_cleaned(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -100,7 +100,8 @@ impl Segment {
         made.ok_or_else(|| not_empty(dir))
     }
 
-    /// Puts the parts together; None if an index cannot be one.
+    /// Opens a segment's data and index files. Returns `None` if the offset or time index has an
+    /// invalid length.
     pub(crate) fn indexed(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -152,10 +153,12 @@ impl Segment {
         *self.segment_end.lock() = segment_end;
     }
 
-    /// Sets space aside for an append, so that a full disk is met before anything is written.
+    /// Preallocates space for an append, so that a full disk is detected before anything is
+    /// written.
     pub(crate) fn reserve(&self, bytes: u64, batches: u64) -> Result<(), LogError> {
         self.offset_index.file().reserve(batches)?;
-        // One more: a segment that ends writes its greatest timestamp.
+        // The extra entry is for the maximum timestamp, which is written when the segment is
+        // closed.
         self.time_index.file().reserve(batches + 1)?;
         let size = self.segment_end().size;
         let allocated = self.allocated.load(Ordering::Relaxed);
@@ -168,7 +171,7 @@ impl Segment {
         };
         let needed = size + bytes - allocated;
         let more = match extend(needed.max(size.clamp(LEAST_AHEAD, MOST_AHEAD))) {
-            // The append may fit although the space ahead of it does not.
+            // The append may fit even if the full preallocation step does not.
             Err(LogError::NoSpace { .. }) => extend(needed.max(LEAST_AHEAD)),
             extended => extended,
         }?;
@@ -176,7 +179,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes batches after the end and moves it. After an error [`Segment::undo_to`] is due.
+    /// Appends batches and their index entries. After an error, the caller must call
+    /// [`Segment::undo_to`].
     pub(crate) fn append(&self, batches: &[Stamped], interval: u64) -> Result<(), LogError> {
         let mut segment_end = self.segment_end();
         for batch in batches {
@@ -192,7 +196,8 @@ impl Segment {
         Ok(())
     }
 
-    /// As [`Segment::append`], for the marker that aborts a transaction.
+    /// Like [`Segment::append`], but for an abort marker, which also gets a transaction index
+    /// entry.
     pub(crate) fn append_aborting(
         &self,
         batches: &[Stamped],
@@ -203,7 +208,7 @@ impl Segment {
         self.transactions.push(entry)
     }
 
-    /// Where it stands now, for [`Segment::undo_to`].
+    /// Returns the current state, for [`Segment::undo_to`].
     pub(crate) fn state(&self) -> State {
         State {
             segment_end: self.segment_end(),
@@ -213,7 +218,7 @@ impl Segment {
         }
     }
 
-    /// Takes back what an append that failed has written.
+    /// Rolls back a failed append.
     pub(crate) fn undo_to(&self, state: State) -> Result<(), LogError> {
         self.set_tip(state.segment_end);
         self.trim_log()?;
@@ -234,8 +239,8 @@ impl Segment {
         site!("segment.data", self.log.sync_data()).map_err(LogError::io("sync", &self.path))
     }
 
-    /// Writes the last time index entry, gives back the space set aside and syncs all files: from here
-    /// on the indexes can be trusted without reading the data.
+    /// Writes the last time index entry, releases preallocated space and syncs all files.
+    /// Afterwards, recovery can trust the indexes without reading the data.
     pub(crate) fn finish(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
         self.time_index.push(self.segment_end().greatest)?;
         self.transactions.make(fs)?;
@@ -249,12 +254,12 @@ impl Segment {
         site!("finish.transaction_index", self.transactions.sync())
     }
 
-    /// A walk over the headers from `position` on.
+    /// Returns a scan of the batch headers from `position` on.
     pub(crate) fn headers(&self, position: u64) -> Scan<'_> {
         Scan::new(&self.path, self.log.as_ref(), Depth::Headers, position, self.segment_end().size)
     }
 
-    /// The header of the batch that begins at `position`.
+    /// Reads the header of the batch at `position`.
     pub(crate) fn header_at(&self, position: u64) -> Result<BatchHeader, LogError> {
         let mut bytes = [0; HEADER_SIZE];
         let read =
@@ -263,13 +268,14 @@ impl Segment {
             .map_err(|error| self.damaged(position, error.to_string()))
     }
 
-    /// The first batch that holds `offset` or one after it, and its position; None behind the last.
+    /// Returns the first batch that contains or follows `offset`, and its position. Returns `None`
+    /// after the last batch.
     pub(crate) fn find(&self, offset: i64) -> Result<Option<(BatchHeader, u64)>, LogError> {
         let position = self.offset_index.position_before(offset)?;
         self.find_from(position, |header| header.last_offset() >= offset)
     }
 
-    /// The first batch from `position` on for which `wanted` holds, and its position.
+    /// Returns the first batch from `position` on that satisfies `wanted`, and its position.
     pub(crate) fn find_from(
         &self,
         mut position: u64,
@@ -286,13 +292,13 @@ impl Segment {
         Ok(None)
     }
 
-    /// The whole batch that begins at `position`.
+    /// Reads the batch at `position`.
     pub(crate) fn batch_at(&self, header: &BatchHeader, position: u64) -> Result<Batch, LogError> {
         let bytes = self.read(position, header.size() as u64)?;
         Batch::parse(&bytes).map_err(|error| self.damaged(position, error.to_string()))
     }
 
-    /// Exactly `len` bytes at `position`, which must lie before the end.
+    /// Reads exactly `len` bytes at `position`. The range must be within the segment.
     pub(crate) fn read(&self, position: u64, len: u64) -> Result<Bytes, LogError> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         let mut bytes = vec![0; len];
@@ -307,7 +313,8 @@ impl Segment {
         Ok(bytes.into())
     }
 
-    /// The batch that first reached the greatest timestamp, and its position; None if empty.
+    /// Returns the first batch with the maximum timestamp, and its position. Returns `None` for an
+    /// empty segment.
     pub(crate) fn greatest(&self) -> Result<Option<(BatchHeader, u64)>, LogError> {
         let Greatest { timestamp, last_offset, position } = self.segment_end().greatest;
         let from = match position {

@@ -1,4 +1,4 @@
-//! The offset index (`.index`): where in a segment an offset lies, one entry every
+//! The offset index (`.index`), which maps offsets to byte positions. It has one entry per
 //! `index.interval.bytes`.
 
 use std::path::Path;
@@ -27,19 +27,19 @@ impl OffsetIndex {
         Ok(IndexFile::open(fs, path)?.map(|file| Self { base_offset, file }))
     }
 
-    /// The position from which a walk finds `offset`.
+    /// Returns the position at which to start scanning for `offset`.
     pub(crate) fn position_before(&self, offset: i64) -> Result<u64, LogError> {
         let floor = self.file.floor(|entry| self.decode(entry).0 <= offset)?;
         Ok(floor.map_or(0, |entry| self.decode(&entry).1))
     }
 
-    /// The last position at or before `position` where the index knows a batch to begin.
+    /// Returns the start of the last indexed batch at or before `position`.
     pub(crate) fn floor_position(&self, position: u64) -> Result<u64, LogError> {
         let floor = self.file.floor(|entry| self.decode(entry).1 <= position)?;
         Ok(floor.map_or(0, |entry| self.decode(&entry).1))
     }
 
-    /// The last entry: last offset of a batch, position where it begins.
+    /// Returns the last entry: a batch's last offset and its start position.
     pub(crate) fn last(&self) -> Result<Option<(i64, u64)>, LogError> {
         Ok(self.file.last()?.map(|entry| self.decode(&entry)))
     }
@@ -59,7 +59,7 @@ impl OffsetIndex {
     }
 }
 
-/// One entry. Offsets and positions of a segment fit into 31 bits: it is rolled before they do not.
+/// Encodes one entry. A segment rolls before its relative offsets or positions exceed 31 bits.
 pub(crate) fn encode(base_offset: i64, last_offset: i64, position: u64) -> [u8; ENTRY] {
     let relative = u32::try_from(last_offset - base_offset).unwrap_or(u32::MAX).to_be_bytes();
     let position = u32::try_from(position).unwrap_or(u32::MAX).to_be_bytes();

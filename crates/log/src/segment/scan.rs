@@ -1,4 +1,4 @@
-//! Going through the batches of a segment from front to back, through one window of memory.
+//! Sequential scan of a segment file through a fixed-size buffer.
 
 use std::path::Path;
 
@@ -8,34 +8,34 @@ use highwater_protocol::records::{BatchHeader, HEADER_SIZE};
 use crate::LogError;
 use crate::disk::fs::File;
 
-/// Bytes read at a time. A batch may be larger: then its checksum is computed piece by piece.
+/// Bytes read at a time. The checksum of a larger batch is computed in chunks.
 const WINDOW: u64 = 256 * 1024;
 
-/// The first byte that a batch's CRC covers; the CRC itself stands before it.
+/// Position of the first byte that a batch's CRC covers, just after the CRC field.
 const CRC_FROM: u64 = 21;
 
-/// How often a search for a batch may read everything over again.
+/// Read budget of a search for a valid batch, as a multiple of the searched range.
 const PATIENCE: u64 = 8;
 
-/// What stands at a position.
+/// The result of one scan step.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// A whole batch.
+    /// A complete batch.
     Batch { header: BatchHeader, position: u64 },
-    /// The end.
+    /// The end of the scanned range.
     End,
-    /// Bytes that are no whole batch.
+    /// Bytes that do not form a valid batch.
     Broken { position: u64, reason: String },
 }
 
-/// Whether content is checked or only headers are read.
+/// The thoroughness of a scan: headers only, or also checksums.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Depth {
     Headers,
     Checksums,
 }
 
-/// A walk over `position..end` of a file of batches.
+/// A scan of the byte range `position..end` of a segment file.
 #[derive(Debug)]
 pub(crate) struct Scan<'a> {
     path: &'a Path,
@@ -58,7 +58,7 @@ impl<'a> Scan<'a> {
         Self { path, file, depth, position: from, end, window: Vec::new(), window_at: from }
     }
 
-    /// The next batch.
+    /// Reads the next batch's header and advances past the batch.
     pub(crate) fn step(&mut self) -> Result<Step, LogError> {
         let position = self.position;
         let left = self.end.saturating_sub(position);
@@ -84,8 +84,9 @@ impl<'a> Scan<'a> {
         Ok(Step::Batch { header, position })
     }
 
-    /// Whether a whole batch of an offset above `offset` begins at `from` or anywhere behind it. True also
-    /// where that would take too long to tell: bytes can be made to look like many large batches.
+    /// Returns true if a valid batch with a base offset above `offset` starts anywhere at or after
+    /// `from`. Also returns true if the read budget runs out, because crafted bytes can resemble
+    /// many large batches.
     pub(crate) fn holds_batch(&mut self, from: u64, offset: i64) -> Result<bool, LogError> {
         let mut patience = (self.end.saturating_sub(from)).max(WINDOW) * PATIENCE;
         for position in from..(self.end + 1).saturating_sub(HEADER_SIZE as u64) {
@@ -98,7 +99,7 @@ impl<'a> Scan<'a> {
             if self.checksum(position + CRC_FROM, position + size)? == header.crc {
                 return Ok(true);
             }
-            // The window was filled twice for it at least.
+            // Each false candidate costs at least two buffer refills.
             let Some(left) = patience.checked_sub(size + WINDOW) else { return Ok(true) };
             patience = left;
         }
@@ -115,7 +116,8 @@ impl<'a> Scan<'a> {
         Ok(sum.finalize() as u32)
     }
 
-    /// `len` bytes at `position`; at most [`WINDOW`], and within the file.
+    /// Returns `len` bytes at `position`. The range must be within the file and no larger than
+    /// [`WINDOW`].
     fn bytes(&mut self, position: u64, len: u64) -> Result<&[u8], LogError> {
         let held = self.window_at..self.window_at + self.window.len() as u64;
         if position < held.start || position + len > held.end {

@@ -9,20 +9,22 @@ use crate::disk::fs::FileSystem;
 /// Bytes of an entry.
 pub(crate) const ENTRY: usize = 12;
 
-/// The greatest timestamp of a segment so far, and where it was reached.
+/// The maximum timestamp of a segment so far, and its location.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Greatest {
-    /// In milliseconds; -1 as long as no record bears one.
+    /// The timestamp in milliseconds, or -1 if no record has one.
     pub(crate) timestamp: i64,
-    /// Last offset of the first batch that reached it. Kafka calls this shallow: the record itself is
-    /// found in that batch when somebody asks (since 3.8, KAFKA-16310).
+    /// Last offset of the first batch with this timestamp, which Kafka calls the shallow offset.
+    /// The exact record is looked up on demand (since Kafka 3.8, KAFKA-16310).
     pub(crate) last_offset: i64,
-    /// Position of that batch; None if only the index told and nobody asked yet.
+    /// Byte position of the batch. `None` if the value came from the index and has not been looked
+    /// up yet.
     pub(crate) position: Option<u64>,
 }
 
-/// Kafka's time index: timestamp (64 bits), then offset relative to the segment's first (32 bits), both
-/// big-endian and rising. An entry says: up to that offset nothing is later than that time.
+/// Kafka's time index. An entry is a timestamp (64 bits) and an offset relative to the segment's
+/// base (32 bits), both big-endian and ascending. No record up to that offset has a later
+/// timestamp.
 #[derive(Debug)]
 pub(crate) struct TimeIndex {
     base_offset: i64,
@@ -38,13 +40,13 @@ impl TimeIndex {
         Ok(IndexFile::open(fs, path)?.map(|file| Self { base_offset, file }))
     }
 
-    /// The last entry at or before `timestamp`: nothing up to its offset is later than its time.
+    /// Returns the offset of the last entry whose timestamp is at or before `timestamp`.
     pub(crate) fn offset_before(&self, timestamp: i64) -> Result<Option<i64>, LogError> {
         let floor = self.file.floor(|entry| self.decode(entry).0 <= timestamp)?;
         Ok(floor.map(|entry| self.decode(&entry).1))
     }
 
-    /// What the last entry says.
+    /// Returns the last entry.
     pub(crate) fn last(&self) -> Result<Option<Greatest>, LogError> {
         Ok(self.file.last()?.map(|entry| {
             let (timestamp, last_offset) = self.decode(&entry);
@@ -52,7 +54,7 @@ impl TimeIndex {
         }))
     }
 
-    /// Appends an entry unless the last one says as much.
+    /// Appends an entry if its timestamp is greater than the last one.
     pub(crate) fn push(&self, greatest: Greatest) -> Result<(), LogError> {
         if self.last()?.map_or(-1, |last| last.timestamp) >= greatest.timestamp {
             return Ok(());
@@ -71,7 +73,7 @@ impl TimeIndex {
     }
 }
 
-/// One entry.
+/// Encodes one entry.
 pub(crate) fn encode(base_offset: i64, greatest: Greatest) -> [u8; ENTRY] {
     let relative =
         u32::try_from(greatest.last_offset - base_offset).unwrap_or(u32::MAX).to_be_bytes();

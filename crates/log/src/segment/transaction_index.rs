@@ -1,8 +1,9 @@
-//! The transaction index (`.txnindex`) in Kafka's format: the transactions that were aborted by markers of
-//! this segment, in the order of the markers.
+//! The transaction index (`.txnindex`) in Kafka's format. It lists the transactions aborted by this
+//! segment's markers, in marker order.
 //!
-//! A segment that was closed has the file, if only an empty one: where it is missing it was lost, and is
-//! made again from the data. The active segment gets it with its first aborted transaction.
+//! A closed segment always has the file, even if it is empty. A missing file was therefore lost,
+//! and is rebuilt from the data. The active segment gets the file with its first aborted
+//! transaction.
 
 use std::path::{Path, PathBuf};
 
@@ -14,17 +15,18 @@ use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::fs::{FileSystem, OpenMode};
 
-/// Version (16 bits), then producer id, first, last and last stable offset (64 bits each), big-endian.
+/// Size of an entry: a version (16 bits), then producer id, first offset, last offset and last
+/// stable offset (64 bits each), big-endian.
 const ENTRY: usize = 2 + 4 * 8;
 
 const VERSION: i16 = 0;
 
-/// An aborted transaction: what a reader at read_committed passes over.
+/// An aborted transaction, whose records `read_committed` readers skip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Aborted {
-    /// Whose.
+    /// The producer that owned the transaction.
     pub producer_id: i64,
-    /// Its first offset.
+    /// The transaction's first offset.
     pub first_offset: i64,
     /// The offset of its marker.
     pub last_offset: i64,
@@ -34,7 +36,7 @@ pub struct Aborted {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) aborted: Aborted,
-    /// The last stable offset behind the marker: no later marker aborts anything below it.
+    /// The last stable offset after the marker. No later marker aborts records below it.
     pub(crate) last_stable_offset: i64,
 }
 
@@ -50,7 +52,7 @@ impl Entry {
         entry
     }
 
-    /// None for a version that is not known.
+    /// Decodes an entry. Returns `None` for an unknown version.
     pub(crate) fn decode(entry: &[u8; ENTRY]) -> Option<Self> {
         let mut fields = entry.as_slice();
         if fields.get_i16() != VERSION {
@@ -64,7 +66,8 @@ impl Entry {
         Some(Self { aborted, last_stable_offset: fields.get_i64() })
     }
 
-    /// Whether it can be an entry of a segment of these offsets. A sector of zeros is none.
+    /// Returns true if the entry is plausible for a segment with offsets `from..end`. A zeroed
+    /// entry never is.
     fn fits(&self, from: i64, end: i64) -> bool {
         let Aborted { producer_id, first_offset, last_offset } = self.aborted;
         producer_id >= 0
@@ -78,19 +81,19 @@ impl Entry {
 #[derive(Debug)]
 pub(crate) struct TransactionIndex {
     path: PathBuf,
-    /// None as long as there is no file.
+    /// The index file, or `None` if it is missing or untrusted.
     file: RwLock<Option<IndexFile<ENTRY>>>,
 }
 
 impl TransactionIndex {
-    /// Opens the file, if there is one that can be an index.
+    /// Opens the index. A file that is missing or has an invalid length is treated as absent.
     pub(crate) fn open(fs: &dyn FileSystem, path: &Path) -> Result<Self, LogError> {
         let there = fs.exists(path).map_err(LogError::io("open", path))?;
         let file = if there { IndexFile::open(fs, path)? } else { None };
         Ok(Self { path: path.to_owned(), file: RwLock::new(file) })
     }
 
-    /// Makes the file, if it is not there.
+    /// Creates an empty file if the index has none.
     pub(crate) fn make(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
         let mut file = self.file.write();
         if file.is_none() {
@@ -101,12 +104,12 @@ impl TransactionIndex {
         Ok(())
     }
 
-    /// Does not believe the file any more.
+    /// Closes the file and treats it as absent.
     pub(crate) fn forget(&self) {
         *self.file.write() = None;
     }
 
-    /// Writes the entries in place of whatever is there; safe once the folder was synced.
+    /// Replaces the file with `entries`. The change is durable after the folder is synced.
     pub(crate) fn rewrite(&self, fs: &dyn FileSystem, entries: &[Entry]) -> Result<(), LogError> {
         let content: Vec<u8> = entries.iter().flat_map(|entry| entry.encode()).collect();
         atomic_file::put(fs, &self.path, &content)?;
@@ -114,13 +117,14 @@ impl TransactionIndex {
         Ok(())
     }
 
-    /// Removes the file, if it is there.
+    /// Removes the file if it exists.
     pub(crate) fn remove(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
         self.forget();
         atomic_file::remove_if_there(fs, &self.path)
     }
 
-    /// Whether the file is there, with nothing that a segment of these offsets cannot have.
+    /// Returns true if the file exists and all entries are plausible for a segment with offsets
+    /// `from..end`.
     pub(crate) fn is_whole(&self, from: i64, end: i64) -> Result<bool, LogError> {
         let file = self.file.read();
         let Some(file) = &*file else { return Ok(false) };
@@ -138,23 +142,23 @@ impl TransactionIndex {
         self.file.read().as_ref().map_or(0, IndexFile::count)
     }
 
-    /// Sets space aside for one more entry, making the file if it is not there.
+    /// Preallocates space for one more entry, creating the file if necessary.
     pub(crate) fn reserve(&self, fs: &dyn FileSystem) -> Result<(), LogError> {
         self.make(fs)?;
         self.file.read().as_ref().map_or(Ok(()), |file| file.reserve(1))
     }
 
-    /// Appends an entry, for which space was set aside.
+    /// Appends an entry. Its space must have been reserved.
     pub(crate) fn push(&self, entry: Entry) -> Result<(), LogError> {
         self.file.read().as_ref().map_or(Ok(()), |file| file.push(entry.encode()))
     }
 
-    /// Forgets what was pushed after there were `count` entries.
+    /// Truncates the index to `count` entries.
     pub(crate) fn undo_to(&self, count: u64) -> Result<(), LogError> {
         self.file.read().as_ref().map_or(Ok(()), |file| file.undo_to(count))
     }
 
-    /// Cuts the file to its entries.
+    /// Truncates the file to its entries.
     pub(crate) fn trim(&self) -> Result<(), LogError> {
         self.file.read().as_ref().map_or(Ok(()), IndexFile::trim)
     }
@@ -163,7 +167,7 @@ impl TransactionIndex {
         self.file.read().as_ref().map_or(Ok(()), IndexFile::sync)
     }
 
-    /// Adds all entries.
+    /// Appends all entries to `into`.
     pub(crate) fn entries(&self, into: &mut Vec<Entry>) -> Result<(), LogError> {
         let file = self.file.read();
         let Some(file) = &*file else { return Ok(()) };
@@ -173,8 +177,8 @@ impl TransactionIndex {
         Ok(())
     }
 
-    /// Adds the aborted transactions that have records or their marker in `from..to`; true if no later
-    /// segment has more of them.
+    /// Appends to `into` the aborted transactions with records or a marker in `from..to`. Returns
+    /// true if no later segment can have more.
     pub(crate) fn collect(
         &self,
         from: i64,

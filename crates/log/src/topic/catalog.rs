@@ -1,12 +1,13 @@
-//! The list of topics with their settings: `topics.json` in the data directory, and its change files.
+//! The topic catalog: `topics.json` in the data directory, and its change files.
 //!
-//! A small list is replaced as a whole (format 1). That would make creating many topics quadratic, so a
-//! change to a large list is written to a file of its own, `topics.N.json`. The list then has format 2
-//! and names the first N that applies; a release that does not know change files rejects it. The changes
-//! are merged when there are as many as topics, and at a clean shutdown, which restores format 1.
+//! A small list is replaced as a whole (format 1). That would make creating many topics quadratic,
+//! so a change to a large list is written to a file of its own, `topics.N.json`. The list then has
+//! format 2 and names the first N that applies; a release that does not know change files rejects
+//! it. The changes are merged when there are as many as topics, and at a clean shutdown, which
+//! restores format 1.
 //!
-//! A topic stands in it as unfinished while its folders are being made or removed, so that a start after
-//! a crash knows what to clear away.
+//! A topic is marked unfinished while its folders are being created or removed, so that recovery
+//! knows what to clean up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -30,23 +31,23 @@ const WITH_CHANGES: u32 = 2;
 /// A list of at most this many topics is replaced as a whole.
 const SMALL: usize = 32;
 
-/// Whether a topic is whole.
+/// The lifecycle state of a topic in the catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stage {
     Ready,
-    /// Its folders are being made or removed.
+    /// The topic's folders are being created or removed.
     Unfinished,
 }
 
-/// A topic as it is stored.
+/// A topic's catalog entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) id: Uuid,
     pub(crate) partitions: i32,
     pub(crate) stage: Stage,
     pub(crate) config: Overrides,
-    /// How many partitions it is to have, while the folders of new ones are being made.
+    /// The target partition count, while the folders of new partitions are being created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) growing_to: Option<i32>,
 }
@@ -89,8 +90,8 @@ impl Change {
     }
 }
 
-/// The catalog. A change that fails before its file is in place was not made; one that fails after it
-/// was made, but a power loss may take it back.
+/// The topic catalog. A change that fails before its file is renamed into place has no effect. One
+/// that fails later takes effect, but a power loss may undo it.
 #[derive(Debug)]
 pub(crate) struct Catalog {
     fs: Arc<dyn FileSystem>,
@@ -107,11 +108,11 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// Reads the list and its changes.
+    /// Reads the list and applies its change files.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] also when the list is missing where partitions stand: they would be taken for
-    /// leftovers. Or of the disk.
+    /// An I/O error or [`LogError::Damaged`]. A missing list counts as damage if partition folders
+    /// exist, because they would be mistaken for leftovers.
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
         let path = dir.join(CATALOG);
         let (mut topics, first_change) = match atomic_file::read(fs.as_ref(), &path)? {
@@ -135,19 +136,19 @@ impl Catalog {
         &self.topics
     }
 
-    /// Puts a topic in, or in place of the one of that name.
+    /// Adds or replaces a topic.
     pub(crate) fn put(&mut self, name: &str, topic: Stored) -> Result<(), LogError> {
         self.store(Change { name: name.to_owned(), topic: Some(topic) })
     }
 
-    /// Puts topics in, all or none.
+    /// Adds several topics atomically.
     pub(crate) fn put_all(&mut self, added: Vec<(String, Stored)>) -> Result<(), LogError> {
         let mut topics = self.topics.clone();
         topics.extend(added);
         self.replace(topics, None)
     }
 
-    /// Takes a topic for unfinished from here on, also if that cannot be stored now.
+    /// Marks a topic as unfinished. The in-memory state changes even if the write fails.
     pub(crate) fn abandon(&mut self, name: &str) -> Result<(), LogError> {
         if let Some(topic) = self.topics.get_mut(name) {
             topic.stage = Stage::Unfinished;
@@ -189,7 +190,8 @@ impl Catalog {
         let format = if first_change.is_some() { WITH_CHANGES } else { COMPLETE };
         let content = Content { format, first_change, topics };
         self.write(&self.path, &content)?;
-        // A start after a kill finds this, also if the folder cannot be synced now.
+        // Recovery after a process crash would see the new file, even if the folder sync below
+        // fails.
         (self.topics, self.first_change) = (content.topics, first_change);
         self.sync_folder()?;
         for number in std::mem::take(&mut self.files) {
@@ -221,7 +223,7 @@ fn change_number(name: &str) -> Option<u64> {
     name.strip_prefix("topics.")?.strip_suffix(".json")?.parse().ok()
 }
 
-/// No topics, in a data directory that holds no partition either.
+/// Returns an empty catalog, after checking that the directory has no partition folders.
 fn none_of(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -236,7 +238,7 @@ fn none_of(
     }
 }
 
-/// `TOPIC-NUMBER`.
+/// Returns true for a name of the form `TOPIC-NUMBER`.
 fn is_partition(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }

@@ -1,4 +1,4 @@
-//! The settings of a topic, read once from their texts.
+//! Parsing and validation of topic settings.
 
 use std::collections::BTreeMap;
 
@@ -8,39 +8,39 @@ use super::hold::{FORM, HOLD_PREFIX, Hold, MAX_HOLDS};
 use super::setting::{self, ConfigKind, TOPIC_SETTINGS};
 use crate::LogError;
 
-/// The settings by the names Kafka gives them, as set for one topic.
+/// The settings explicitly set for one topic, by their Kafka names.
 pub type Overrides = BTreeMap<String, String>;
 
-/// When an append is safe, and when it is seen (rule L1).
+/// The flush policy, which determines when an append becomes durable and visible (rule L1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flush {
     /// Visible and acknowledged once fsynced.
     Durable,
-    /// Visible at once, fsynced every second.
+    /// Visible immediately, and fsynced every second.
     Interval,
-    /// Visible at once, fsynced when the operating system likes (Kafka's own way).
+    /// Visible immediately, and written back by the operating system, as in Kafka.
     Os,
 }
 
-/// What removes old records.
+/// A topic's cleanup policy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cleanup {
     /// Retention by time and size.
     pub delete: bool,
-    /// Compaction by key: a record without a key is refused.
+    /// Compaction by key. Records without a key are rejected.
     pub compact: bool,
 }
 
-/// How batches are stored, where not as they come.
+/// The compression that a topic applies to stored batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoredAs {
     /// The codec.
     pub codec: Compression,
-    /// Its level; None for the codec's own.
+    /// The compression level, or `None` for the codec's default.
     pub level: Option<i32>,
 }
 
-/// When the active segment ends. See the settings of these names.
+/// The limits at which the active segment rolls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Roll {
     /// `segment.bytes`.
@@ -53,7 +53,7 @@ pub struct Roll {
     pub index_bytes: u64,
 }
 
-/// How a topic is compacted. See the settings of these names.
+/// A topic's compaction settings.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Compaction {
     /// `min.cleanable.dirty.ratio`.
@@ -66,7 +66,7 @@ pub struct Compaction {
     pub delete_retention_ms: i64,
 }
 
-/// When a sync begins by itself under a policy other than `durable`.
+/// The limits that trigger a sync under a flush policy other than `durable`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FlushBound {
     /// `flush.messages`.
@@ -75,7 +75,7 @@ pub struct FlushBound {
     pub ms: i64,
 }
 
-/// How far the time of a record may lie from now, in milliseconds.
+/// The allowed difference between a record's timestamp and the current time, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimestampBound {
     /// `message.timestamp.before.max.ms`.
@@ -84,48 +84,48 @@ pub struct TimestampBound {
     pub after_ms: i64,
 }
 
-/// The settings of a topic, read once from their texts.
+/// The parsed and validated settings of a topic.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicConfig {
     overrides: Overrides,
     /// `cleanup.policy`.
     pub cleanup: Cleanup,
-    /// How it is compacted, if it is.
+    /// The compaction settings, which apply if the topic is compacted.
     pub compaction: Compaction,
-    /// `retention.ms`; None for -1, for ever.
+    /// `retention.ms`. `None` (-1) means no time limit.
     pub retention_ms: Option<i64>,
-    /// `retention.bytes` of a partition; None for -1, any size.
+    /// `retention.bytes`, per partition. `None` (-1) means no size limit.
     pub retention_bytes: Option<u64>,
-    /// When the active segment ends.
+    /// The limits at which the active segment rolls.
     pub roll: Roll,
-    /// `max.message.bytes`: the largest batch, compressed.
+    /// `max.message.bytes`: the maximum size of a batch after compression.
     pub max_message_bytes: usize,
-    /// `compression.type`; None for `producer`, as it comes.
+    /// `compression.type`. `None` (`producer`) stores batches as received.
     pub stored_as: Option<StoredAs>,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// How far records' times may lie from now.
+    /// The allowed range of record timestamps around the current time.
     pub timestamp_bound: TimestampBound,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u64,
     /// `highwater.flush`.
     pub flush: Flush,
-    /// When a sync begins by itself.
+    /// The limits that trigger a sync.
     pub flush_bound: FlushBound,
-    /// `highwater.archive`; None for `default`, which the server's settings decide.
+    /// `highwater.archive`. `None` (`default`) uses the server's setting.
     pub archive: Option<bool>,
     /// `highwater.hold.NAME`, by name.
     pub holds: Vec<Hold>,
 }
 
-/// One setting as it is in force.
+/// A topic setting and its effective value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigEntry {
-    /// The name.
+    /// The setting's name.
     pub name: String,
-    /// The value in force.
+    /// The effective value.
     pub value: String,
-    /// The value when nothing is set, if the setting has one.
+    /// The default value, if the setting has one.
     pub default: Option<&'static str>,
     /// The type of the value.
     pub kind: ConfigKind,
@@ -134,10 +134,10 @@ pub struct ConfigEntry {
 }
 
 impl TopicConfig {
-    /// Reads settings.
+    /// Parses and validates topic settings.
     ///
     /// # Errors
-    /// [`LogError::InvalidConfig`] for a name that is not known or a value that does not fit.
+    /// [`LogError::InvalidConfig`] for an unknown name or an invalid value.
     pub fn parse(mut overrides: Overrides) -> Result<Self, LogError> {
         // These change nothing, and an earlier release could not open a topic that stored them.
         overrides.retain(|name, value| {
@@ -191,17 +191,17 @@ impl TopicConfig {
         Err(refuse("max.message.bytes", &bytes.to_string(), &reason))
     }
 
-    /// What is set for this topic.
+    /// Returns the settings that are explicitly set for this topic.
     pub fn overrides(&self) -> &Overrides {
         &self.overrides
     }
 
-    /// `highwater.owner`: who alone writes the topic.
+    /// Returns `highwater.owner`, the connector that has exclusive write access to the topic.
     pub fn owner(&self) -> Option<&str> {
         self.overrides.get("highwater.owner").map(String::as_str).filter(|owner| !owner.is_empty())
     }
 
-    /// Every setting, as it is in force.
+    /// Returns all settings with their effective values.
     pub fn entries(&self) -> Vec<ConfigEntry> {
         let entry = |setting: &setting::TopicSetting| {
             let set = self.overrides.get(setting.name);
@@ -226,14 +226,14 @@ impl TopicConfig {
 }
 
 impl Default for TopicConfig {
-    /// Kafka's defaults, and `highwater.flush=durable`.
+    /// Returns Kafka's defaults, with `highwater.flush=durable`.
     fn default() -> Self {
         #[expect(clippy::expect_used, reason = "a test reads the defaults")]
         Self::parse(Overrides::new()).expect("the defaults are values of their settings")
     }
 }
 
-/// Refuses names that are not known; answers the holds.
+/// Rejects unknown setting names and returns the parsed holds.
 fn check_names(overrides: &Overrides) -> Result<Vec<Hold>, LogError> {
     let mut holds = Vec::new();
     for (name, value) in overrides {
@@ -341,7 +341,7 @@ impl Texts<'_> {
         })
     }
 
-    /// Those that are taken and do nothing must have a value that Kafka would take.
+    /// Validates the settings that have no effect. Their values must still be valid for Kafka.
     fn check_without_effect(&self) -> Result<(), LogError> {
         self.number("file.delete.delay.ms", 0, i64::MAX)?;
         self.number("min.insync.replicas", 1, INT_MAX)?;
@@ -357,7 +357,7 @@ impl Texts<'_> {
     }
 }
 
-/// `*`, or pairs of partition and broker, `0:1,1:1`.
+/// Returns true for an empty list, `*`, or `partition:broker` pairs such as `0:1,1:1`.
 fn is_replicas(text: &str) -> bool {
     let is_pair = |pair: &str| {
         let numbers = pair.trim().split_once(':');
@@ -367,7 +367,7 @@ fn is_replicas(text: &str) -> bool {
     text.is_empty() || text == "*" || text.split(',').all(is_pair)
 }
 
-/// -1 means without limit.
+/// Conversion of a setting in which -1 means no limit.
 trait Limit {
     fn into_limit(self) -> Option<i64>;
 }
@@ -392,7 +392,7 @@ fn refuse(name: &str, value: &str, reason: &str) -> LogError {
 
 fn parse_cleanup(text: &str) -> Option<Cleanup> {
     let mut cleanup = Cleanup { delete: false, compact: false };
-    // None: everything stays (KIP-1161).
+    // An empty policy list retains all records (KIP-1161).
     let policies = text.split(',').map(str::trim).filter(|_| !text.is_empty());
     for policy in policies {
         match policy {

@@ -1,9 +1,10 @@
-//! Retention holds (rule L7): what a topic keeps for somebody, whatever its retention says.
+//! Retention holds (rule L7), which keep records regardless of the topic's retention.
 //!
-//! A hold is the setting `highwater.hold.NAME`, whose text is words: `OFFSET`, which holds every partition
-//! from there on, or `PARTITION:OFFSET` for each partition that is held; then `until TIME`, if it is to end
-//! by itself. There is neither a comma nor an equals sign in it, at which kafka-configs takes settings apart.
-//! The log itself adds `broken TIME` where it had to give up what was held.
+//! A hold is the setting `highwater.hold.NAME`, whose value is a list of words. It starts with
+//! `OFFSET`, which holds all partitions from that offset, or with `PARTITION:OFFSET` for each held
+//! partition. An optional `until TIME` sets an expiry. The value has no commas or equals signs,
+//! because `kafka-configs` splits on them. The log appends `broken TIME` if it had to delete held
+//! records.
 
 use std::collections::BTreeMap;
 
@@ -11,42 +12,43 @@ use jiff::Timestamp;
 
 use crate::{LogError, TopicConfig};
 
-/// What every setting of a hold begins with.
+/// Prefix of the topic settings that define holds.
 pub const HOLD_PREFIX: &str = "highwater.hold.";
 
-/// Holds of one topic at most.
+/// Maximum number of holds per topic.
 pub(super) const MAX_HOLDS: usize = 100;
 
-/// Characters of a hold's name at most.
+/// Maximum length of a hold's name, in characters.
 const MAX_NAME: usize = 100;
 
-/// What its text must be, for people.
+/// Description of a hold's syntax, for error messages.
 pub(super) const FORM: &str = "specify OFFSET, or PARTITION:OFFSET for each held partition, optionally followed by until TIME (such as 2026-12-01T00:00:00Z)";
 
-/// A hold of a topic.
+/// A retention hold on a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hold {
-    /// Who or what it is for.
+    /// The hold's name, which identifies its owner or purpose.
     pub name: String,
-    /// What is held.
+    /// The first held offset of each partition.
     pub from: HeldFrom,
-    /// When it ends by itself, in milliseconds since 1970.
+    /// Expiry time, in milliseconds since 1970.
     pub until_ms: Option<i64>,
-    /// When the log broke it, in milliseconds since 1970. From then on it holds nothing.
+    /// The time at which the log broke the hold, in milliseconds since 1970. A broken hold has no
+    /// effect.
     pub broken_ms: Option<i64>,
 }
 
-/// From which offset on records are held.
+/// The offsets from which records are held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HeldFrom {
-    /// The same one in every partition.
+    /// The same offset in every partition.
     Every(i64),
-    /// One a partition; the others are not held.
+    /// One offset per listed partition. Other partitions are not held.
     Each(BTreeMap<i32, i64>),
 }
 
 impl Hold {
-    /// Reads the text of a setting; None if it is none.
+    /// Parses a hold's setting. Returns `None` if the name or value is invalid.
     pub(crate) fn parse(name: &str, text: &str) -> Option<Self> {
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         if !(1..=MAX_NAME).contains(&name.len()) || !name.chars().all(legal) {
@@ -70,7 +72,8 @@ impl Hold {
         Some(Self { name: name.to_owned(), from, until_ms, broken_ms })
     }
 
-    /// The first offset it holds in a partition at a time; None if it holds nothing there.
+    /// Returns the first held offset of a partition at `now_ms`, or `None` if nothing is held
+    /// there.
     pub fn holds(&self, partition: i32, now_ms: i64) -> Option<i64> {
         let over = self.until_ms.is_some_and(|until| until <= now_ms);
         if over || self.broken_ms.is_some() { None } else { self.from.of(partition) }
@@ -95,7 +98,7 @@ impl HeldFrom {
         (!each.is_empty()).then_some(Self::Each(each))
     }
 
-    /// The offset in a partition.
+    /// Returns the first held offset of a partition, if the partition is held.
     pub fn of(&self, partition: i32) -> Option<i64> {
         match self {
             Self::Every(offset) => Some(*offset),
@@ -103,7 +106,7 @@ impl HeldFrom {
         }
     }
 
-    /// The greatest partition that is named.
+    /// Returns the highest explicitly listed partition.
     fn greatest_partition(&self) -> Option<i32> {
         match self {
             Self::Every(_) => None,
@@ -116,20 +119,20 @@ fn offset(word: &str) -> Option<i64> {
     word.parse().ok().filter(|offset| *offset >= 0)
 }
 
-/// The hold that reaches furthest back in a partition, and its first offset.
+/// Returns a partition's active hold with the lowest offset, and that offset.
 pub(crate) fn tightest(config: &TopicConfig, now_ms: i64, partition: i32) -> Option<(&Hold, i64)> {
     let holds = config.holds.iter();
     let held = holds.filter_map(|hold| Some((hold, hold.holds(partition, now_ms)?)));
     held.min_by_key(|(_, from)| *from)
 }
 
-/// From which offset on a partition must stay as it is: retention, delete-records and compaction take nothing
-/// at or above it. None if nothing is held.
+/// Returns a partition's first held offset, or `None` if nothing is held. Retention, DeleteRecords
+/// and compaction remove no record at or above it.
 pub(crate) fn held_from(config: &TopicConfig, now_ms: i64, partition: i32) -> Option<i64> {
     tightest(config, now_ms, partition).map(|(_, from)| from)
 }
 
-/// Refuses a hold that is new or changed and holds what is gone, or a partition that there is not.
+/// Rejects a new or changed hold that refers to deleted records or to a nonexistent partition.
 pub(crate) fn check_new(
     new: &TopicConfig,
     before: &TopicConfig,
@@ -159,7 +162,7 @@ pub(crate) fn check_new(
     Ok(())
 }
 
-/// The text of a hold that the log has broken.
+/// Appends `broken TIME` to a hold's value.
 pub(crate) fn broken_text(text: &str, now_ms: i64) -> String {
     let time = Timestamp::from_millisecond(now_ms).unwrap_or(Timestamp::UNIX_EPOCH);
     format!("{} broken {time:.0}", text.trim())

@@ -14,12 +14,12 @@ use crate::{LogError, TopicConfig};
 /// The most partitions one topic may have.
 pub const MAX_PARTITIONS: i32 = 10_000;
 
-/// A topic as it is now.
+/// A topic's current metadata.
 #[derive(Clone, Debug)]
 pub struct TopicInfo {
-    /// The name.
+    /// The topic's name.
     pub name: String,
-    /// The id that tells it from an earlier topic of the same name.
+    /// The id that distinguishes the topic from an earlier one of the same name.
     pub id: Uuid,
     /// The number of partitions.
     pub partitions: i32,
@@ -27,7 +27,7 @@ pub struct TopicInfo {
     pub config: Arc<TopicConfig>,
 }
 
-/// Kafka's rule for names of topics.
+/// Validates a topic name by Kafka's rules.
 ///
 /// # Errors
 /// [`LogError::InvalidTopic`].

@@ -1,4 +1,4 @@
-//! The settings that a topic may have: names and defaults, which are Kafka's own (4.2), and ours with the
+//! The supported topic settings and their defaults: Kafka's (as of 4.2), and Highwater's with the
 //! prefix `highwater.`.
 //!
 //! Kafka's settings for features that this log lacks are accepted only with their default values.
@@ -8,28 +8,28 @@
 pub enum ConfigKind {
     /// `true` or `false`.
     Boolean,
-    /// A text.
+    /// A string.
     String,
-    /// A number of 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// A number of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A number with a fraction.
+    /// A floating-point number.
     Double,
-    /// Texts, separated by commas.
+    /// A comma-separated list of strings.
     List,
 }
 
-/// One setting that a topic may have.
+/// The definition of a topic setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TopicSetting {
-    /// The name.
+    /// The setting's name.
     pub name: &'static str,
     /// The value when nothing is set.
     pub default: &'static str,
     /// The type of the value.
     pub kind: ConfigKind,
-    /// What it does here, for the reference.
+    /// The setting's description in the reference manual.
     pub about: &'static str,
 }
 
@@ -42,12 +42,12 @@ const fn setting(
     TopicSetting { name, default, kind, about }
 }
 
-/// As long or as much as there is.
+/// `i64::MAX`, the default of settings without a limit.
 const NO_BOUND: &str = "9223372036854775807";
 
 use ConfigKind::{Boolean, Double, Int, List, Long, String as Text};
 
-/// All of them, by name.
+/// All supported topic settings, sorted by name.
 #[rustfmt::skip]
 pub const TOPIC_SETTINGS: &[TopicSetting] = &[
     setting("cleanup.policy", "delete", List, "`delete`: retention deletes old segments. `compact`: compaction retains the latest record for each key. The two can be combined. If empty, records are deleted only by DeleteRecords."),
@@ -104,7 +104,7 @@ pub(super) fn only_value(name: &str) -> Option<&'static str> {
     DEFAULT_ONLY.iter().find(|(known, _)| *known == name).map(|(_, default)| *default)
 }
 
-/// The setting of that name.
+/// Returns the definition of the setting `name`.
 pub(crate) fn find(name: &str) -> Option<&'static TopicSetting> {
     TOPIC_SETTINGS.iter().find(|setting| setting.name == name)
 }

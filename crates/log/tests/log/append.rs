@@ -1,4 +1,4 @@
-//! What an append takes, what it changes, what it refuses.
+//! Tests of append validation, offset assignment and duplicate detection.
 
 use bytes::{Bytes, BytesMut};
 use highwater_log::*;
@@ -18,7 +18,7 @@ fn headers(partition: &Partition) -> Vec<BatchHeader> {
         .collect()
 }
 
-/// The batch with its header changed; the CRC is made to fit.
+/// Returns the batch with a modified header and a recomputed CRC.
 fn with_header(batch: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
     let mut header = BatchHeader::parse(batch).unwrap();
     change(&mut header);
@@ -205,7 +205,7 @@ fn under_the_time_of_append_a_producers_time_is_of_no_concern() {
 
 #[test]
 fn a_batch_that_claims_the_time_of_append_is_refused_where_its_own_does_not_count() {
-    // The bit of the attributes that says LogAppendTime.
+    // Attribute bit 3 selects `LogAppendTime`.
     let claims = |times: &[i64]| with_header(&batch(times), |header| header.attributes |= 8);
     for (set, times) in [(&[("message.timestamp.type", "LogAppendTime")][..], [1]), (&[], [-1])] {
         let error = refused(set, claims(&times));

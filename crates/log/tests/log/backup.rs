@@ -1,5 +1,5 @@
-//! Archive, backup and restore: what is restored is what was there, byte for byte, under the next epoch; what is
-//! damaged or half done is refused by name.
+//! Tests of archiving, backup and restore. Restored data is byte-identical and has a new leader
+//! epoch. A damaged or incomplete copy is rejected with an error that names it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ fn open_with_archive(data: &Path, archive: &Path, by_default: bool) -> Log {
     Log::open(Arc::new(RealFileSystem), data, config).unwrap()
 }
 
-/// The batches that can be seen, as bytes, with the offset at which they begin.
+/// Returns the base offset and bytes of each visible batch.
 fn seen(partition: &Partition) -> Vec<(i64, Vec<u8>)> {
     let now = partition.watermarks_now();
     let (mut found, mut offset) = (Vec::new(), now.log_start);
@@ -48,7 +48,8 @@ fn restored(backup: &Path) -> (TempDir, Log) {
     (dir, log)
 }
 
-/// A log of two topics: `t` has closed segments and an active one, `u` an active one alone.
+/// Creates a log with two topics: `t` has closed segments, and `highwater.offsets` has only active
+/// ones.
 fn filled() -> Bench {
     let bench = Bench::new();
     let t = bench.topic(&[("index.interval.bytes", "0"), ("retention.bytes", "-1")]);
@@ -63,7 +64,7 @@ fn filled() -> Bench {
     bench
 }
 
-/// The active segment is empty, so that the last one of the backup has holes and is read whole.
+/// The active segment is empty, so the backup's last segment has gaps and is fully scanned.
 #[test]
 fn a_compacted_topic_comes_back_with_its_holes() {
     let bench = Bench::new();
@@ -93,7 +94,7 @@ fn a_backup_restores_bytes_offsets_ids_and_settings_under_the_next_epoch() {
     let (t, before) = (bench.partition(), bench.log.topic("t").unwrap());
     t.delete_records(2).unwrap();
     let expected = seen(&t);
-    // What cannot be seen is not in it.
+    // This record is not yet visible, so the backup omits it.
     t.try_put(batch(&[NOW])).unwrap();
     let progress = progress();
     let summary = bench.log.backup(backup.path(), &progress).unwrap();
@@ -111,13 +112,13 @@ fn a_backup_restores_bytes_offsets_ids_and_settings_under_the_next_epoch() {
     assert_eq!(t.epoch_end(0), (0, 12), "who stood above is told that history changed");
     assert_eq!(log.partition("highwater.offsets", 0).unwrap().watermarks_now().log_end, 0);
     assert_eq!(seen(&log.partition("highwater.offsets", 1).unwrap()).len(), 1);
-    // The producer goes on where it was: its last batch is a duplicate, the next one is new.
+    // The producer state is restored: its last batch is a duplicate, and the next one is new.
     assert_eq!(t.put(numbered(7, 0, 11, 1)).last_offset, 11);
     assert_eq!(t.put(numbered(7, 0, 12, 1)).base_offset, 12);
     assert!(log.next_producer_id().unwrap() >= bench.log.next_producer_id().unwrap());
 }
 
-/// What was written behind the backup and lost bore epochs that must not come again.
+/// Records written after the backup are lost, and their epochs must not be reused.
 #[test]
 fn each_restore_raises_the_epoch_also_of_what_nothing_was_written_to_since_the_last() {
     let bench = filled();
@@ -166,7 +167,7 @@ fn partition_folder(copies: &Path, log: &Log, index: i32) -> PathBuf {
     copies.join(log.topic("t").unwrap().id.to_string()).join(index.to_string())
 }
 
-/// Every file below a folder.
+/// Lists the files below a folder recursively.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -312,7 +313,7 @@ fn a_transaction_that_was_open_is_as_after_a_power_loss_and_aborted_in_a_topic_t
         let now = t.watermarks_now();
         (now.high_watermark, now.last_stable_offset)
     };
-    // Its coordinator is in the backup, too, and ends it.
+    // A full restore includes the coordinator, which will end the transaction.
     assert_eq!(edges(&restored(backup.path()).1.partition("t", 0).unwrap()), (2, 1));
     bench.log.delete_topic("t").unwrap();
     bench.log.restore_topic(backup.path(), "t", None, &progress()).unwrap();
@@ -347,7 +348,7 @@ fn retention_waits_for_the_archive_and_the_archive_restores_what_went() {
     assert_eq!(seen(&old), expected);
     assert_eq!(old.epoch_end(0), (0, 12));
 
-    // It is known again after a start, and goes on.
+    // Archiving resumes after a restart.
     drop((t, other, old, log));
     let log = open_with_archive(data.path(), archive.path(), false);
     let t = log.partition("t", 0).unwrap();
@@ -373,7 +374,7 @@ fn an_archive_that_is_gone_or_of_another_cluster_is_not_begun_anew() {
     t.put(batch(&[NOW]));
     t.roll().unwrap();
     drop((t, log));
-    // As a volume that is not mounted looks.
+    // Simulate an unmounted volume.
     let moved = archive.path().with_extension("moved");
     fs::rename(archive.path(), &moved).unwrap();
     let log = open_with_archive(data.path(), archive.path(), true);
@@ -459,8 +460,9 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(highwater_testkit::config(6))]
 
-    /// Whatever happens, the archive and what is left of the log make up all that was ever shown, byte for
-    /// byte; and the last backup restores what could be seen at its moment.
+    /// After any sequence of operations, the archive and the log together contain every batch that
+    /// was ever visible, byte for byte. The last backup restores the batches that were visible when
+    /// it was taken.
     #[test]
     fn archive_and_log_are_all_that_was_and_a_backup_is_its_moment(
         steps in prop::collection::vec(step(), 1..40),

@@ -1,5 +1,5 @@
-//! Compaction and transactions: what was aborted goes, markers wait for it, and readers at read_committed
-//! see the same before and after.
+//! Tests of compaction with transactions. Aborted records are removed before their markers, and
+//! `read_committed` readers see the same state before and after.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -48,13 +48,14 @@ fn headers(partition: &Partition) -> Vec<BatchHeader> {
     }
 }
 
-/// Offsets of control batches that hold a marker.
+/// Returns the offsets of the control batches that still contain a marker.
 fn markers(partition: &Partition) -> Vec<i64> {
     let control = |header: &BatchHeader| header.is_control() && header.record_count > 0;
     headers(partition).iter().filter(|header| control(header)).map(|one| one.base_offset).collect()
 }
 
-/// Key and value by offset, as a consumer at read_committed takes them: by the aborted list of each answer.
+/// Returns the keys and values by offset, filtered with each response's aborted list as a
+/// `read_committed` consumer does.
 fn committed(partition: &Partition) -> BTreeMap<i64, (Bytes, Option<Bytes>)> {
     let (mut found, mut offset) = (BTreeMap::new(), 0);
     loop {
@@ -110,8 +111,8 @@ fn an_aborted_record_replaces_nothing_and_goes() {
         "a pass that met the records keeps the marker"
     );
 
-    // The next pass finds nothing of the aborted transaction: from then on the marker waits for its time,
-    // the one of the other stays as long as its record.
+    // Once a pass finds no records of the aborted transaction, its marker gets a delete horizon.
+    // The commit marker stays as long as its record does.
     let pass = |now_ms| {
         partition.put(value(None, "d", Some("2")));
         partition.roll().unwrap();
@@ -133,7 +134,8 @@ fn an_aborted_record_replaces_nothing_and_goes() {
     assert_eq!(keys(&bench.partition())[..2], due[..2]);
 }
 
-/// A marker that brought an epoch is all that the log holds of it, once the records before are gone.
+/// After the earlier records are removed, the marker is the only trace of the epoch that it
+/// introduced.
 #[test]
 fn an_epoch_that_a_marker_brought_outlives_its_transaction_and_the_snapshots() {
     let bench = Bench::new();
@@ -253,7 +255,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The newest committed record of each key, without those whose newest is a tombstone.
+/// Returns the newest committed record of each key, omitting deleted keys.
 fn state(records: &BTreeMap<i64, (Bytes, Option<Bytes>)>) -> BTreeMap<Bytes, (i64, Bytes)> {
     let mut state = BTreeMap::new();
     for (offset, (key, value)) in records {
@@ -280,13 +282,13 @@ fn without(bench: Bench, ending: Option<&str>) -> Bench {
 proptest! {
     #![proptest_config(highwater_testkit::config(200))]
 
-    /// Whoever reads from the beginning at read_committed comes to the same state as if nothing had ever
-    /// been compacted; no record is there that was not committed, and none that was never written.
+    /// A `read_committed` reader that starts from the beginning reaches the same state as without
+    /// compaction. It sees only records that were written and committed.
     #[test]
     fn the_committed_state_is_that_of_the_whole_history(steps in prop::collection::vec(step(), 1..60)) {
         let mut bench = Bench::new();
         bench.topic(&SETTINGS);
-        // All that was committed, by offset; what is open, by producer.
+        // `whole` has the committed records by offset, and `open` the uncommitted ones by producer.
         let mut whole: BTreeMap<i64, (Bytes, Option<Bytes>)> = BTreeMap::new();
         let mut open: BTreeMap<i64, Vec<(i64, Bytes, Option<Bytes>)>> = BTreeMap::new();
         let mut sequences: BTreeMap<i64, i32> = BTreeMap::new();
@@ -349,7 +351,7 @@ proptest! {
         let left = keys(&bench.partition()).into_iter().filter(|(_, key)| key != "filler");
         let live: BTreeSet<i64> = state(&whole).into_values().map(|(offset, _)| offset).collect();
         prop_assert_eq!(left.map(|(offset, _)| offset).collect::<BTreeSet<_>>(), live);
-        // What each producer sent last is known.
+        // Each producer's last batch is still detected as a duplicate.
         for (id, sequence) in sequences {
             let again = bench.partition().try_put(value(Some((id, sequence - 1)), "k0", Some("x")));
             prop_assert!(again.is_ok_and(|again| again.base_offset < bench.partition().watermarks_now().log_end));
@@ -357,7 +359,7 @@ proptest! {
     }
 }
 
-/// Batches of a compacted log that the product and Kafka's tools must be able to read.
+/// Highwater and Kafka's tools must be able to read the batches of a compacted log.
 #[test]
 fn every_batch_that_is_left_is_whole() {
     let bench = Bench::new();

@@ -1,4 +1,4 @@
-//! Compaction: what is kept, what goes, and who reads meanwhile.
+//! Tests of compaction: retained and removed records, and concurrent reads.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +22,7 @@ fn keyed(codec: Compression, records: &[(&str, Option<&str>)]) -> Bytes {
     at(codec, 100, records)
 }
 
-/// Records of one millisecond each from `time` on.
+/// Builds a batch whose timestamps increase by one millisecond from `time`.
 fn at(codec: Compression, time: i64, records: &[(&str, Option<&str>)]) -> Bytes {
     let mut builder = BatchBuilder::new(codec);
     for ((key, value), time) in records.iter().zip(time..) {
@@ -35,7 +35,7 @@ fn put(partition: &Partition, records: &[(&str, Option<&str>)]) -> i64 {
     partition.put(keyed(Compression::None, records)).base_offset
 }
 
-/// Every batch from the log start on, as a reader gets them.
+/// Reads all visible batches from the log start.
 fn read(partition: &Partition) -> Vec<Batch> {
     let mut all: Vec<Batch> = Vec::new();
     let now = partition.watermarks_now();
@@ -59,7 +59,7 @@ fn records(partition: &Partition) -> Vec<Record> {
     read(partition).into_iter().flat_map(open).collect()
 }
 
-/// Offset, key and value of every record.
+/// Returns the offset, key and value of every record.
 fn shown(partition: &Partition) -> Vec<(i64, String, Option<String>)> {
     let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).unwrap();
     let of = |record: Record| (record.offset, text(record.key.unwrap()), record.value.map(text));
@@ -135,7 +135,7 @@ fn a_tombstone_stays_for_its_time_and_then_goes() {
     assert_eq!(header.delete_horizon(), Some(NOW + 1000));
     assert_eq!(records(&partition)[0].timestamp, 100, "it bears the time that it had");
 
-    // Its time is over only for a pass that comes later, and there is one only if something is dirty.
+    // Only a later pass removes the tombstone, and a pass runs only if there are dirty records.
     for (later, due) in [(999, vec![1, 2, 3]), (1000, vec![2, 3])] {
         partition.roll().unwrap();
         put(&partition, &[("y", Some("1"))]);
@@ -260,13 +260,13 @@ fn an_offset_that_was_compacted_away_leads_to_the_next_batch() {
     assert_eq!(ask(&partition, OffsetSpec::Earliest), (0, -1, 0), "the log start stays");
 }
 
-/// A segment that ends in empty batches and one of which an empty batch alone is left: whoever reads on
-/// from any offset comes to the records behind them.
+/// One segment ends in empty batches, and another has only an empty batch. A read from any offset
+/// still reaches the records after them.
 #[test]
 fn a_reader_passes_over_the_empty_rest_of_a_segment() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER, ("segment.bytes", "1024")]);
-    // So large that no two segments become one.
+    // The values are large enough that no two segments are merged.
     let large = Some("x".repeat(600));
     let large = large.as_deref();
     put(&partition, &[("first", large)]);
@@ -322,7 +322,8 @@ fn rows_23_and_24_the_greatest_timestamp_is_that_of_what_is_left() {
     let bench = bench.restart();
     assert_eq!(ask(&bench.partition(), OffsetSpec::MaxTimestamp), (2, 30, 0));
 
-    // A batch that stays empty for its producer keeps its greatest timestamp, and then nothing answers.
+    // An empty batch retained for its producer keeps its maximum timestamp, so the lookup finds no
+    // record.
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER]);
     let mut builder = BatchBuilder::new(Compression::None).producer(7, 0, 0);

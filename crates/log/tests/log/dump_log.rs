@@ -1,4 +1,4 @@
-//! Apache Kafka's own dump tool on our files: every format is its format.
+//! Checks with Apache Kafka's dump tool that the log's files are in Kafka's formats.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use highwater_testkit::KafkaNode;
 
 use crate::support::{Bench, NOW, Put, batch, numbered, part};
 
-/// What `kafka-dump-log` prints of these files.
+/// Returns the output of `kafka-dump-log` for these files.
 fn dump(folder: &Path, names: &[&str]) -> String {
     let files: Vec<_> = names.iter().map(|name| folder.join(name).display().to_string()).collect();
     let run = KafkaNode::script()
@@ -42,7 +42,8 @@ fn kafka_reads_segments_indexes_and_snapshots() {
     names.push("00000000000000000008.snapshot");
     let said = dump(&bench.folder(), &names);
     for line in [
-        // The markers: of the abort that ends producer 7's, and of a commit that ended nothing.
+        // The abort marker ends producer 7's transaction. The commit marker has no open
+        // transaction.
         "endTxnMarker: ABORT coordinatorEpoch: 6",
         "endTxnMarker: COMMIT coordinatorEpoch: 6",
         "baseOffset: 2 lastOffset: 3 count: 2 baseSequence: 0 lastSequence: 1 producerId: 7 producerEpoch: 3",
@@ -54,7 +55,7 @@ fn kafka_reads_segments_indexes_and_snapshots() {
     ] {
         assert!(said.contains(line), "{line:?} is not in\n{said}");
     }
-    // The tool says these where it finds an index that does not fit its segment.
+    // The tool prints these words if an index does not match its segment.
     for complaint in ["Mismatches", "mismatch", "Index timestamp", "not found", "Error", "invalid"]
     {
         assert!(!said.contains(complaint), "{complaint} in\n{said}");

@@ -1,7 +1,8 @@
-//! Every format of the data folder that was ever written opens for ever.
+//! Checks that every data directory format ever written can still be opened.
 //!
-//! A fixture is a text: a line a file, path and content in hexadecimal digits. `HW_WRITE_FORMAT=FILE` writes
-//! the format of today; a change of format adds a file and never changes one.
+//! A fixture has one line per file, with its path and its content in hexadecimal.
+//! `HW_WRITE_FORMAT=FILE` writes the current format. A format change adds a fixture and never edits
+//! one.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -15,15 +16,15 @@ use crate::support::{Bench, NOW, Put, ask, batch, numbered, open, part, settings
 
 const FORMAT_1: &str = include_str!("formats/1.txt");
 
-/// With transactions: their index, and what snapshots say of them.
+/// A fixture that adds transactions, with their index and snapshot entries.
 const FORMAT_2: &str = include_str!("formats/2.txt");
 
 /// Replaces the catalog of [`FORMAT_2`]: a list without topic `x`, an obsolete change, and changes that
 /// add `x`, and add and remove another topic.
 const CATALOG_2: &str = include_str!("formats/catalog-2.txt");
 
-/// What every fixture holds: a topic with a log start, a closed and an active segment, a producer. Since
-/// format 2 there is another topic, with an aborted and an open transaction.
+/// Writes the content of every fixture: a topic with a raised log start, a closed and an active
+/// segment, and a producer. Format 2 adds a topic with an aborted and an open transaction.
 fn fill(bench: &Bench) {
     let partition = bench.topic(&[("index.interval.bytes", "0"), ("max.message.bytes", "2000000")]);
     for id in 0..2 {
@@ -91,7 +92,7 @@ fn check(dir: &TempDir, fixture: &str) -> Log {
     let records: Vec<_> = first.records(DECOMPRESSED_MAX).unwrap().map(Result::unwrap).collect();
     assert_eq!(records[1].value.as_deref(), Some(b"value 1".as_slice()));
     assert_eq!(ask(&partition, OffsetSpec::MaxTimestamp), (1, 30, 0));
-    // Its producer is known, sent again or going on; its number is not given again.
+    // The producer's duplicate is detected, its sequence continues, and its id is not reallocated.
     assert_eq!(partition.put(numbered(1, 0, 0, 2)).base_offset, 3);
     assert_eq!(partition.put(numbered(1, 0, 2, 1)).base_offset, 6);
     assert!(log.next_producer_id().unwrap() >= 2);

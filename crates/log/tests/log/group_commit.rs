@@ -1,4 +1,4 @@
-//! Writers share a sync, and go on while it runs.
+//! Tests of group commit: writers share a sync, and appends continue while it runs.
 
 use std::io;
 use std::path::Path;
@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::support::{NOW, batch, settings};
 
-/// The real file system, whose syncs of data wait at a gate while it is shut.
+/// The real file system, with data syncs that block while a gate is closed.
 #[derive(Debug, Default)]
 struct Gated {
     real: RealFileSystem,
@@ -42,7 +42,7 @@ impl Gate {
         self.moved.notify_all();
     }
 
-    /// Waits until a sync stands at the gate.
+    /// Waits until a sync is blocked at the gate.
     fn await_sync(&self) {
         let mut shut = self.shut.lock();
         while self.waiting.load(Ordering::SeqCst) == 0 {
@@ -120,7 +120,7 @@ struct Shared {
 }
 
 impl Drop for Shared {
-    /// A test that failed must not leave the pool at the gate.
+    /// Opens the gate, so that a failed test does not leave the flush threads blocked.
     fn drop(&mut self) {
         self.gate.set(false);
     }
@@ -235,8 +235,8 @@ async fn a_deleted_topic_answers_those_who_wait() {
         let partition = Arc::clone(&partition);
         async move { partition.durable(&appended).await }
     });
-    // The removal syncs the catalogue first, so the gate opens for it; whichever comes first, the
-    // answer comes.
+    // Deletion syncs the catalog first, so the gate must be open. The waiter must finish whether
+    // the sync or the deletion comes first.
     shared.gate.set(false);
     shared.log.delete_topic("t").unwrap();
     let answer = waiting.await.unwrap();

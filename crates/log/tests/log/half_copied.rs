@@ -1,5 +1,5 @@
-//! A data folder that was copied by halves, or put together from two: it is recovered exactly, or what is
-//! wrong with it is said; nothing is lost without a word.
+//! Tests of partially copied or mixed data directories. Each is either recovered exactly or
+//! rejected with an error. No data is lost silently.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,8 @@ const FIRST: &str = "t-0/00000000000000000000";
 const SECOND: &str = "t-0/00000000000000000004";
 const THIRD: &str = "t-0/00000000000000000008";
 
-/// Two closed segments and an active one, of four batches each; and a topic that nothing happens to.
+/// Creates a directory in which `t` has two closed segments and an active one, with four batches
+/// each. A second topic stays undamaged.
 fn folder(clean: bool) -> TempDir {
     static MADE: [OnceLock<TempDir>; 2] = [const { OnceLock::new() }; 2];
     let made = MADE[usize::from(clean)].get_or_init(|| make_folder(clean));
@@ -85,7 +86,8 @@ fn remove(path: &Path) {
 
 type Damage<'a> = (&'a str, &'a dyn Fn(&Path));
 
-/// Does the damage to one file; `then` sees the folder, its name and what the file was.
+/// Applies each damage to a fresh directory, then calls `then` with the directory and the damaged
+/// file's name.
 fn each(clean: bool, damages: &[Damage<'_>], then: impl Fn(&Path, &str)) {
     for (file, damage) in damages {
         let dir = folder(clean);
@@ -116,7 +118,8 @@ fn lost_and_torn_indexes_are_made_again() {
     }
 }
 
-/// The partition is offline and says of which file; the rest of the log works; nothing was removed.
+/// Asserts that the partition is offline with a damage error, that the other topic works, and that
+/// no segment was removed.
 fn is_offline(dir: &Path, file: &str) {
     let before = names(dir);
     let log = open(dir).unwrap();
@@ -236,7 +239,7 @@ fn a_producer_id_that_stands_in_a_partition_is_not_given_again() {
 
 #[test]
 fn a_folder_copied_while_it_was_written_to_is_whole_to_the_last_batch_copied() {
-    // A copy takes one file after the other, while the log goes on.
+    // Copy one file at a time while appends continue.
     let bench = Bench::new();
     let partition = bench.topic(&[("segment.bytes", "1024")]);
     let copy = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Retention holds (rule L7): what is held stays, and gives way to a full log alone.
+//! Tests of retention holds (rule L7). Held records are deleted only when the log is full.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::support::{Bench, NOW, Put, batch, settings};
 
 const DAY: i64 = 24 * 60 * 60 * 1000;
 
-/// Ten closed segments of two records each.
+/// Writes ten closed segments of two records each.
 fn ten_segments(partition: &Partition) {
     for _ in 0..10 {
         partition.put(batch(&[NOW, NOW]));
@@ -66,7 +66,7 @@ fn delete_records_is_refused_by_the_name_of_the_hold() {
     assert!(matches!(partition.delete_records(10), Err(LogError::Held { .. })));
 }
 
-/// A log at its limit, whose topics `t` and `small` hold all that they have.
+/// Creates a log at its size limit. Its topics `t` and `small` are both held from offset 4.
 fn full() -> (tempfile::TempDir, Log) {
     let dir = tempfile::tempdir().unwrap();
     let size = batch(&[NOW, NOW]).len() as u64;
@@ -101,7 +101,7 @@ fn at_the_limit_what_may_go_goes_first_and_then_the_hold_that_keeps_most_breaks(
     assert_eq!(log_start(&log.partition("small", 0).unwrap()), 0);
     drop((t, log));
 
-    // It is remembered, and holds nothing any more.
+    // The broken state survives a restart, and the hold has no effect.
     let log = support::open(dir.path()).unwrap();
     assert_eq!(holds(&log, "t")[0].broken_ms, Some(NOW));
     let text = log.topic("t").unwrap().config.overrides()["highwater.hold.audit"].clone();
@@ -116,7 +116,7 @@ fn a_broken_hold_that_was_not_noted_is_noted_later() {
     ten_segments(&partition);
     partition.delete_records(10).unwrap();
     set(&bench.log, &[("highwater.hold.audit", "10")]).unwrap();
-    // As it stands when a crash came behind the removal and before the note.
+    // Simulate a crash between deleting the records and marking the hold as broken.
     let path = bench.dir.path().join("topics.json");
     let Bench { log, dir } = bench;
     drop((partition, log));
@@ -134,7 +134,7 @@ fn a_broken_hold_that_was_not_noted_is_noted_later() {
 proptest! {
     #![proptest_config(highwater_testkit::config(10))]
 
-    /// Whatever retention and delete-records are asked for, a record that is held is there.
+    /// No sequence of retention runs and DeleteRecords requests removes a held record.
     #[test]
     fn no_held_record_goes(
         held in 0_i64..20,

@@ -1,5 +1,4 @@
-//! ListOffsets as Kafka answers it. Each test has the numbers of its rows in the table of worked examples
-//! that the project keeps (KIP-734 and what followed).
+//! Tests that ListOffsets behaves as in Kafka (KIP-734 and later changes).
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The real file system under a power loss: a preloaded library keeps what was synced, and nothing else.
+//! A power-loss test on the real file system. A preloaded library preserves only synced data.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,7 @@ use crate::support::{Put, batch, open, settings};
 
 const CHILD: &str = "HW_REAL_DISK";
 
-/// In a process of its own, which ends as by kill -9.
+/// Writes a record in the child process, then exits without cleanup, like `kill -9`.
 fn live(dir: &Path) -> ! {
     let log = open(dir).unwrap();
     log.create_topic("t", 1, settings(&[])).unwrap();

@@ -1,4 +1,4 @@
-//! What stands on disk, and what a start makes of it.
+//! Tests of the on-disk layout and of recovery.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

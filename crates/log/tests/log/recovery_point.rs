@@ -1,4 +1,5 @@
-//! What was synced is never cut as a torn end; what is cut above it with batches behind is kept aside.
+//! Tests of the recovery point. Synced data is never truncated as a torn tail, and valid batches
+//! truncated above the point are saved.
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,12 +20,12 @@ fn point(bench: &Bench) -> PathBuf {
     bench.folder().join("recovery-point")
 }
 
-/// Bytes of each batch.
+/// Returns the size of one test batch, in bytes.
 fn size() -> usize {
     batch(&[1]).len()
 }
 
-/// A topic of `count` batches of one record each, all synced.
+/// Creates a topic with `count` synced batches of one record each.
 fn filled(count: usize) -> Bench {
     let bench = Bench::new();
     let partition = bench.topic(&[("segment.ms", "9223372036854775807")]);
@@ -63,8 +64,8 @@ fn assert_damaged(bench: &Bench, due: &str) {
 
 #[test]
 fn a_flip_below_the_point_is_damage_and_nothing_is_cut() {
-    // The offset, the length, the magic byte, the checksum, a record: in the first batch, one in the
-    // middle, and the last.
+    // Corrupt the offset, length, magic byte, checksum and a record, in the first, middle and last
+    // batch.
     let places = [0, 2, 4].map(|number| [7, 11, 16, 18, 65].map(|within| (number, within)));
     for (number, within) in places.into_iter().flatten() {
         let mut bench = filled(5);
@@ -76,7 +77,7 @@ fn a_flip_below_the_point_is_damage_and_nothing_is_cut() {
             assert_eq!(fs::read(segment(&bench)).unwrap(), bytes);
             assert!(!aside(&bench).exists());
         }
-        // Mended, it is whole again.
+        // After the repair, the partition recovers fully.
         flip(&bench, number * size() + within);
         assert_eq!(log_end(&bench.kill()), 5);
     }
@@ -114,7 +115,7 @@ fn what_is_cut_above_the_point_with_batches_behind_it_is_kept_aside() {
     for _ in 0..3 {
         bench.partition().put(batch(&[2]));
     }
-    // The point is not written again so soon.
+    // The recovery point is rewritten at most once a second.
     bench.log.housekeep(NOW + 999);
     let bytes = flip(&bench, 3 * size() + 65);
     let bench = bench.kill();
@@ -123,7 +124,7 @@ fn what_is_cut_above_the_point_with_batches_behind_it_is_kept_aside() {
     assert_eq!(fs::read(segment(&bench)).unwrap(), bytes[..3 * size()]);
     assert_eq!(fs::read(aside(&bench)).unwrap(), bytes[3 * size()..]);
 
-    // One copy a segment, the newest.
+    // Only the newest copy of each segment is kept.
     for _ in 0..2 {
         bench.partition().put(batch(&[3]));
     }
@@ -131,7 +132,7 @@ fn what_is_cut_above_the_point_with_batches_behind_it_is_kept_aside() {
     let bench = bench.kill();
     assert_eq!(log_end(&bench), 3);
     assert_eq!(fs::read(aside(&bench)).unwrap(), bytes[3 * size()..]);
-    // It goes with its segment.
+    // The copy is deleted with its segment.
     bench.partition().roll().unwrap();
     bench.partition().delete_records(3).unwrap();
     assert!(!segment(&bench).exists() && !aside(&bench).exists());
@@ -149,7 +150,7 @@ fn a_torn_end_above_the_point_is_cut_and_nothing_is_kept() {
         assert_eq!(fs::read(segment(&bench)).unwrap(), whole);
         assert!(!aside(&bench).exists() && bench.log.opening().cut().is_empty());
     }
-    // The last batch, appended behind the point, is broken: nothing stands behind it.
+    // The last batch is above the recovery point and corrupt, and no valid batch follows it.
     let bench = filled(2);
     bench.log.housekeep(NOW);
     bench.partition().put(batch(&[2]));

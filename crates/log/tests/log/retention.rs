@@ -1,4 +1,4 @@
-//! What goes, and what stays.
+//! Tests of retention and DeleteRecords.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ fn ten_year_old_rows_survive_under_the_time_of_append() {
     assert_eq!(partition.watermarks_now().log_start, 3, "the active segment goes, too");
 }
 
-/// As in Kafka: where everything is over its time, the active segment ends and goes.
+/// As in Kafka, the active segment is rolled and deleted if all records have expired.
 #[test]
 fn the_active_segment_goes_once_all_are_over_their_time() {
     let bench = Bench::new();
@@ -45,7 +45,7 @@ fn the_active_segment_goes_once_all_are_over_their_time() {
     assert_eq!(bench.partition().put(batch(&[NOW])).base_offset, 2);
 }
 
-/// Neither what is held in it goes, nor what nobody was shown, nor what an open transaction holds back.
+/// Records that are held, not yet visible or blocked by an open transaction are not deleted.
 #[test]
 fn the_active_segment_stays_for_those_who_need_it() {
     let bench = Bench::new();
@@ -139,7 +139,8 @@ fn at_the_total_limit_appends_wait_until_something_goes() {
     assert!(!kept.read(0, 1 << 20, true, Visible::HighWatermark).unwrap().is_empty());
     drop((log, kept, gone));
 
-    // What is there counts after a start as well; retention makes room, and takes no more than it may.
+    // Existing data still counts after a restart, and retention deletes nothing that has not
+    // expired.
     let log = open();
     let (kept, gone) = (log.partition("kept", 0).unwrap(), log.partition("gone", 0).unwrap());
     assert!(matches!(kept.try_put(batch(&[NOW])), Err(LogError::TotalLimit { .. })));

@@ -1,4 +1,4 @@
-//! Slices: what is found without being read, and sent without being copied.
+//! Tests of slices, which locate batches without reading them and send them without copying.
 
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use crate::support::{Bench, NOW, Put, batch};
 
-/// Both ends of a connection; ours does not block.
+/// Returns both ends of a TCP connection. The first is non-blocking.
 fn connected() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -20,7 +20,7 @@ fn connected() -> (TcpStream, TcpStream) {
     (near, far)
 }
 
-/// What arrives of a slice.
+/// Sends a slice over a socket and returns the received bytes.
 fn sent(mut slice: Slice) -> Vec<u8> {
     let (near, mut far) = connected();
     let reading = std::thread::spawn(move || {
@@ -93,7 +93,7 @@ fn a_slice_is_taken_in_pieces() {
 proptest! {
     #![proptest_config(highwater_testkit::config(24))]
 
-    /// The index says where a slice ends: it is as if each batch had been looked at.
+    /// Finding a slice's end through the index gives the same result as scanning every batch.
     #[test]
     fn a_slice_ends_with_the_last_batch_that_fits(
         counts in prop::collection::vec(1_usize..120, 1..80),

@@ -1,4 +1,4 @@
-//! Transactions in one partition: what a reader at read_committed sees, and what a crash leaves of it.
+//! Tests of transactions in one partition: `read_committed` visibility and crash recovery.
 
 use std::fs;
 use std::path::Path;
@@ -38,7 +38,7 @@ fn aborted(partition: &Partition, from: i64, to: i64) -> Vec<(i64, i64, i64)> {
     found.iter().map(|one| (one.producer_id, one.first_offset, one.last_offset)).collect()
 }
 
-/// Base offsets of the batches that a reader at read_committed gets, and the aborted transactions.
+/// Returns the base offsets and aborted transactions of a `read_committed` read.
 fn committed(partition: &Partition, from: i64) -> (Vec<i64>, Vec<(i64, i64)>) {
     let (bytes, aborted) = partition.read_committed(from, 1 << 20, true).unwrap();
     let bases = batches(bytes).map(|batch| batch.unwrap().header.base_offset).collect();
@@ -49,7 +49,7 @@ fn index(bench: &Bench, base: i64) -> Vec<u8> {
     fs::read(bench.folder().join(format!("{base:020}.txnindex"))).unwrap_or_default()
 }
 
-/// A segment with an aborted transaction of two producers, and one of a third that is open.
+/// Writes a segment with aborted transactions of two producers, and an open transaction of a third.
 fn mixed(bench: &Bench) -> std::sync::Arc<Partition> {
     let partition = bench.topic(&[]);
     partition.put(part(1, 0, 0, 2));
@@ -103,7 +103,7 @@ fn what_is_shown_at_once_is_held_back_at_once() {
 fn aborted_transactions_are_told_where_they_reach() {
     let bench = Bench::new();
     let partition = mixed(&bench);
-    // Producer 3 is open from 3 on.
+    // Producer 3's transaction is open from offset 3.
     assert_eq!(edges(&partition), (3, 7));
     assert_eq!(committed(&partition, 0), (vec![0, 2], vec![(1, 0), (2, 2)]));
     assert_eq!(committed(&partition, 2), (vec![2], vec![(1, 0), (2, 2)]));
@@ -134,7 +134,8 @@ fn the_transaction_index_is_kafkas() {
                 .collect()
         })
         .collect();
-    // Producer, first and last offset, and what the last stable offset was behind the marker.
+    // Each entry has the producer id, first offset, last offset, and last stable offset after the
+    // marker.
     assert_eq!(entries, [[1, 0, 4, 2], [2, 2, 6, 3], [3, 3, 7, 8]]);
 }
 
@@ -186,7 +187,7 @@ fn a_lost_or_damaged_transaction_index_is_made_again() {
         for base in [0, 7] {
             let path = bench.folder().join(format!("{base:020}.txnindex"));
             match &damage {
-                // An empty one is what most segments have: it is believed.
+                // Most segments have an empty index, so recovery trusts one.
                 Some(content) if content.is_empty() => continue,
                 Some(content) => fs::write(path, content).unwrap(),
                 None => fs::remove_file(path).unwrap(),
@@ -233,7 +234,7 @@ fn the_index_goes_with_its_segment_and_the_log_start_sets_readers_free() {
     assert_eq!(edges(&partition), (7, 8));
     abort(&partition, 3);
     assert_eq!(edges(&partition), (9, 9));
-    // The marker stands in a segment of its own, since the test's clock is ahead.
+    // The marker is in its own segment, because the test's clock is ahead of the real one.
     assert_eq!(committed(&partition, 7), (vec![7], vec![(3, 3)]));
     assert_eq!(committed(&partition, 8), (vec![8], vec![(3, 3)]));
 }
@@ -259,12 +260,12 @@ fn epochs_fence_batches_and_markers() {
     partition.put(part(7, 2, 0, 1));
     let plain = partition.try_put(numbered(7, 2, 1, 1)).unwrap_err();
     assert_eq!((plain.code(), plain.kafka_code().0), ("LOG_INVALID_TXN_STATE", 48));
-    // Sent again, it is answered as before and begins nothing.
+    // A duplicate returns its original offset and starts no transaction.
     assert_eq!(partition.put(part(7, 2, 0, 1)).base_offset, 2);
     end(&partition, EndMarker { coordinator_epoch: 4, ..marker(7, 2, MarkerKind::Commit) });
     assert_eq!(partition.put(part(7, 2, 0, 1)).base_offset, 2);
     assert_eq!(edges(&partition), (4, 4));
-    // A marker where nothing is open is taken, and a producer that was never seen may have one.
+    // A marker is accepted without an open transaction, even for an unknown producer.
     end(&partition, EndMarker { coordinator_epoch: 4, ..marker(7, 2, MarkerKind::Commit) });
     end(&partition, marker(99, 5, MarkerKind::Abort));
     assert_eq!(edges(&partition), (6, 6));
@@ -316,7 +317,7 @@ fn a_batch_that_was_not_verified_comes_before_those_behind_it() {
         let origin = partition.begin_verification(&header, NOW).unwrap();
         (batch, AppendOptions { now_ms: NOW, origin })
     };
-    // The first is refused by its coordinator for now; the second was sent at once behind it.
+    // The coordinator rejects the first batch for now, while the second is already in flight.
     begin(0);
     let (second, options) = begin(1);
     let early = partition.append(second, options).unwrap_err();
@@ -325,7 +326,7 @@ fn a_batch_that_was_not_verified_comes_before_those_behind_it() {
         let (batch, options) = begin(sequence);
         partition.append(batch, options).unwrap();
     }
-    // So do its batches outside of transactions, and a marker sets it free.
+    // Non-transactional batches are blocked too, until a marker clears the pending entry.
     abort(&partition, 7);
     begin(1);
     let plain = || numbered(7, 0, 2, 1);
@@ -334,7 +335,7 @@ fn a_batch_that_was_not_verified_comes_before_those_behind_it() {
     partition.put(plain());
 }
 
-/// The answer to ListOffsets, as (offset, timestamp, epoch).
+/// Returns the ListOffsets result as offset, timestamp and epoch.
 fn ask(partition: &Partition, spec: OffsetSpec, isolation: Isolation) -> (i64, i64, i32) {
     let found = partition.list_offset(spec, isolation).unwrap();
     found.map_or((-1, -1, -1), |found| (found.offset, found.timestamp, found.leader_epoch))
@@ -346,7 +347,6 @@ fn open_at(timestamp: i64) -> Bytes {
     batch.build().unwrap()
 }
 
-/// The worked examples 15 to 19 of ListOffsets.
 #[test]
 fn list_offsets_heeds_what_is_not_committed() {
     use Isolation::{ReadCommitted, ReadUncommitted};
@@ -377,7 +377,6 @@ fn list_offsets_heeds_what_is_not_committed() {
     assert_eq!(ask(&partition, MaxTimestamp, ReadCommitted), (1, late, 0), "aborted data counts");
 }
 
-/// The worked example 28: a new leader epoch without data.
 #[test]
 fn a_new_epoch_changes_the_epoch_of_the_end_alone() {
     let bench = Bench::new();
@@ -422,14 +421,14 @@ fn a_silent_producer_is_forgotten_unless_its_transaction_is_open() {
     assert_eq!(known(&partition), [1, 2]);
     log.run_retention(NOW + hour);
     assert_eq!(known(&partition), [2]);
-    // Whoever was forgotten may go on anywhere.
+    // An expired producer may continue at any sequence number.
     partition.put(numbered(1, 0, 55, 1));
     drop(partition);
     log.close().unwrap();
     drop(log);
     let log = open();
     let partition = log.partition("t", 0).unwrap();
-    // The test's clock is ahead: nobody is silent at the start.
+    // The test's clock is ahead of the real one, so no producer expires at startup.
     assert_eq!(known(&partition), [1, 2]);
 }
 

@@ -1,4 +1,4 @@
-//! Making a group's offsets part of a transaction.
+//! AddOffsetsToTxn: adds a group's offsets to a transaction.
 
 use crate::ErrorCode;
 
@@ -12,15 +12,15 @@ schema! {
         producer_id: i64, 0..;
         /// The producer's epoch.
         producer_epoch: i16, 0..;
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
     }
 
-    /// Answers an [`AddOffsetsToTxnRequest`].
+    /// The response to an [`AddOffsetsToTxnRequest`].
     struct AddOffsetsToTxnResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
     }
 }

@@ -1,4 +1,4 @@
-//! Making partitions part of a transaction.
+//! AddPartitionsToTxn: adds partitions to a transaction.
 
 use crate::ErrorCode;
 
@@ -17,15 +17,15 @@ schema! {
 
     /// A topic in an [`AddPartitionsToTxnRequest`].
     struct AddPartitionsToTxnTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partition indexes.
         partitions: Vec<i32>, 0..;
     }
 
-    /// Answers an [`AddPartitionsToTxnRequest`]. All partitions are added, or none is.
+    /// The response to an [`AddPartitionsToTxnRequest`]. Either all partitions are added or none.
     struct AddPartitionsToTxnResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The topics.
         results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult>, 0..=3;
@@ -33,17 +33,17 @@ schema! {
 
     /// A topic in an [`AddPartitionsToTxnResponse`].
     struct AddPartitionsToTxnTopicResult {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partitions of the topic.
         results_by_partition: Vec<AddPartitionsToTxnPartitionResult>, 0..;
     }
 
     /// A partition in an [`AddPartitionsToTxnResponse`].
     struct AddPartitionsToTxnPartitionResult {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         partition_error_code: ErrorCode, 0..;
     }
 }

@@ -1,20 +1,20 @@
-//! Replacing configurations as a whole, as it was done before KIP-339.
+//! AlterConfigs: replaces whole configurations. It predates KIP-339.
 
 use crate::ErrorCode;
 
 schema! {
-    /// Replaces configurations: what is not named goes back to its default.
+    /// Replaces configurations. Omitted entries revert to their defaults.
     struct AlterConfigsRequest {
-        /// Of what.
+        /// The resources to configure.
         resources: Vec<ReplacedConfigsResource>, 0..;
-        /// Whether only to say if it could be done.
+        /// Whether to validate the request without applying it.
         validate_only: bool, 0..;
     }
 
     /// A resource in an [`AlterConfigsRequest`]. Kafka's schema calls it `AlterConfigsResource`, a name
     /// taken by [`AlterConfigsResource`](crate::AlterConfigsResource).
     struct ReplacedConfigsResource {
-        /// 2 topic, 4 broker.
+        /// The resource type: 2 for a topic, 4 for a broker.
         resource_type: i8, 0..;
         /// The topic's name or the broker's id.
         resource_name: String, 0..;
@@ -22,17 +22,17 @@ schema! {
         configs: Vec<ReplacedConfig>, 0..;
     }
 
-    /// An entry that is to stand.
+    /// A configuration entry to set.
     struct ReplacedConfig {
-        /// Its name.
+        /// The configuration key.
         name: String, 0..;
         /// The value.
         value: Option<String>, 0.., null 0..;
     }
 
-    /// Answers an [`AlterConfigsRequest`].
+    /// The response to an [`AlterConfigsRequest`].
     struct AlterConfigsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The resources.
         responses: Vec<ReplacedConfigsResourceResponse>, 0..;
@@ -40,11 +40,11 @@ schema! {
 
     /// A resource in an [`AlterConfigsResponse`].
     struct ReplacedConfigsResourceResponse {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 0.., null 0..;
-        /// 2 topic, 4 broker.
+        /// The resource type: 2 for a topic, 4 for a broker.
         resource_type: i8, 0..;
         /// The topic's name or the broker's id.
         resource_name: String, 0..;

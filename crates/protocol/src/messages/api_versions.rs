@@ -1,9 +1,9 @@
-//! Which APIs and versions a broker speaks.
+//! ApiVersions: lists the APIs and versions that a broker supports.
 
 use crate::ErrorCode;
 
 schema! {
-    /// Asks which APIs the broker speaks, at which versions.
+    /// Requests the broker's supported APIs and versions.
     struct ApiVersionsRequest {
         /// Name of the client's library.
         client_software_name: String, 3..;
@@ -11,28 +11,28 @@ schema! {
         client_software_version: String, 3..;
     }
 
-    /// Answers an [`ApiVersionsRequest`].
+    /// The response to an [`ApiVersionsRequest`].
     struct ApiVersionsResponse {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
         /// The APIs.
         api_keys: Vec<ApiVersion>, 0..;
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
-        /// The features that the broker could have.
+        /// The features that the broker supports.
         supported_features: Vec<SupportedFeatureKey>, 3.., tag 0;
-        /// How often the finalized features have changed, or -1.
+        /// The epoch of the finalized features, or -1.
         finalized_features_epoch: i64 = -1, 3.., tag 1;
-        /// The features that the cluster has.
+        /// The cluster's finalized features.
         finalized_features: Vec<FinalizedFeatureKey>, 3.., tag 2;
         /// Whether the cluster is ready to be moved off ZooKeeper.
         zk_migration_ready: bool, 3.., tag 3;
     }
 
-    /// An API in an [`ApiVersionsResponse`]. The key is a plain number: a broker may speak more
-    /// than we do.
+    /// An API in an [`ApiVersionsResponse`]. The key is a plain number, because a broker may
+    /// support APIs that this crate does not.
     struct ApiVersion {
-        /// Its key.
+        /// The API key.
         api_key: i16, 0..;
         /// Lowest version.
         min_version: i16, 0..;
@@ -40,9 +40,9 @@ schema! {
         max_version: i16, 0..;
     }
 
-    /// A feature that the broker could have.
+    /// A feature that the broker supports.
     struct SupportedFeatureKey {
-        /// Its name.
+        /// The feature name.
         name: String, 3..;
         /// Lowest level.
         min_version: i16, 3..;
@@ -50,9 +50,9 @@ schema! {
         max_version: i16, 3..;
     }
 
-    /// A feature that the cluster has.
+    /// A feature that is finalized for the cluster.
     struct FinalizedFeatureKey {
-        /// Its name.
+        /// The feature name.
         name: String, 3..;
         /// Highest level in use.
         max_version_level: i16, 3..;

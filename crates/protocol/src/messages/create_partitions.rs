@@ -7,19 +7,19 @@ schema! {
     struct CreatePartitionsRequest {
         /// The topics.
         topics: Vec<CreatePartitionsTopic>, 0..;
-        /// How long the broker may take, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32, 0..;
-        /// Whether only to say if it could be done.
+        /// Whether to validate the request without applying it.
         validate_only: bool, 0..;
     }
 
-    /// A topic that is to grow.
+    /// A topic that is to receive more partitions.
     struct CreatePartitionsTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// How many partitions it is to have, those that stand among them.
+        /// The new total number of partitions.
         count: i32, 0..;
-        /// Which brokers hold the new partitions, or null for the broker to choose.
+        /// The replica assignments of the new partitions, or null to let the broker choose.
         assignments: Option<Vec<CreatePartitionsAssignment>>, 0.., null 0..;
     }
 
@@ -29,21 +29,21 @@ schema! {
         broker_ids: Vec<i32>, 0..;
     }
 
-    /// Answers a [`CreatePartitionsRequest`].
+    /// The response to a [`CreatePartitionsRequest`].
     struct CreatePartitionsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The topics.
         results: Vec<CreatePartitionsTopicResult>, 0..;
     }
 
-    /// A topic that has grown, or not.
+    /// The result for one topic.
     struct CreatePartitionsTopicResult {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 0.., null 0..;
     }
 }

@@ -1,87 +1,88 @@
-//! Making topics.
+//! CreateTopics: creates topics.
 
 use uuid::Uuid;
 
 use crate::ErrorCode;
 
 schema! {
-    /// Makes topics.
+    /// A request to create topics.
     struct CreateTopicsRequest {
         /// The topics.
         topics: Vec<CreatableTopic>, 2..;
-        /// How long the broker may take, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 = 60_000, 2..;
-        /// Whether only to say if it could be done.
+        /// Whether to validate the request without applying it.
         validate_only: bool, 2..;
     }
 
-    /// A topic to make.
+    /// A topic to create.
     struct CreatableTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 2..;
-        /// How many partitions; -1 for the broker's default or where assignments are given.
+        /// The partition count. -1 uses the broker's default or the assignments.
         num_partitions: i32, 2..;
-        /// How many replicas; -1 for the broker's default or where assignments are given.
+        /// The replication factor. -1 uses the broker's default or the assignments.
         replication_factor: i16, 2..;
-        /// Which brokers hold which partition, or empty.
+        /// The manual replica assignments, or empty.
         assignments: Vec<CreatableReplicaAssignment>, 2..;
-        /// Its configuration.
+        /// The topic's configuration.
         configs: Vec<CreatableTopicConfig>, 2..;
     }
 
     /// The brokers that are to hold a partition.
     struct CreatableReplicaAssignment {
-        /// The partition.
+        /// The partition index.
         partition_index: i32, 2..;
         /// The brokers.
         broker_ids: Vec<i32>, 2..;
     }
 
-    /// A configuration entry of a topic to make.
+    /// A configuration entry of a topic to create.
     struct CreatableTopicConfig {
-        /// Its name.
+        /// The configuration key.
         name: String, 2..;
-        /// Its value.
+        /// The configuration value.
         value: Option<String>, 2.., null 2..;
     }
 
-    /// Answers a [`CreateTopicsRequest`].
+    /// The response to a [`CreateTopicsRequest`].
     struct CreateTopicsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 2..;
         /// The topics.
         topics: Vec<CreatableTopicResult>, 2..;
     }
 
-    /// A topic that was made, or not.
+    /// The creation result for one topic.
     struct CreatableTopicResult {
-        /// Its name.
+        /// The topic name.
         name: String, 2..;
-        /// Its id.
+        /// The topic id.
         topic_id: Uuid, 7..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 2..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 2.., null 2..;
-        /// Why `configs` is null.
+        /// The error that explains why `configs` is null.
         topic_config_error_code: ErrorCode, 5.., tag 0;
-        /// How many partitions it has, or -1.
+        /// The partition count, or -1.
         num_partitions: i32 = -1, 5..;
-        /// How many replicas it has, or -1.
+        /// The replication factor, or -1.
         replication_factor: i16 = -1, 5..;
-        /// Its configuration, if the client may see it.
+        /// The topic's configuration, if the client may read it.
         configs: Option<Vec<CreatableTopicConfigs>> = Some(Vec::new()), 5.., null 5..;
     }
 
-    /// A configuration entry of a topic that was made.
+    /// A configuration entry of a created topic.
     struct CreatableTopicConfigs {
-        /// Its name.
+        /// The configuration key.
         name: String, 5..;
-        /// Its value.
+        /// The configuration value.
         value: Option<String>, 5.., null 5..;
-        /// Whether it cannot be changed.
+        /// Whether the entry is read-only.
         read_only: bool, 5..;
-        /// Where the value comes from, as in [`DescribeConfigsResponse`](crate::DescribeConfigsResponse).
+        /// The source of the value, as in
+        /// [`DescribeConfigsResponse`](crate::DescribeConfigsResponse).
         config_source: i8 = -1, 5..;
         /// Whether the value is a secret.
         is_sensitive: bool, 5..;

@@ -9,19 +9,19 @@ schema! {
         groups_names: Vec<String>, 0..;
     }
 
-    /// Answers a [`DeleteGroupsRequest`].
+    /// The response to a [`DeleteGroupsRequest`].
     struct DeleteGroupsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The groups.
         results: Vec<DeletableGroupResult>, 0..;
     }
 
-    /// A group that was deleted, or not.
+    /// The deletion result for one group.
     struct DeletableGroupResult {
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
     }
 }

@@ -7,29 +7,29 @@ schema! {
     struct DeleteRecordsRequest {
         /// The topics.
         topics: Vec<DeleteRecordsTopic>, 0..;
-        /// How long the broker may take, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32, 0..;
     }
 
     /// A topic in a [`DeleteRecordsRequest`].
     struct DeleteRecordsTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<DeleteRecordsPartition>, 0..;
     }
 
     /// A partition in a [`DeleteRecordsRequest`].
     struct DeleteRecordsPartition {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 0..;
         /// The first offset to keep; -1 keeps none below the high watermark.
         offset: i64, 0..;
     }
 
-    /// Answers a [`DeleteRecordsRequest`].
+    /// The response to a [`DeleteRecordsRequest`].
     struct DeleteRecordsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The topics.
         topics: Vec<DeleteRecordsTopicResult>, 0..;
@@ -37,19 +37,19 @@ schema! {
 
     /// A topic in a [`DeleteRecordsResponse`].
     struct DeleteRecordsTopicResult {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<DeleteRecordsPartitionResult>, 0..;
     }
 
     /// A partition in a [`DeleteRecordsResponse`].
     struct DeleteRecordsPartitionResult {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 0..;
-        /// The log's start now.
+        /// The resulting log start offset.
         low_watermark: i64, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
     }
 }

@@ -11,35 +11,35 @@ schema! {
         topics: Vec<DeleteTopicState>, 6..;
         /// The topics, by name, up to version 5.
         topic_names: Vec<String>, 1..=5;
-        /// How long the broker may take, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32, 1..;
     }
 
     /// A topic to delete.
     struct DeleteTopicState {
-        /// Its name, or null if it is given by id.
+        /// The topic name, or null if the topic is given by id.
         name: Option<String>, 6.., null 6..;
-        /// Its id, or zero if it is given by name.
+        /// The topic id, or zero if the topic is given by name.
         topic_id: Uuid, 6..;
     }
 
-    /// Answers a [`DeleteTopicsRequest`].
+    /// The response to a [`DeleteTopicsRequest`].
     struct DeleteTopicsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
         /// The topics.
         responses: Vec<DeletableTopicResult>, 1..;
     }
 
-    /// A topic that was deleted, or not.
+    /// The deletion result for one topic.
     struct DeletableTopicResult {
-        /// Its name; null if it was given by an id that does not exist.
+        /// The topic name, or null if the request gave an unknown id.
         name: Option<String>, 1.., null 6..;
-        /// Its id.
+        /// The topic id.
         topic_id: Uuid, 6..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 1..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 5.., null 5..;
     }
 }

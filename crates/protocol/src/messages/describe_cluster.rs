@@ -5,21 +5,21 @@ use crate::ErrorCode;
 schema! {
     /// Asks for the brokers.
     struct DescribeClusterRequest {
-        /// Whether to say what the client may do with the cluster.
+        /// Whether to include the client's authorized cluster operations.
         include_cluster_authorized_operations: bool, 0..;
-        /// 1 brokers, 2 controllers.
+        /// The endpoint type: 1 for brokers, 2 for controllers.
         endpoint_type: i8 = 1, 1..;
     }
 
-    /// Answers a [`DescribeClusterRequest`].
+    /// The response to a [`DescribeClusterRequest`].
     struct DescribeClusterResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 0.., null 0..;
-        /// 1 brokers, 2 controllers.
+        /// The endpoint type: 1 for brokers, 2 for controllers.
         endpoint_type: i8 = 1, 1..;
         /// The cluster's id.
         cluster_id: String, 0..;
@@ -27,19 +27,19 @@ schema! {
         controller_id: i32 = -1, 0..;
         /// The brokers.
         brokers: Vec<DescribeClusterBroker>, 0..;
-        /// What the client may do with the cluster, a bit an operation.
+        /// The client's authorized cluster operations, as a bit field.
         cluster_authorized_operations: i32 = i32::MIN, 0..;
     }
 
     /// A broker in a [`DescribeClusterResponse`].
     struct DescribeClusterBroker {
-        /// Its id.
+        /// The broker id.
         broker_id: i32, 0..;
-        /// Its host name or address.
+        /// The host name or address of the broker.
         host: String, 0..;
-        /// Its port.
+        /// The port of the broker.
         port: i32, 0..;
-        /// Its rack.
+        /// The rack of the broker, or null.
         rack: Option<String>, 0.., null 0..;
     }
 }

@@ -5,27 +5,27 @@ use crate::ErrorCode;
 schema! {
     /// Asks for configurations.
     struct DescribeConfigsRequest {
-        /// Of what.
+        /// The resources to describe.
         resources: Vec<DescribeConfigsResource>, 1..;
-        /// Whether to name every place a value could come from.
+        /// Whether to include each entry's synonyms.
         include_synonyms: bool, 1..;
-        /// Whether to explain each entry.
+        /// Whether to include each entry's documentation.
         include_documentation: bool, 3..;
     }
 
     /// A resource in a [`DescribeConfigsRequest`].
     struct DescribeConfigsResource {
-        /// 2 topic, 4 broker.
+        /// The resource type: 2 for a topic, 4 for a broker.
         resource_type: i8, 1..;
         /// The topic's name or the broker's id.
         resource_name: String, 1..;
-        /// The entries to tell, null for all.
+        /// The keys to return, or null for all.
         configuration_keys: Option<Vec<String>>, 1.., null 1..;
     }
 
-    /// Answers a [`DescribeConfigsRequest`].
+    /// The response to a [`DescribeConfigsRequest`].
     struct DescribeConfigsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
         /// The resources.
         results: Vec<DescribeConfigsResult>, 1..;
@@ -33,11 +33,11 @@ schema! {
 
     /// A resource in a [`DescribeConfigsResponse`].
     struct DescribeConfigsResult {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 1..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 1.., null 1..;
-        /// 2 topic, 4 broker.
+        /// The resource type: 2 for a topic, 4 for a broker.
         resource_type: i8, 1..;
         /// The topic's name or the broker's id.
         resource_name: String, 1..;
@@ -47,33 +47,33 @@ schema! {
 
     /// A configuration entry.
     struct DescribeConfigsResourceResult {
-        /// Its name.
+        /// The configuration key.
         name: String, 1..;
-        /// Its value; null if it is a secret.
+        /// The value, or null if it is sensitive.
         value: Option<String>, 1.., null 1..;
-        /// Whether it cannot be changed.
+        /// Whether the entry is read-only.
         read_only: bool, 1..;
-        /// Where the value comes from: 1 the topic, 2 the broker, 3 the default of all brokers,
-        /// 4 the broker's file, 5 the default; -1 unknown.
+        /// The source of the value: 1 topic, 2 dynamic broker, 3 dynamic default of all brokers, 4
+        /// static broker file, 5 default, -1 unknown.
         config_source: i8 = -1, 1..;
         /// Whether the value is a secret.
         is_sensitive: bool, 1..;
-        /// The places that the value could come from.
+        /// The synonyms from which the value could be taken.
         synonyms: Vec<DescribeConfigsSynonym>, 1..;
-        /// 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password;
-        /// 0 unknown.
+        /// The value's type: 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8
+        /// class, 9 password, 0 unknown.
         config_type: i8, 3..;
-        /// What it means.
+        /// The entry's documentation.
         documentation: Option<String>, 3.., null 3..;
     }
 
-    /// A place that a value could come from.
+    /// An alternative source of a configuration value.
     struct DescribeConfigsSynonym {
-        /// The entry's name there.
+        /// The key in that source.
         name: String, 1..;
-        /// The value there.
+        /// The value in that source.
         value: Option<String>, 1.., null 1..;
-        /// As `config_source`.
+        /// The source, encoded like `config_source`.
         source: i8, 1..;
     }
 }

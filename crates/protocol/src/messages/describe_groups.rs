@@ -5,55 +5,55 @@ use bytes::Bytes;
 use crate::ErrorCode;
 
 schema! {
-    /// Asks what groups are.
+    /// Requests the state and members of groups.
     struct DescribeGroupsRequest {
         /// The groups.
         groups: Vec<String>, 0..;
-        /// Whether to tell what the client may do with them.
+        /// Whether to include the client's authorized operations for each group.
         include_authorized_operations: bool, 3..;
     }
 
-    /// Answers a [`DescribeGroupsRequest`].
+    /// The response to a [`DescribeGroupsRequest`].
     struct DescribeGroupsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
         /// The groups.
         groups: Vec<DescribedGroup>, 0..;
     }
 
-    /// What a group is.
+    /// The description of one group.
     struct DescribedGroup {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What went wrong, in words (KIP-1043).
+        /// The error message, or null (KIP-1043).
         error_message: Option<String>, 6.., null 6..;
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
-        /// Its state.
+        /// The group's state.
         group_state: String, 0..;
-        /// What kind of group it is.
+        /// The protocol type of the group, such as `consumer`.
         protocol_type: String, 0..;
-        /// The protocol chosen, while it is stable.
+        /// The selected protocol, if the group is stable.
         protocol_data: String, 0..;
-        /// Its members.
+        /// The group's members.
         members: Vec<DescribedGroupMember>, 0..;
-        /// What the client may do, a bit an operation; the least number if it did not ask.
+        /// The client's authorized operations as a bit field, or `i32::MIN` if not requested.
         authorized_operations: i32 = i32::MIN, 3..;
     }
 
     /// A member of a group.
     struct DescribedGroupMember {
-        /// Its member id.
+        /// The member id.
         member_id: String, 0..;
-        /// The name of a static member.
+        /// The instance id of a static member, or null.
         group_instance_id: Option<String>, 4.., null 4..;
-        /// The client's name for itself.
+        /// The member's client id.
         client_id: String, 0..;
-        /// From where it is connected.
+        /// The host from which the member is connected.
         client_host: String, 0..;
-        /// Its metadata under the protocol chosen, while the group is stable.
+        /// The member's metadata for the selected protocol, if the group is stable.
         member_metadata: Bytes, 0..;
-        /// Its assignment, while the group is stable.
+        /// The member's assignment, if the group is stable.
         member_assignment: Bytes, 0..;
     }
 }

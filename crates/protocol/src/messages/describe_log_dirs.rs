@@ -3,7 +3,7 @@
 use crate::ErrorCode;
 
 schema! {
-    /// Asks what the folders of the log hold.
+    /// Requests the partitions and sizes in the log directories.
     struct DescribeLogDirsRequest {
         /// The topics; null for all.
         topics: Option<Vec<DescribableLogDirTopic>>, 0.., null 0..;
@@ -11,53 +11,53 @@ schema! {
 
     /// A topic in a [`DescribeLogDirsRequest`].
     struct DescribableLogDirTopic {
-        /// Its name.
+        /// The topic name.
         topic: String, 0..;
-        /// Its partitions.
+        /// The partition indexes.
         partitions: Vec<i32>, 0..;
     }
 
-    /// Answers a [`DescribeLogDirsRequest`].
+    /// The response to a [`DescribeLogDirsRequest`].
     struct DescribeLogDirsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
-        /// What went wrong with the whole request.
+        /// The top-level error code.
         error_code: ErrorCode, 3..;
-        /// The folders.
+        /// The log directories.
         results: Vec<DescribeLogDirsResult>, 0..;
     }
 
-    /// A folder of the log.
+    /// A log directory.
     struct DescribeLogDirsResult {
-        /// What is wrong with it.
+        /// The directory's error code.
         error_code: ErrorCode, 0..;
-        /// Its path.
+        /// The directory's path.
         log_dir: String, 0..;
-        /// The topics in it.
+        /// The topics in the directory.
         topics: Vec<DescribeLogDirsTopic>, 0..;
-        /// Bytes of the volume on which it lies; -1 unknown.
+        /// Total size of the directory's volume in bytes, or -1 if unknown.
         total_bytes: i64 = -1, 4..;
-        /// Bytes of the volume that are free; -1 unknown.
+        /// Free space on the volume in bytes, or -1 if unknown.
         usable_bytes: i64 = -1, 4..;
     }
 
     /// A topic in a [`DescribeLogDirsResult`].
     struct DescribeLogDirsTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<DescribeLogDirsPartition>, 0..;
     }
 
     /// A partition in a [`DescribeLogDirsTopic`].
     struct DescribeLogDirsPartition {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 0..;
-        /// Bytes of its segments.
+        /// Total size of the partition's segments, in bytes.
         partition_size: i64, 0..;
-        /// How far it lies behind, in offsets.
+        /// The replica's lag, in offsets.
         offset_lag: i64, 0..;
-        /// Whether it is to take the place of the one that is there.
+        /// Whether this is a future replica that will replace the current one.
         is_future_key: bool, 0..;
     }
 }

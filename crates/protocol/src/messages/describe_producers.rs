@@ -1,9 +1,9 @@
-//! Who writes to a partition with sequence numbers.
+//! DescribeProducers: lists a partition's idempotent and transactional producers.
 
 use crate::ErrorCode;
 
 schema! {
-    /// Asks for the producers that partitions remember.
+    /// Requests the producer state of partitions.
     struct DescribeProducersRequest {
         /// The topics.
         topics: Vec<DescribeProducersTopic>, 0..;
@@ -11,15 +11,15 @@ schema! {
 
     /// A topic in a [`DescribeProducersRequest`].
     struct DescribeProducersTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partition indexes.
         partition_indexes: Vec<i32>, 0..;
     }
 
-    /// Answers a [`DescribeProducersRequest`].
+    /// The response to a [`DescribeProducersRequest`].
     struct DescribeProducersResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The topics.
         topics: Vec<DescribedProducersTopic>, 0..;
@@ -27,19 +27,19 @@ schema! {
 
     /// A topic in a [`DescribeProducersResponse`].
     struct DescribedProducersTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<DescribedProducersPartition>, 0..;
     }
 
     /// A partition in a [`DescribeProducersResponse`].
     struct DescribedProducersPartition {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 0.., null 0..;
         /// The producers.
         active_producers: Vec<ActiveProducer>, 0..;
@@ -47,13 +47,13 @@ schema! {
 
     /// A producer in a [`DescribeProducersResponse`].
     struct ActiveProducer {
-        /// Its id.
+        /// The producer id.
         producer_id: i64, 0..;
-        /// Its epoch.
+        /// The producer epoch.
         producer_epoch: i32, 0..;
         /// The last sequence number, or -1.
         last_sequence: i32 = -1, 0..;
-        /// When it was last heard of, in milliseconds since 1970, or -1.
+        /// Timestamp of the producer's last write in milliseconds since 1970, or -1.
         last_timestamp: i64 = -1, 0..;
         /// The epoch of the coordinator that wrote its last marker, or -1.
         coordinator_epoch: i32, 0..;

@@ -1,33 +1,33 @@
-//! How transactions stand.
+//! DescribeTransactions: reports the state of transactions.
 
 use crate::ErrorCode;
 
 schema! {
-    /// Asks how the transactions of transactional ids stand.
+    /// Requests the transaction state of transactional ids.
     struct DescribeTransactionsRequest {
         /// The transactional ids.
         transactional_ids: Vec<String>, 0..;
     }
 
-    /// Answers a [`DescribeTransactionsRequest`].
+    /// The response to a [`DescribeTransactionsRequest`].
     struct DescribeTransactionsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
-        /// A transactional id each.
+        /// The state of each transactional id.
         transaction_states: Vec<DescribedTransaction>, 0..;
     }
 
     /// A transactional id in a [`DescribeTransactionsResponse`].
     struct DescribedTransaction {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
         /// The transactional id.
         transactional_id: String, 0..;
-        /// The state, by Kafka's name of it.
+        /// Kafka's name for the transaction state.
         transaction_state: String, 0..;
-        /// After which time a silent transaction is aborted, in milliseconds.
+        /// The transaction timeout, in milliseconds.
         transaction_timeout_ms: i32, 0..;
-        /// When the transaction began, in milliseconds since 1970, or -1.
+        /// The transaction's start time in milliseconds since 1970, or -1.
         transaction_start_time_ms: i64, 0..;
         /// The producer's id.
         producer_id: i64, 0..;
@@ -39,9 +39,9 @@ schema! {
 
     /// A topic in a [`DescribedTransaction`].
     struct TransactionTopic {
-        /// Its name.
+        /// The topic name.
         topic: String, 0..;
-        /// Its partitions.
+        /// The partition indexes.
         partitions: Vec<i32>, 0..;
     }
 }

@@ -15,11 +15,11 @@ schema! {
         committed: bool, 0..;
     }
 
-    /// Answers an [`EndTxnRequest`].
+    /// The response to an [`EndTxnRequest`].
     struct EndTxnResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
         /// The producer id for the next transaction, or -1.
         producer_id: i64 = -1, 5..;

@@ -5,15 +5,15 @@ use crate::{ErrorCode, LeaderIdAndEpoch, Records};
 schema! {
     /// Reads record batches.
     struct FetchRequest {
-        /// The id of the cluster that is meant, or null.
+        /// The expected cluster id, or null.
         cluster_id: Option<String>, 12.., tag 0;
         /// -1 for a client, -2 for a debugging consumer, else the id of the follower that asks.
         replica_id: i32 = -1, 4..;
-        /// How long to wait for `min_bytes`, in milliseconds.
+        /// Maximum time to wait for `min_bytes`, in milliseconds.
         max_wait_ms: i32, 4..;
-        /// How many bytes are worth an answer.
+        /// Minimum number of bytes to accumulate before responding.
         min_bytes: i32, 4..;
-        /// How many bytes to answer at most; a first batch that is larger comes whole.
+        /// Maximum response size in bytes. A larger first batch is still returned.
         max_bytes: i32 = i32::MAX, 4..;
         /// 0 reads up to the high watermark, 1 up to the last stable offset.
         isolation_level: i8, 4..;
@@ -23,7 +23,7 @@ schema! {
         session_epoch: i32 = -1, 7..;
         /// The topics.
         topics: Vec<FetchTopic>, 4..;
-        /// What the session is to leave out from now on.
+        /// The partitions to remove from the fetch session.
         forgotten_topics_data: Vec<ForgottenTopic>, 7..;
         /// The client's rack, or empty.
         rack_id: String, 11..;
@@ -31,15 +31,15 @@ schema! {
 
     /// A topic in a [`FetchRequest`].
     struct FetchTopic {
-        /// Its name.
+        /// The topic name.
         topic: String, 4..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<FetchPartition>, 4..;
     }
 
     /// A partition in a [`FetchRequest`].
     struct FetchPartition {
-        /// Its index.
+        /// The partition index.
         partition: i32, 4..;
         /// The leader epoch that the client knows, or -1.
         current_leader_epoch: i32 = -1, 9..;
@@ -49,11 +49,11 @@ schema! {
         last_fetched_epoch: i32 = -1, 12..;
         /// The follower's log start, or -1.
         log_start_offset: i64 = -1, 5..;
-        /// How many bytes to answer at most for this partition.
+        /// Maximum number of bytes to return for this partition.
         partition_max_bytes: i32, 4..;
     }
 
-    /// What a fetch session is to leave out.
+    /// A topic's partitions to remove from a fetch session.
     struct ForgottenTopic {
         /// The topic.
         topic: String, 7..;
@@ -61,11 +61,11 @@ schema! {
         partitions: Vec<i32>, 7..;
     }
 
-    /// Answers a [`FetchRequest`].
+    /// The response to a [`FetchRequest`].
     struct FetchResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 4..;
-        /// What went wrong with the whole.
+        /// The top-level error code.
         error_code: ErrorCode, 7..;
         /// The fetch session, or 0 if there is none.
         session_id: i32, 7..;
@@ -75,27 +75,28 @@ schema! {
 
     /// A topic in a [`FetchResponse`].
     struct FetchableTopicResponse {
-        /// Its name.
+        /// The topic name.
         topic: String, 4..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<PartitionData>, 4..;
     }
 
     /// A partition in a [`FetchResponse`].
     struct PartitionData {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 4..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 4..;
-        /// The first offset that is not safe yet.
+        /// The high watermark, which is the offset after the last visible record.
         high_watermark: i64, 4..;
-        /// The first offset of the oldest open transaction, else the high watermark; or -1.
+        /// The last stable offset, or -1. It is the first offset of the oldest open transaction, or
+        /// otherwise the high watermark.
         last_stable_offset: i64 = -1, 4..;
         /// The log's start, or -1.
         log_start_offset: i64 = -1, 5..;
-        /// Where the follower's log and the leader's part.
+        /// The epoch and offset at which the follower's log diverges from the leader's.
         diverging_epoch: DivergingEpoch, 12.., tag 0;
-        /// Who leads the partition, if the answer is that another does.
+        /// The partition's current leader, if it is another broker.
         current_leader: LeaderIdAndEpoch, 12.., tag 1;
         /// The snapshot that a follower has to fetch.
         snapshot_id: SnapshotId, 12.., tag 2;
@@ -103,7 +104,8 @@ schema! {
         aborted_transactions: Option<Vec<AbortedTransaction>>, 4.., null 4..;
         /// The replica to read from, or -1 for the leader.
         preferred_read_replica: i32 = -1, 11..;
-        /// The record batches, decoded a slice of the frame; the last may be cut.
+        /// The record batches, of which the last may be truncated. Decoding returns a slice of the
+        /// frame.
         records: Option<Records>, 4.., null 4..;
     }
 
@@ -112,23 +114,23 @@ schema! {
     struct DivergingEpoch {
         /// The epoch, or -1.
         epoch: i32 = -1, 12..;
-        /// The first offset behind it, or -1.
+        /// The epoch's exclusive end offset, or -1.
         end_offset: i64 = -1, 12..;
     }
 
     /// A snapshot of a raft log.
     struct SnapshotId {
-        /// The first offset behind it, or -1.
+        /// The snapshot's exclusive end offset, or -1.
         end_offset: i64 = -1, 12..;
-        /// Its epoch, or -1.
+        /// The snapshot's epoch, or -1.
         epoch: i32 = -1, 12..;
     }
 
     /// An aborted transaction.
     struct AbortedTransaction {
-        /// Whose.
+        /// The producer that owned the transaction.
         producer_id: i64, 4..;
-        /// Its first offset.
+        /// The transaction's first offset.
         first_offset: i64, 4..;
     }
 }

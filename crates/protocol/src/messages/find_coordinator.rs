@@ -1,4 +1,4 @@
-//! Which broker coordinates a group or a transactional id.
+//! FindCoordinator: locates the coordinator of a group or transactional id.
 
 use crate::ErrorCode;
 
@@ -7,20 +7,20 @@ schema! {
     struct FindCoordinatorRequest {
         /// The group or transactional id, up to version 3.
         key: String, 0..=3;
-        /// 0 group, 1 transaction.
+        /// The key type: 0 for a group, 1 for a transactional id.
         key_type: i8, 1..;
         /// The groups or transactional ids, from version 4.
         coordinator_keys: Vec<String>, 4..;
     }
 
-    /// Answers a [`FindCoordinatorRequest`]: up to version 3 in its own fields, from version 4 in
-    /// `coordinators`.
+    /// The response to a [`FindCoordinatorRequest`]. Up to version 3 it uses the top-level fields,
+    /// and from version 4 `coordinators`.
     struct FindCoordinatorResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..=3;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 1..=3, null 1..=3;
         /// The broker's id.
         node_id: i32, 0..=3;
@@ -28,7 +28,7 @@ schema! {
         host: String, 0..=3;
         /// The broker's port.
         port: i32, 0..=3;
-        /// The coordinators, a key each.
+        /// The coordinator of each key.
         coordinators: Vec<Coordinator>, 4..;
     }
 
@@ -42,9 +42,9 @@ schema! {
         host: String, 4..;
         /// The broker's port.
         port: i32, 4..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 4..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 4.., null 4..;
     }
 }

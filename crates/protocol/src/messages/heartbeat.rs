@@ -1,25 +1,25 @@
-//! Signs of life of a group's member.
+//! Heartbeat: keeps a group member's session alive.
 
 use crate::ErrorCode;
 
 schema! {
-    /// Says that a member lives.
+    /// Reports that a member is alive.
     struct HeartbeatRequest {
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
-        /// The generation.
+        /// The generation of the group.
         generation_id: i32, 0..;
         /// The member id.
         member_id: String, 0..;
-        /// The name of a static member.
+        /// The instance id of a static member, or null.
         group_instance_id: Option<String>, 3.., null 3..;
     }
 
-    /// Answers a [`HeartbeatRequest`].
+    /// The response to a [`HeartbeatRequest`].
     struct HeartbeatResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
-        /// What went wrong; that the group rebalances is told here, too.
+        /// The error code, which also signals a rebalance.
         error_code: ErrorCode, 0..;
     }
 }

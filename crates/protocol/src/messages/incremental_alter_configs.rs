@@ -3,17 +3,17 @@
 use crate::ErrorCode;
 
 schema! {
-    /// Changes configurations and leaves the entries that it does not name.
+    /// Changes the named configuration entries and leaves the others unchanged.
     struct IncrementalAlterConfigsRequest {
-        /// Of what.
+        /// The resources to configure.
         resources: Vec<AlterConfigsResource>, 0..;
-        /// Whether only to say if it could be done.
+        /// Whether to validate the request without applying it.
         validate_only: bool, 0..;
     }
 
     /// A resource in an [`IncrementalAlterConfigsRequest`].
     struct AlterConfigsResource {
-        /// 2 topic, 4 broker.
+        /// The resource type: 2 for a topic, 4 for a broker.
         resource_type: i8, 0..;
         /// The topic's name or the broker's id.
         resource_name: String, 0..;
@@ -23,17 +23,17 @@ schema! {
 
     /// An entry to change.
     struct AlterableConfig {
-        /// Its name.
+        /// The configuration key.
         name: String, 0..;
-        /// 0 set, 1 delete, 2 append to the list, 3 take from the list.
+        /// The operation: 0 set, 1 delete, 2 append to a list, 3 subtract from a list.
         config_operation: i8, 0..;
         /// The value, null to delete.
         value: Option<String>, 0.., null 0..;
     }
 
-    /// Answers an [`IncrementalAlterConfigsRequest`].
+    /// The response to an [`IncrementalAlterConfigsRequest`].
     struct IncrementalAlterConfigsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The resources.
         responses: Vec<AlterConfigsResourceResponse>, 0..;
@@ -41,11 +41,11 @@ schema! {
 
     /// A resource in an [`IncrementalAlterConfigsResponse`].
     struct AlterConfigsResourceResponse {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 0.., null 0..;
-        /// 2 topic, 4 broker.
+        /// The resource type: 2 for a topic, 4 for a broker.
         resource_type: i8, 0..;
         /// The topic's name or the broker's id.
         resource_name: String, 0..;

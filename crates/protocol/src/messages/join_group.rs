@@ -7,41 +7,42 @@ use crate::ErrorCode;
 schema! {
     /// Joins a group, or joins it again.
     struct JoinGroupRequest {
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
-        /// After how long a silence the member counts as dead, in milliseconds.
+        /// Time without a heartbeat after which the member is considered dead, in milliseconds.
         session_timeout_ms: i32, 0..;
-        /// How long a rebalance waits for the member; -1 stands for the session time-out.
+        /// Time that a rebalance waits for the member, in milliseconds. -1 means the session
+        /// timeout.
         rebalance_timeout_ms: i32 = -1, 1..;
         /// The member id, empty if it has none yet.
         member_id: String, 0..;
-        /// The name of a static member (KIP-345).
+        /// The instance id of a static member, or null (KIP-345).
         group_instance_id: Option<String>, 5.., null 5..;
-        /// What kind of group it is, `consumer` for consumers.
+        /// The group's protocol type, which is `consumer` for consumers.
         protocol_type: String, 0..;
-        /// The protocols that the member knows, the preferred one first.
+        /// The member's supported protocols, in order of preference.
         protocols: Vec<JoinGroupRequestProtocol>, 0..;
-        /// Why it joins (KIP-800).
+        /// The reason for joining (KIP-800).
         reason: Option<String>, 8.., null 8..;
     }
 
-    /// A protocol that a member knows.
+    /// A protocol that a member supports.
     struct JoinGroupRequestProtocol {
-        /// Its name; for consumers that of an assignor.
+        /// The protocol name. For consumers, this names an assignor.
         name: String, 0..;
-        /// What the leader is to know of the member.
+        /// The member's protocol metadata, which the group leader receives.
         metadata: Bytes, 0..;
     }
 
-    /// Answers a [`JoinGroupRequest`].
+    /// The response to a [`JoinGroupRequest`].
     struct JoinGroupResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 2..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// The generation.
+        /// The generation of the group.
         generation_id: i32 = -1, 0..;
-        /// What kind of group it is.
+        /// The protocol type of the group, such as `consumer`.
         protocol_type: Option<String>, 7.., null 7..;
         /// The protocol chosen.
         protocol_name: Option<String> = Some(String::new()), 0.., null 7..;
@@ -49,19 +50,19 @@ schema! {
         leader: String, 0..;
         /// Whether the leader must not assign anything (KIP-814).
         skip_assignment: bool, 9..;
-        /// The member id of who asked.
+        /// The member id of the requester.
         member_id: String, 0..;
-        /// To the leader: all members.
+        /// All members of the group. Only the leader receives them.
         members: Vec<JoinGroupResponseMember>, 0..;
     }
 
     /// A member, as its leader sees it.
     struct JoinGroupResponseMember {
-        /// Its member id.
+        /// The member id.
         member_id: String, 0..;
-        /// The name of a static member.
+        /// The instance id of a static member, or null.
         group_instance_id: Option<String>, 5.., null 5..;
-        /// Its metadata under the protocol chosen.
+        /// The member's metadata for the selected protocol.
         metadata: Bytes, 0..;
     }
 }

@@ -3,9 +3,9 @@
 use crate::ErrorCode;
 
 schema! {
-    /// Takes members out of a group.
+    /// Removes members from a group.
     struct LeaveGroupRequest {
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
         /// The member id, up to version 2.
         member_id: String, 0..=2;
@@ -15,31 +15,31 @@ schema! {
 
     /// A member that leaves.
     struct MemberIdentity {
-        /// Its member id; empty where the name of a static member is enough.
+        /// The member id. It may be empty for a static member.
         member_id: String, 3..;
-        /// The name of a static member.
+        /// The instance id of a static member, or null.
         group_instance_id: Option<String>, 3.., null 3..;
-        /// Why it leaves (KIP-800).
+        /// The reason for leaving (KIP-800).
         reason: Option<String>, 5.., null 5..;
     }
 
-    /// Answers a [`LeaveGroupRequest`].
+    /// The response to a [`LeaveGroupRequest`].
     struct LeaveGroupResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
-        /// What went wrong with all of it.
+        /// The top-level error code.
         error_code: ErrorCode, 0..;
         /// The members.
         members: Vec<MemberResponse>, 3..;
     }
 
-    /// A member that has left, or not.
+    /// The result for one leaving member.
     struct MemberResponse {
-        /// Its member id.
+        /// The member id.
         member_id: String, 3..;
-        /// The name of a static member.
+        /// The instance id of a static member, or null.
         group_instance_id: Option<String>, 3.., null 3..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 3..;
     }
 }

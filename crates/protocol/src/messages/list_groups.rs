@@ -1,35 +1,35 @@
-//! Which groups there are.
+//! ListGroups: lists the groups.
 
 use crate::ErrorCode;
 
 schema! {
-    /// Asks which groups there are.
+    /// Requests the list of groups.
     struct ListGroupsRequest {
-        /// Only those in these states; empty for all (KIP-518).
+        /// The group states to include, or empty for all (KIP-518).
         states_filter: Vec<String>, 4..;
-        /// Only those of these types; empty for all (KIP-848).
+        /// The group types to include, or empty for all (KIP-848).
         types_filter: Vec<String>, 5..;
     }
 
-    /// Answers a [`ListGroupsRequest`].
+    /// The response to a [`ListGroupsRequest`].
     struct ListGroupsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
         /// The groups.
         groups: Vec<ListedGroup>, 0..;
     }
 
-    /// A group.
+    /// A group in the list.
     struct ListedGroup {
-        /// Its name.
+        /// The group id.
         group_id: String, 0..;
-        /// What kind of group it is.
+        /// The protocol type of the group, such as `consumer`.
         protocol_type: String, 0..;
-        /// Its state.
+        /// The group's state.
         group_state: String, 4..;
-        /// Its type: `classic` here.
+        /// The group type, which is always `classic` in Highwater.
         group_type: String, 5..;
     }
 }

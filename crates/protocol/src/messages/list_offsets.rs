@@ -11,21 +11,21 @@ schema! {
         isolation_level: i8, 2..;
         /// The topics.
         topics: Vec<ListOffsetsTopic>, 1..;
-        /// How long the broker may look into remote storage, in milliseconds.
+        /// Timeout for remote storage lookups, in milliseconds.
         timeout_ms: i32, 10..;
     }
 
     /// A topic in a [`ListOffsetsRequest`].
     struct ListOffsetsTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 1..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<ListOffsetsPartition>, 1..;
     }
 
     /// A partition in a [`ListOffsetsRequest`].
     struct ListOffsetsPartition {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 1..;
         /// The leader epoch that the client knows, or -1.
         current_leader_epoch: i32 = -1, 4..;
@@ -34,9 +34,9 @@ schema! {
         timestamp: i64, 1..;
     }
 
-    /// Answers a [`ListOffsetsRequest`].
+    /// The response to a [`ListOffsetsRequest`].
     struct ListOffsetsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 2..;
         /// The topics.
         topics: Vec<ListOffsetsTopicResponse>, 1..;
@@ -44,17 +44,17 @@ schema! {
 
     /// A topic in a [`ListOffsetsResponse`].
     struct ListOffsetsTopicResponse {
-        /// Its name.
+        /// The topic name.
         name: String, 1..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<ListOffsetsPartitionResponse>, 1..;
     }
 
     /// A partition in a [`ListOffsetsResponse`].
     struct ListOffsetsPartitionResponse {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 1..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 1..;
         /// The timestamp of the record found, or -1.
         timestamp: i64 = -1, 1..;

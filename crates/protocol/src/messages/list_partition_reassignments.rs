@@ -1,11 +1,11 @@
-//! Partitions on their way from broker to broker.
+//! ListPartitionReassignments: lists the partitions that are moving between brokers.
 
 use crate::ErrorCode;
 
 schema! {
     /// Asks which partitions are being moved.
     struct ListPartitionReassignmentsRequest {
-        /// How long the broker may take, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 = 60_000, 0..;
         /// The topics, or null for all.
         topics: Option<Vec<ListPartitionReassignmentsTopics>>, 0.., null 0..;
@@ -13,41 +13,41 @@ schema! {
 
     /// A topic in a [`ListPartitionReassignmentsRequest`].
     struct ListPartitionReassignmentsTopics {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partition indexes.
         partition_indexes: Vec<i32>, 0..;
     }
 
-    /// Answers a [`ListPartitionReassignmentsRequest`].
+    /// The response to a [`ListPartitionReassignmentsRequest`].
     struct ListPartitionReassignmentsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 0.., null 0..;
-        /// The topics that have partitions on their way.
+        /// The topics with ongoing reassignments.
         topics: Vec<OngoingTopicReassignment>, 0..;
     }
 
     /// A topic in a [`ListPartitionReassignmentsResponse`].
     struct OngoingTopicReassignment {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions on their way.
+        /// The topic's partitions that are being reassigned.
         partitions: Vec<OngoingPartitionReassignment>, 0..;
     }
 
-    /// A partition on its way.
+    /// A partition that is being reassigned.
     struct OngoingPartitionReassignment {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 0..;
-        /// The brokers that hold it.
+        /// The current replicas.
         replicas: Vec<i32>, 0..;
-        /// The brokers that are to hold it, too.
+        /// The replicas being added.
         adding_replicas: Vec<i32>, 0..;
-        /// The brokers that are to hold it no longer.
+        /// The replicas being removed.
         removing_replicas: Vec<i32>, 0..;
     }
 }

@@ -1,25 +1,26 @@
-//! Which transactional ids there are.
+//! ListTransactions: lists the transactional ids.
 
 use crate::ErrorCode;
 
 schema! {
     /// Asks for transactional ids.
     struct ListTransactionsRequest {
-        /// Only those in one of these states; any, if there is none.
+        /// The transaction states to include, or empty for all.
         state_filters: Vec<String>, 0..;
-        /// Only those of one of these producers; any, if there is none.
+        /// The producer ids to include, or empty for all.
         producer_id_filters: Vec<i64>, 0..;
-        /// Only those whose transaction runs longer than this, in milliseconds; any, if negative.
+        /// Selects transactions that have run longer than this, in milliseconds. A negative value
+        /// selects all.
         duration_filter: i64 = -1, 1..;
     }
 
-    /// Answers a [`ListTransactionsRequest`].
+    /// The response to a [`ListTransactionsRequest`].
     struct ListTransactionsResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// States that were asked for and do not exist.
+        /// The requested states that are unknown.
         unknown_state_filters: Vec<String>, 0..;
         /// The transactional ids.
         transaction_states: Vec<ListedTransaction>, 0..;
@@ -31,7 +32,7 @@ schema! {
         transactional_id: String, 0..;
         /// The producer's id.
         producer_id: i64, 0..;
-        /// The state, by Kafka's name of it.
+        /// Kafka's name for the transaction state.
         transaction_state: String, 0..;
     }
 }

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::ErrorCode;
 
-/// The value of an `authorized_operations` field that says nothing.
+/// The value of an `authorized_operations` field that was not requested.
 const NO_OPERATIONS: i32 = i32::MIN;
 
 schema! {
@@ -14,23 +14,23 @@ schema! {
         topics: Option<Vec<MetadataRequestTopic>>, 0.., null 1..;
         /// Whether the broker may create a topic that does not exist.
         allow_auto_topic_creation: bool = true, 4..;
-        /// Whether to say what the client may do with the cluster.
+        /// Whether to include the client's authorized cluster operations.
         include_cluster_authorized_operations: bool, 8..=10;
-        /// Whether to say what the client may do with each topic.
+        /// Whether to include the client's authorized operations for each topic.
         include_topic_authorized_operations: bool, 8..;
     }
 
     /// A topic in a [`MetadataRequest`].
     struct MetadataRequestTopic {
-        /// Its id, or zero if it is asked by name.
+        /// The topic id, or zero if the topic is requested by name.
         topic_id: Uuid, 10..;
-        /// Its name, or null if it is asked by id.
+        /// The topic name, or null if the topic is requested by id.
         name: Option<String>, 0.., null 10..;
     }
 
-    /// Answers a [`MetadataRequest`].
+    /// The response to a [`MetadataRequest`].
     struct MetadataResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 3..;
         /// The brokers.
         brokers: Vec<MetadataResponseBroker>, 0..;
@@ -40,53 +40,53 @@ schema! {
         controller_id: i32 = -1, 1..;
         /// The topics.
         topics: Vec<MetadataResponseTopic>, 0..;
-        /// What the client may do with the cluster, a bit an operation.
+        /// The client's authorized cluster operations, as a bit field.
         cluster_authorized_operations: i32 = NO_OPERATIONS, 8..=10;
     }
 
     /// A broker in a [`MetadataResponse`].
     struct MetadataResponseBroker {
-        /// Its id.
+        /// The broker id.
         node_id: i32, 0..;
-        /// Its host name or address.
+        /// The host name or address of the broker.
         host: String, 0..;
-        /// Its port.
+        /// The port of the broker.
         port: i32, 0..;
-        /// Its rack.
+        /// The rack of the broker, or null.
         rack: Option<String>, 1.., null 1..;
     }
 
     /// A topic in a [`MetadataResponse`].
     struct MetadataResponseTopic {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// Its name; null if it was asked by an id that does not exist.
+        /// The topic name, or null if the request gave an unknown id.
         name: Option<String>, 0.., null 12..;
-        /// Its id.
+        /// The topic id.
         topic_id: Uuid, 10..;
-        /// Whether it is the broker's own.
+        /// Whether the topic is internal.
         is_internal: bool, 1..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<MetadataResponsePartition>, 0..;
-        /// What the client may do with it, a bit an operation.
+        /// The client's authorized operations on the topic, as a bit field.
         topic_authorized_operations: i32 = NO_OPERATIONS, 8..;
     }
 
     /// A partition in a [`MetadataResponse`].
     struct MetadataResponsePartition {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 0..;
-        /// The broker that leads it, or -1.
+        /// The leader's broker id, or -1.
         leader_id: i32, 0..;
         /// The leader's epoch, or -1.
         leader_epoch: i32 = -1, 7..;
-        /// The brokers that hold it.
+        /// The broker ids of all replicas.
         replica_nodes: Vec<i32>, 0..;
-        /// Those that are in sync.
+        /// The in-sync replicas.
         isr_nodes: Vec<i32>, 0..;
-        /// Those that are offline.
+        /// The offline replicas.
         offline_replicas: Vec<i32>, 5..;
     }
 }

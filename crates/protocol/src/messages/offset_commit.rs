@@ -5,15 +5,15 @@ use crate::ErrorCode;
 schema! {
     /// Commits offsets of a group.
     struct OffsetCommitRequest {
-        /// The group.
+        /// The group id.
         group_id: String, 2..;
-        /// The generation; -1 from who is no member.
+        /// The group generation, or -1 if the client is not a member.
         generation_id_or_member_epoch: i32 = -1, 2..;
-        /// The member id, empty from who is no member.
+        /// The member id, or empty if the client is not a member.
         member_id: String, 2..;
-        /// The name of a static member.
+        /// The instance id of a static member, or null.
         group_instance_id: Option<String>, 7.., null 7..;
-        /// How long the offsets are to be kept, in milliseconds; -1 leaves it to the broker.
+        /// Retention time of the offsets in milliseconds, or -1 for the broker's default.
         retention_time_ms: i64 = -1, 2..=4;
         /// The offsets.
         topics: Vec<OffsetCommitRequestTopic>, 2..;
@@ -21,27 +21,27 @@ schema! {
 
     /// A topic in an [`OffsetCommitRequest`].
     struct OffsetCommitRequestTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 2..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<OffsetCommitRequestPartition>, 2..;
     }
 
     /// An offset to commit.
     struct OffsetCommitRequestPartition {
-        /// The partition.
+        /// The partition index.
         partition_index: i32, 2..;
         /// The offset of the next record to read.
         committed_offset: i64, 2..;
         /// The leader epoch of the last record read, or -1.
         committed_leader_epoch: i32 = -1, 6..;
-        /// What the consumer wants to remember with it.
+        /// Client-defined metadata to store with the offset.
         committed_metadata: Option<String>, 2.., null 2..;
     }
 
-    /// Answers an [`OffsetCommitRequest`].
+    /// The response to an [`OffsetCommitRequest`].
     struct OffsetCommitResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 3..;
         /// The topics.
         topics: Vec<OffsetCommitResponseTopic>, 2..;
@@ -49,17 +49,17 @@ schema! {
 
     /// A topic in an [`OffsetCommitResponse`].
     struct OffsetCommitResponseTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 2..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<OffsetCommitResponsePartition>, 2..;
     }
 
-    /// What became of an offset.
+    /// The commit result for one partition.
     struct OffsetCommitResponsePartition {
-        /// The partition.
+        /// The partition index.
         partition_index: i32, 2..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 2..;
     }
 }

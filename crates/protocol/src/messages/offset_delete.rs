@@ -5,7 +5,7 @@ use crate::ErrorCode;
 schema! {
     /// Deletes offsets of a group.
     struct OffsetDeleteRequest {
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
         /// The offsets.
         topics: Vec<OffsetDeleteRequestTopic>, 0..;
@@ -13,23 +13,23 @@ schema! {
 
     /// A topic in an [`OffsetDeleteRequest`].
     struct OffsetDeleteRequestTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<OffsetDeleteRequestPartition>, 0..;
     }
 
     /// An offset to delete.
     struct OffsetDeleteRequestPartition {
-        /// The partition.
+        /// The partition index.
         partition_index: i32, 0..;
     }
 
-    /// Answers an [`OffsetDeleteRequest`].
+    /// The response to an [`OffsetDeleteRequest`].
     struct OffsetDeleteResponse {
-        /// What went wrong with all of it.
+        /// The top-level error code.
         error_code: ErrorCode, 0..;
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 0..;
         /// The topics.
         topics: Vec<OffsetDeleteResponseTopic>, 0..;
@@ -37,17 +37,17 @@ schema! {
 
     /// A topic in an [`OffsetDeleteResponse`].
     struct OffsetDeleteResponseTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 0..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<OffsetDeleteResponsePartition>, 0..;
     }
 
-    /// What became of an offset.
+    /// The deletion result for one partition.
     struct OffsetDeleteResponsePartition {
-        /// The partition.
+        /// The partition index.
         partition_index: i32, 0..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
     }
 }

@@ -17,7 +17,7 @@ schema! {
 
     /// The partitions of a topic that are asked for.
     struct OffsetFetchRequestTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 1..;
         /// The partitions.
         partition_indexes: Vec<i32>, 1..;
@@ -25,23 +25,23 @@ schema! {
 
     /// A group in an [`OffsetFetchRequest`].
     struct OffsetFetchRequestGroup {
-        /// The group.
+        /// The group id.
         group_id: String, 8..;
         /// The member id, from a member of a group of the new protocol (KIP-848).
         member_id: Option<String>, 9.., null 9..;
-        /// Its epoch, or -1.
+        /// The member epoch, or -1.
         member_epoch: i32 = -1, 9..;
         /// The partitions, null for all that the group has offsets of.
         topics: Option<Vec<OffsetFetchRequestTopic>> = Some(Vec::new()), 8.., null 8..;
     }
 
-    /// Answers an [`OffsetFetchRequest`].
+    /// The response to an [`OffsetFetchRequest`].
     struct OffsetFetchResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 3..;
         /// The offsets, up to version 7.
         topics: Vec<OffsetFetchResponseTopic>, 1..=7;
-        /// What went wrong with all of it, up to version 7.
+        /// The top-level error code, up to version 7.
         error_code: ErrorCode, 2..=7;
         /// The groups, from version 8.
         groups: Vec<OffsetFetchResponseGroup>, 8..;
@@ -49,33 +49,33 @@ schema! {
 
     /// A topic in an [`OffsetFetchResponse`].
     struct OffsetFetchResponseTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 1..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<OffsetFetchResponsePartition>, 1..;
     }
 
     /// A committed offset.
     struct OffsetFetchResponsePartition {
-        /// The partition.
+        /// The partition index.
         partition_index: i32, 1..;
         /// The offset, or -1.
         committed_offset: i64, 1..;
         /// The leader epoch of the last record read, or -1.
         committed_leader_epoch: i32 = -1, 5..;
-        /// What the consumer wanted to remember with it.
+        /// The client-defined metadata stored with the offset.
         metadata: Option<String>, 1.., null 1..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 1..;
     }
 
     /// A group in an [`OffsetFetchResponse`].
     struct OffsetFetchResponseGroup {
-        /// The group.
+        /// The group id.
         group_id: String, 8..;
-        /// Its offsets.
+        /// The group's offsets.
         topics: Vec<OffsetFetchResponseTopic>, 8..;
-        /// What went wrong with all of it.
+        /// The group-level error code.
         error_code: ErrorCode, 8..;
     }
 }

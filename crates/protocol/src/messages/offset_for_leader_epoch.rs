@@ -1,9 +1,9 @@
-//! Where a leader epoch ended.
+//! OffsetForLeaderEpoch: finds the end offset of a leader epoch.
 
 use crate::ErrorCode;
 
 schema! {
-    /// Asks where leader epochs ended, to find out whether a log was cut.
+    /// Requests the end offsets of leader epochs, to detect log truncation.
     struct OffsetForLeaderEpochRequest {
         /// -1 for a client, -2 for a debugging consumer, else the id of the follower that asks.
         replica_id: i32 = -2, 3..;
@@ -13,25 +13,25 @@ schema! {
 
     /// A topic in an [`OffsetForLeaderEpochRequest`].
     struct OffsetForLeaderTopic {
-        /// Its name.
+        /// The topic name.
         topic: String, 2..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<OffsetForLeaderPartition>, 2..;
     }
 
     /// A partition in an [`OffsetForLeaderEpochRequest`].
     struct OffsetForLeaderPartition {
-        /// Its index.
+        /// The partition index.
         partition: i32, 2..;
         /// The leader epoch that the client knows, or -1.
         current_leader_epoch: i32 = -1, 2..;
-        /// The epoch whose end is asked.
+        /// The epoch whose end offset is requested.
         leader_epoch: i32, 2..;
     }
 
-    /// Answers an [`OffsetForLeaderEpochRequest`].
+    /// The response to an [`OffsetForLeaderEpochRequest`].
     struct OffsetForLeaderEpochResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 2..;
         /// The topics.
         topics: Vec<OffsetForLeaderTopicResult>, 2..;
@@ -39,21 +39,21 @@ schema! {
 
     /// A topic in an [`OffsetForLeaderEpochResponse`].
     struct OffsetForLeaderTopicResult {
-        /// Its name.
+        /// The topic name.
         topic: String, 2..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<EpochEndOffset>, 2..;
     }
 
     /// A partition in an [`OffsetForLeaderEpochResponse`].
     struct EpochEndOffset {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 2..;
-        /// Its index.
+        /// The partition index.
         partition: i32, 2..;
         /// The greatest epoch at or below the one asked, or -1.
         leader_epoch: i32 = -1, 2..;
-        /// The first offset behind that epoch, or -1.
+        /// The exclusive end offset of that epoch, or -1.
         end_offset: i64 = -1, 2..;
     }
 }

@@ -9,9 +9,10 @@ schema! {
     struct ProduceRequest {
         /// The transactional id, or null.
         transactional_id: Option<String>, 3.., null 3..;
-        /// When to answer: -1 when the records are safe, 1 when they are written, 0 never.
+        /// The required acknowledgement: -1 after the records are durable, 1 after they are
+        /// written, 0 for no response.
         acks: i16, 3..;
-        /// How long the broker may take, in milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32, 3..;
         /// The topics.
         topic_data: Vec<TopicProduceData>, 3..;
@@ -19,84 +20,84 @@ schema! {
 
     /// A topic in a [`ProduceRequest`].
     struct TopicProduceData {
-        /// Its name.
+        /// The topic name.
         name: String, 3..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partition_data: Vec<PartitionProduceData>, 3..;
     }
 
     /// A partition in a [`ProduceRequest`].
     struct PartitionProduceData {
-        /// Its index.
+        /// The partition index.
         index: i32, 3..;
         /// The record batches, a slice of the frame.
         records: Option<Bytes>, 3.., null 3..;
     }
 
-    /// Answers a [`ProduceRequest`].
+    /// The response to a [`ProduceRequest`].
     struct ProduceResponse {
         /// The topics.
         responses: Vec<TopicProduceResponse>, 3..;
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 3..;
-        /// Where the leaders named in the answer are reached.
+        /// The addresses of the leaders that the response names.
         node_endpoints: Vec<NodeEndpoint>, 10.., tag 0;
     }
 
     /// A topic in a [`ProduceResponse`].
     struct TopicProduceResponse {
-        /// Its name.
+        /// The topic name.
         name: String, 3..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partition_responses: Vec<PartitionProduceResponse>, 3..;
     }
 
     /// A partition in a [`ProduceResponse`].
     struct PartitionProduceResponse {
-        /// Its index.
+        /// The partition index.
         index: i32, 3..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 3..;
         /// The offset of the first record.
         base_offset: i64, 3..;
-        /// The time of append, in milliseconds since 1970, if the topic stamps it; else -1.
+        /// The log append time in milliseconds since 1970, or -1 if the topic does not use it.
         log_append_time_ms: i64 = -1, 3..;
         /// The log's start.
         log_start_offset: i64 = -1, 5..;
-        /// The records to blame.
+        /// The records that caused the batch to be rejected.
         record_errors: Vec<BatchIndexAndErrorMessage>, 8..;
-        /// What went wrong, in words.
+        /// The error message, or null.
         error_message: Option<String>, 8.., null 8..;
-        /// Who leads the partition, if the answer is that another does.
+        /// The partition's current leader, if it is another broker.
         current_leader: LeaderIdAndEpoch, 10.., tag 0;
     }
 
-    /// A record to blame.
+    /// A record that caused its batch to be rejected.
     struct BatchIndexAndErrorMessage {
-        /// Which record of the batch.
+        /// The record's index in the batch.
         batch_index: i32, 8..;
-        /// What is wrong with it.
+        /// The record's error message.
         batch_index_error_message: Option<String>, 8.., null 8..;
     }
 
-    /// The leader of a partition; all -1 says nothing. In a [`ProduceResponse`] and a
-    /// [`FetchResponse`](crate::FetchResponse).
+    /// A partition's leader in a [`ProduceResponse`] or [`FetchResponse`](crate::FetchResponse).
+    /// Both fields are -1 if it is not reported.
     struct LeaderIdAndEpoch {
         /// The broker's id, or -1.
         leader_id: i32 = -1, 10..;
-        /// Its epoch, or -1.
+        /// The leader epoch, or -1.
         leader_epoch: i32 = -1, 10..;
     }
 
-    /// Where a broker is reached.
+    /// The network address of a broker.
     struct NodeEndpoint {
         /// The broker's id.
         node_id: i32, 10..;
-        /// Its host name or address.
+        /// The host name or address of the broker.
         host: String, 10..;
-        /// Its port.
+        /// The port of the broker.
         port: i32, 10..;
-        /// Its rack.
+        /// The rack of the broker, or null.
         rack: Option<String>, 10.., null 10..;
     }
 }

@@ -1,24 +1,24 @@
-//! What client and broker say to each other in a SASL login.
+//! SaslAuthenticate: carries the messages of a SASL exchange.
 
 use crate::ErrorCode;
 use crate::wire::Secret;
 
 schema! {
-    /// What the client says.
+    /// A client's message in a SASL exchange.
     struct SaslAuthenticateRequest {
-        /// In the form of the mechanism.
+        /// The client's SASL bytes, as defined by the mechanism.
         auth_bytes: Secret, 0..;
     }
 
-    /// Answers a [`SaslAuthenticateRequest`].
+    /// The response to a [`SaslAuthenticateRequest`].
     struct SaslAuthenticateResponse {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// The same in words.
+        /// The error message, or null.
         error_message: Option<String>, 0.., null 0..;
-        /// What the broker says, in the form of the mechanism.
+        /// The broker's SASL bytes, as defined by the mechanism.
         auth_bytes: Secret, 0..;
-        /// After which time the client has to log in again, in milliseconds; 0 for never (KIP-368).
+        /// Time until the client must reauthenticate in milliseconds, or 0 for never (KIP-368).
         session_lifetime_ms: i64, 1..;
     }
 }

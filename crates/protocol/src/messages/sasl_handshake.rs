@@ -3,8 +3,8 @@
 use crate::ErrorCode;
 
 schema! {
-    /// Names the SASL mechanism by which the client logs in. At version 0 what follows goes over
-    /// the connection without headers; at version 1 in [`SaslAuthenticateRequest`]s (KIP-152).
+    /// Selects the SASL mechanism. In version 0, the exchange that follows has no Kafka headers. In
+    /// version 1, it uses [`SaslAuthenticateRequest`]s (KIP-152).
     ///
     /// [`SaslAuthenticateRequest`]: crate::SaslAuthenticateRequest
     struct SaslHandshakeRequest {
@@ -12,11 +12,11 @@ schema! {
         mechanism: String, 0..;
     }
 
-    /// Answers a [`SaslHandshakeRequest`].
+    /// The response to a [`SaslHandshakeRequest`].
     struct SaslHandshakeResponse {
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// The mechanisms that the broker takes.
+        /// The mechanisms that the broker supports.
         mechanisms: Vec<String>, 0..;
     }
 }

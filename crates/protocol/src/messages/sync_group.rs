@@ -5,25 +5,26 @@ use bytes::Bytes;
 use crate::ErrorCode;
 
 schema! {
-    /// Asks for the member's assignment; the leader's brings everybody's.
+    /// Requests the member's assignment. The leader's request supplies the assignments of all
+    /// members.
     struct SyncGroupRequest {
-        /// The group.
+        /// The group id.
         group_id: String, 0..;
-        /// The generation.
+        /// The generation of the group.
         generation_id: i32, 0..;
         /// The member id.
         member_id: String, 0..;
-        /// The name of a static member.
+        /// The instance id of a static member, or null.
         group_instance_id: Option<String>, 3.., null 3..;
-        /// What kind of group the member takes it for (KIP-559).
+        /// The protocol type that the member expects (KIP-559).
         protocol_type: Option<String>, 5.., null 5..;
-        /// The protocol that the member takes for chosen.
+        /// The protocol name that the member expects.
         protocol_name: Option<String>, 5.., null 5..;
-        /// From the leader: the assignments.
+        /// The assignments of all members. Only the leader sends them.
         assignments: Vec<SyncGroupRequestAssignment>, 0..;
     }
 
-    /// What the leader assigns to a member.
+    /// The leader's assignment for one member.
     struct SyncGroupRequestAssignment {
         /// The member id.
         member_id: String, 0..;
@@ -31,13 +32,13 @@ schema! {
         assignment: Bytes, 0..;
     }
 
-    /// Answers a [`SyncGroupRequest`].
+    /// The response to a [`SyncGroupRequest`].
     struct SyncGroupResponse {
-        /// How long the client is held back by a quota, in milliseconds.
+        /// Time for which a quota throttled the request, in milliseconds.
         throttle_time_ms: i32, 1..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 0..;
-        /// What kind of group it is.
+        /// The protocol type of the group, such as `consumer`.
         protocol_type: Option<String>, 5.., null 5..;
         /// The protocol chosen.
         protocol_name: Option<String>, 5.., null 5..;

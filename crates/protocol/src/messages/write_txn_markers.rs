@@ -1,4 +1,4 @@
-//! Markers written by hand: how an operator ends a transaction that hangs.
+//! WriteTxnMarkers: lets an operator end a hanging transaction.
 
 use crate::ErrorCode;
 
@@ -25,21 +25,21 @@ schema! {
 
     /// A topic in a [`WriteTxnMarkersRequest`].
     struct WritableTxnMarkerTopic {
-        /// Its name.
+        /// The topic name.
         name: String, 1..;
-        /// Its partitions.
+        /// The partition indexes.
         partition_indexes: Vec<i32>, 1..;
     }
 
-    /// Answers a [`WriteTxnMarkersRequest`].
+    /// The response to a [`WriteTxnMarkersRequest`].
     struct WriteTxnMarkersResponse {
-        /// A producer each.
+        /// The result for each producer.
         markers: Vec<WritableTxnMarkerResult>, 1..;
     }
 
     /// A producer in a [`WriteTxnMarkersResponse`].
     struct WritableTxnMarkerResult {
-        /// Its id.
+        /// The producer id.
         producer_id: i64, 1..;
         /// The topics.
         topics: Vec<WritableTxnMarkerTopicResult>, 1..;
@@ -47,17 +47,17 @@ schema! {
 
     /// A topic in a [`WriteTxnMarkersResponse`].
     struct WritableTxnMarkerTopicResult {
-        /// Its name.
+        /// The topic name.
         name: String, 1..;
-        /// Its partitions.
+        /// The partitions of the topic.
         partitions: Vec<WritableTxnMarkerPartitionResult>, 1..;
     }
 
     /// A partition in a [`WriteTxnMarkersResponse`].
     struct WritableTxnMarkerPartitionResult {
-        /// Its index.
+        /// The partition index.
         partition_index: i32, 1..;
-        /// What went wrong.
+        /// The error code, or `NONE` on success.
         error_code: ErrorCode, 1..;
     }
 }

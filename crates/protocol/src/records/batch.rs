@@ -6,20 +6,20 @@ use super::header::CRC_FROM;
 use super::walk::Walk;
 use super::{BatchError, BatchHeader, Compression, HEADER_SIZE, RecordTime, Records};
 
-/// One whole batch.
+/// A complete record batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// Its header.
+    /// The parsed header.
     pub header: BatchHeader,
-    /// All of its bytes, with the header's.
+    /// The batch's bytes, including the header.
     pub bytes: Bytes,
 }
 
 impl Batch {
-    /// Takes the batch at the front of `bytes`, without a copy.
+    /// Parses the first batch in `bytes` without copying.
     ///
     /// # Errors
-    /// As [`BatchHeader::parse`]; [`BatchError::Cut`] if the bytes end before the batch does.
+    /// The errors of [`BatchHeader::parse`], or [`BatchError::Cut`] if the batch is truncated.
     pub fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let (needed, left) = (header.size(), bytes.len());
@@ -29,30 +29,30 @@ impl Batch {
         Ok(Self { header, bytes: bytes.slice(..needed) })
     }
 
-    /// Checks the CRC.
+    /// Verifies the CRC.
     ///
     /// # Errors
-    /// [`BatchError::Crc`] if the bytes have another.
+    /// [`BatchError::Crc`] on a mismatch.
     pub fn verify_crc(&self) -> Result<(), BatchError> {
         let (stored, computed) = (self.header.crc, crc(&self.bytes));
         if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
     }
 
-    /// Opens the batch. Without compression, keys and values are slices of the batch's memory.
-    /// `limit` bounds the records decompressed, in bytes.
+    /// Returns an iterator over the records. Without compression, keys and values are slices of the
+    /// batch's memory. `limit` is the maximum decompressed size in bytes.
     ///
     /// # Errors
-    /// [`BatchError::Codec`], [`BatchError::Compressed`] or [`BatchError::TooLarge`]. A record that
-    /// is malformed is an error of the iterator, which ends with it.
+    /// [`BatchError::Codec`], [`BatchError::Compressed`] or [`BatchError::TooLarge`]. For a
+    /// malformed record, the iterator yields an error and ends.
     pub fn records(&self, limit: usize) -> Result<Records, BatchError> {
         Ok(Records::new(&self.header, self.body(limit)?))
     }
 
-    /// The first record whose timestamp is at or after `timestamp` and whose offset is at or after
-    /// `offset`. `limit` as for [`Batch::records`].
+    /// Returns the first record at or after both `timestamp` and `offset`. See [`Batch::records`]
+    /// for `limit`.
     ///
     /// # Errors
-    /// Those of [`Batch::records`], and a malformed record on the way.
+    /// The errors of [`Batch::records`], or a malformed record before the match.
     pub fn first_at_or_after(
         &self,
         timestamp: i64,
@@ -62,10 +62,10 @@ impl Batch {
         self.find(limit, |record| record.timestamp >= timestamp && record.offset >= offset)
     }
 
-    /// The first record that has exactly this timestamp. `limit` as for [`Batch::records`].
+    /// Returns the first record with exactly this timestamp. See [`Batch::records`] for `limit`.
     ///
     /// # Errors
-    /// Those of [`Batch::records`], and a malformed record on the way.
+    /// The errors of [`Batch::records`], or a malformed record before the match.
     pub fn first_with(
         &self,
         timestamp: i64,
@@ -74,7 +74,7 @@ impl Batch {
         self.find(limit, |record| record.timestamp == timestamp)
     }
 
-    /// The records' bytes, decompressed.
+    /// Returns the decompressed bytes of the records.
     pub(super) fn body(&self, limit: usize) -> Result<Bytes, BatchError> {
         let body = self.bytes.slice(HEADER_SIZE.min(self.bytes.len())..);
         match self.header.compression()? {
@@ -100,12 +100,13 @@ impl Batch {
     }
 }
 
-/// The whole batches in `bytes`, by their headers alone.
+/// Returns an iterator over the complete batches in `bytes`. It parses only their headers.
 pub fn batches(bytes: Bytes) -> Batches {
     Batches { rest: bytes, failed: false }
 }
 
-/// See [`batches`]. Ends before a batch that is cut, and behind the first error.
+/// The iterator that [`batches`] returns. It ends before a truncated batch, or after the first
+/// error.
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,
@@ -113,7 +114,8 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// What has not been gone through: empty when the bytes held whole batches and nothing else.
+    /// Returns the unconsumed bytes. After iteration, they are empty if the input had only complete
+    /// batches.
     pub fn rest(&self) -> &Bytes {
         &self.rest
     }
@@ -140,7 +142,7 @@ impl Iterator for Batches {
     }
 }
 
-/// The CRC of a batch's bytes.
+/// Computes the CRC of a batch.
 pub(super) fn crc(batch: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(batch.get(CRC_FROM..).unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! Making a batch.
+//! Building record batches.
 
 use bytes::{BufMut, Bytes};
 
@@ -6,17 +6,17 @@ use super::batch::crc;
 use super::header::{CRC_AT, CRC_FROM};
 use super::{BatchError, BatchHeader, Compression, HEADER_SIZE};
 
-/// Makes one batch, record by record.
+/// A builder that encodes one batch, record by record.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     header: BatchHeader,
     compression: Compression,
-    /// Room for the header, then the records.
+    /// Space for the header, followed by the encoded records.
     batch: Vec<u8>,
 }
 
 impl BatchBuilder {
-    /// An empty batch at offset 0, without a producer.
+    /// Creates an empty batch at offset 0, without a producer.
     pub fn new(compression: Compression) -> Self {
         let header = BatchHeader {
             base_offset: 0,
@@ -61,7 +61,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Makes the batch a marker; see [`Marker`](super::Marker).
+    /// Makes the batch a control batch. See [`Marker`](super::Marker).
     pub fn control(mut self) -> Self {
         self.header.set_control();
         self
@@ -79,7 +79,7 @@ impl BatchBuilder {
         self.push_parts(timestamp, key, value, headers);
     }
 
-    /// As [`BatchBuilder::push`], for headers that stand elsewhere.
+    /// Like [`BatchBuilder::push`], but takes the headers as an iterator of borrowed slices.
     pub fn push_parts<'a>(
         &mut self,
         timestamp: i64,
@@ -116,20 +116,20 @@ impl BatchBuilder {
         self.batch.reserve(bytes);
     }
 
-    /// How many records there are.
+    /// Returns the number of records added so far.
     pub fn record_count(&self) -> i32 {
         self.header.record_count
     }
 
-    /// Bytes of the batch as it stands, before compression.
+    /// Returns the batch's current size in bytes, before compression.
     pub fn size(&self) -> usize {
         self.batch.len()
     }
 
-    /// The batch.
+    /// Compresses and encodes the batch.
     ///
     /// # Errors
-    /// [`BatchError::Count`] if it is empty, [`BatchError::Compressed`] if the codec fails.
+    /// [`BatchError::Count`] if it is empty, or [`BatchError::Compressed`] if the codec fails.
     pub fn build(self) -> Result<Bytes, BatchError> {
         if self.header.record_count == 0 {
             return Err(BatchError::Count {
@@ -155,7 +155,7 @@ impl BatchBuilder {
         Ok(batch.into())
     }
 
-    /// Takes a record with this timestamp into the header.
+    /// Updates the header's count, last offset and timestamps for a new record.
     #[inline]
     fn count(&mut self, timestamp: i64) {
         if self.header.record_count == 0 {
@@ -205,7 +205,7 @@ pub(super) fn varlong_size(value: i64) -> usize {
     bits.div_ceil(7) as usize
 }
 
-/// A zigzag variable-length integer; one of 32 bits has the same bytes.
+/// Writes a zigzag variable-length integer. A 32-bit value has the same encoding.
 #[inline]
 pub(super) fn put_varlong(out: &mut impl BufMut, value: i64) {
     let mut rest = zigzag(value);

@@ -1,4 +1,4 @@
-//! The codecs of a batch, bounded.
+//! Batch compression codecs, with a limit on the decompressed size.
 
 use std::io::{self, Read, Write};
 
@@ -8,10 +8,10 @@ use lz4_flex::frame::{FrameDecoder, FrameEncoder};
 
 use super::{BatchError, snappy};
 
-/// How the records of a batch are compressed.
+/// The compression codec of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Compression {
-    /// Not.
+    /// No compression.
     #[default]
     None = 0,
     /// gzip.
@@ -25,10 +25,10 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// All of them.
+    /// All codecs.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// From the number in a batch's attributes.
+    /// Converts the codec id in a batch's attributes.
     pub(crate) fn from_id(id: i16) -> Result<Self, BatchError> {
         Self::ALL.into_iter().find(|codec| *codec as i16 == id).ok_or(BatchError::Codec { id })
     }
@@ -37,7 +37,7 @@ impl Compression {
         self.compress_at(None, bytes)
     }
 
-    /// Compresses at a level of the codec's, where it has levels; None for its own.
+    /// Compresses at `level`, if the codec has levels. `None` uses the codec's default.
     pub(crate) fn compress_at(
         self,
         level: Option<i32>,
@@ -73,7 +73,7 @@ impl Compression {
     }
 }
 
-/// Everything that `reader` gives, or `None` if that is more than `limit` bytes.
+/// Reads `reader` to its end. Returns `None` if it yields more than `limit` bytes.
 fn read_bounded(reader: impl Read, limit: usize) -> io::Result<Option<Vec<u8>>> {
     let mut out = Vec::new();
     reader.take(limit as u64 + 1).read_to_end(&mut out)?;
@@ -98,7 +98,7 @@ fn lz4(bytes: &[u8]) -> io::Result<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// A decompressor that would give a gigabyte, and counts what it gave.
+    /// A reader that would yield a gigabyte, and counts the bytes read.
     struct Bomb<'a>(io::Take<io::Repeat>, &'a mut u64);
 
     impl Read for Bomb<'_> {

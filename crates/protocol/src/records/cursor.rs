@@ -1,6 +1,6 @@
 //! Reading the fields of a record.
 
-/// What is left of a record; a field that does not fit is `None`.
+/// A cursor over a record's remaining bytes. Reads return `None` for a truncated or invalid field.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
 
@@ -19,28 +19,28 @@ impl<'a> Cursor<'a> {
         Some(taken)
     }
 
-    /// A zigzag variable-length integer of 32 bits.
+    /// Reads a 32-bit zigzag variable-length integer.
     #[inline(always)]
     pub(super) fn varint(&mut self) -> Option<i32> {
         let raw = u32::try_from(self.base_128(5)?).ok()?;
         Some((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
-    /// A zigzag variable-length integer of 64 bits.
+    /// Reads a 64-bit zigzag variable-length integer.
     #[inline(always)]
     pub(super) fn varlong(&mut self) -> Option<i64> {
         let raw = self.base_128(10)?;
         Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
-    /// Bytes with their length in front.
+    /// Reads length-prefixed bytes.
     #[inline(always)]
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = self.varint()?;
         self.take(usize::try_from(length).ok()?)
     }
 
-    /// Bytes with their length in front, -1 for null.
+    /// Reads length-prefixed bytes, where length -1 means null.
     #[inline(always)]
     pub(super) fn nullable_bytes(&mut self) -> Option<Option<&'a [u8]>> {
         match self.varint()? {

@@ -1,21 +1,21 @@
-//! Why bytes are not a record batch.
+//! Record batch errors.
 
 use thiserror::Error;
 
 use super::Compression;
 use crate::ErrorCode;
 
-/// Bytes that are not the record batch they should be.
+/// An error in decoding, validating or building a record batch.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BatchError {
-    /// The bytes end before the batch does. In a fetch answer, or at the end of a segment after a
-    /// crash, that is where to stop.
+    /// The batch is truncated. This is expected at the end of a fetch response, or of a segment
+    /// after a crash.
     #[error("the batch is truncated: {needed} bytes needed, {left} available")]
     Cut {
         /// Bytes that the header or the batch takes.
         needed: usize,
-        /// Bytes that are there.
+        /// Number of bytes available.
         left: usize,
     },
     /// A format other than 2. Formats 0 and 1 went out of use with Kafka 0.11.
@@ -30,7 +30,7 @@ pub enum BatchError {
         /// The length as sent.
         length: i32,
     },
-    /// Offsets that no log can have.
+    /// The offsets are negative or overflow.
     #[error("base offset {base} with last offset delta {delta} is invalid")]
     Offsets {
         /// The base offset as sent.
@@ -38,7 +38,7 @@ pub enum BatchError {
         /// The last offset delta as sent.
         delta: i32,
     },
-    /// A CRC that is not that of the bytes.
+    /// The CRC does not match the content.
     #[error(
         "CRC mismatch: the batch header has {stored:08x}, but the computed CRC is {computed:08x}"
     )]
@@ -48,7 +48,7 @@ pub enum BatchError {
         /// The CRC of the bytes.
         computed: u32,
     },
-    /// A compression that Kafka does not have.
+    /// An unknown compression codec.
     #[error(
         "unknown compression type {id}; expected 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)"
     )]
@@ -61,7 +61,7 @@ pub enum BatchError {
     Compressed {
         /// The compression.
         codec: Compression,
-        /// What the decompressor says.
+        /// The codec's error message.
         reason: String,
     },
     /// Records larger than the caller allows.
@@ -70,26 +70,26 @@ pub enum BatchError {
         /// The caller's limit.
         limit: usize,
     },
-    /// A record that does not hold what its lengths say.
+    /// A malformed record.
     #[error("record {index} of the batch is malformed: {reason}")]
     Record {
-        /// Which record of the batch, from 0.
+        /// The record's zero-based index in the batch.
         index: i32,
-        /// What is wrong with it.
+        /// Description of the defect.
         reason: &'static str,
     },
-    /// Fewer or more records than the header says, or none.
+    /// The batch is empty, or its record count does not match the header.
     #[error("the record count {count} in the batch header is invalid: {reason}")]
     Count {
         /// The count in the header.
         count: i32,
-        /// How.
+        /// Description of the mismatch.
         reason: &'static str,
     },
 }
 
 impl BatchError {
-    /// What a broker answers to a producer that sends such a batch.
+    /// Returns the error code with which a broker rejects such a batch.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Cut { .. }

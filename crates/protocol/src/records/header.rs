@@ -4,13 +4,13 @@ use bytes::{Buf, BufMut};
 
 use super::{BatchError, Compression};
 
-/// Bytes of a batch in front of its records.
+/// Size of a batch header, in bytes.
 pub const HEADER_SIZE: usize = 61;
 
 /// Bytes that the batch length does not count: the base offset and the length itself.
 const OUTSIDE_LENGTH: usize = 12;
 
-/// Where the CRC lies, and the bytes it covers begin.
+/// Byte position of the CRC field. The CRC covers the bytes from `CRC_FROM` on.
 pub(super) const CRC_AT: usize = 17;
 pub(super) const CRC_FROM: usize = 21;
 
@@ -20,13 +20,13 @@ const TRANSACTIONAL: i16 = 1 << 4;
 const CONTROL: i16 = 1 << 5;
 const DELETE_HORIZON: i16 = 1 << 6;
 
-/// What the timestamps of a batch mean.
+/// The meaning of a batch's timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
-    /// Each record has its own, given by its producer.
+    /// Each record has its own timestamp, set by the producer.
     #[default]
     CreateTime,
-    /// All records have the time at which the log took them, the batch's greatest timestamp.
+    /// All records have the time of the append, which is stored as the batch's maximum timestamp.
     LogAppendTime,
 }
 
@@ -35,17 +35,17 @@ pub enum TimestampType {
 pub struct BatchHeader {
     /// Offset of the first record, as it was before any compaction.
     pub base_offset: i64,
-    /// Bytes behind this field, from 49.
+    /// Number of bytes after this field, at least 49.
     pub batch_length: i32,
-    /// Epoch of the leader that took the batch, or -1.
+    /// Epoch of the leader that appended the batch, or -1.
     pub partition_leader_epoch: i32,
-    /// CRC-32C of everything behind this field.
+    /// CRC-32C of all bytes after this field.
     pub crc: u32,
     /// Compression and flags; see the methods.
     pub attributes: i16,
     /// Offset of the last record less the base offset.
     pub last_offset_delta: i32,
-    /// What the records' timestamps are counted from, in milliseconds since 1970; see also
+    /// The base of the records' timestamp deltas, in milliseconds since 1970. See also
     /// [`BatchHeader::delete_horizon`].
     pub base_timestamp: i64,
     /// The greatest timestamp of the records, in milliseconds since 1970.
@@ -56,16 +56,16 @@ pub struct BatchHeader {
     pub producer_epoch: i16,
     /// The first record's sequence number, or -1.
     pub base_sequence: i32,
-    /// How many records there are; none may be left after compaction.
+    /// Number of records, which may be 0 after compaction.
     pub record_count: i32,
 }
 
 impl BatchHeader {
-    /// Reads the header at the front of `bytes`, which need not hold the rest of the batch.
+    /// Parses the header at the start of `bytes`, which need not contain the rest of the batch. The
+    /// CRC is not checked.
     ///
     /// # Errors
-    /// [`BatchError::Cut`], [`BatchError::Magic`], or a field that no batch can have. The CRC is
-    /// not checked.
+    /// [`BatchError::Cut`], [`BatchError::Magic`], or an error for an invalid field.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let left = bytes.len();
         let header = bytes
@@ -96,30 +96,30 @@ impl BatchHeader {
         .checked()
     }
 
-    /// Bytes of the whole batch.
+    /// Returns the size of the whole batch, in bytes.
     pub fn size(&self) -> usize {
         usize::try_from(self.batch_length).unwrap_or(0) + OUTSIDE_LENGTH
     }
 
-    /// Offset of the last record.
+    /// Returns the offset of the last record.
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(self.last_offset_delta.into())
     }
 
-    /// Offset that follows the batch.
+    /// Returns the offset after the batch.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// How the records are compressed.
+    /// Returns the compression codec.
     ///
     /// # Errors
-    /// [`BatchError::Codec`] if Kafka has no such compression.
+    /// [`BatchError::Codec`] if the codec is unknown.
     pub fn compression(&self) -> Result<Compression, BatchError> {
         Compression::from_id(self.attributes & CODEC_BITS)
     }
 
-    /// What the timestamps mean.
+    /// Returns the batch's timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         match self.attributes & LOG_APPEND_TIME {
             0 => TimestampType::CreateTime,
@@ -127,23 +127,23 @@ impl BatchHeader {
         }
     }
 
-    /// Whether the batch belongs to a transaction.
+    /// Returns true if the batch belongs to a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Whether the batch is a marker of the broker's, not records of a producer's.
+    /// Returns true for a control batch, such as a transaction marker.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
 
-    /// When compaction may remove the batch's tombstones, or the marker that it is, in milliseconds
-    /// since 1970; None as long as no pass has set it (KIP-534).
+    /// Returns the time at which compaction may remove the batch's tombstones or marker, in
+    /// milliseconds since 1970. Returns `None` until a pass has set it (KIP-534).
     pub fn delete_horizon(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
-    /// The header as bytes.
+    /// Encodes the header.
     pub fn to_bytes(&self) -> [u8; HEADER_SIZE] {
         let mut bytes = [0; HEADER_SIZE];
         let mut fields = bytes.as_mut_slice();
@@ -175,7 +175,7 @@ impl BatchHeader {
         }
     }
 
-    /// Sets the base timestamp with it; None says that there is none.
+    /// Sets or clears the delete horizon, which is stored in the base timestamp.
     pub(super) fn set_delete_horizon(&mut self, horizon: Option<i64>) {
         match horizon {
             None => self.attributes &= !DELETE_HORIZON,
@@ -205,7 +205,7 @@ impl BatchHeader {
             return Err(BatchError::Length { length: self.batch_length });
         }
         let (base, delta) = (self.base_offset, self.last_offset_delta);
-        // One above the last offset must be an offset too: it is where the log goes on.
+        // The offset after the batch must not overflow either, because the log continues there.
         let end = base.checked_add(delta.into()).and_then(|last| last.checked_add(1));
         if base < 0 || delta < 0 || end.is_none() {
             return Err(BatchError::Offsets { base, delta });

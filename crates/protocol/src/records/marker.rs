@@ -1,13 +1,13 @@
 //! The records of control batches.
 
-/// What a control record says: its key is a version and a type, 16 bits each.
+/// The type of a control record. The record's key is a version and a type, 16 bits each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marker {
     /// The producer's open transaction is aborted.
     Abort,
     /// The producer's open transaction is committed.
     Commit,
-    /// Something of the cluster's own, of no concern to a reader.
+    /// Another control type, which is internal to the cluster and ignored by readers.
     Other(i16),
 }
 

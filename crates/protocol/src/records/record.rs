@@ -1,4 +1,4 @@
-//! Records, opened.
+//! Decoded records.
 
 use bytes::Bytes;
 
@@ -8,15 +8,15 @@ use super::{BatchError, BatchHeader};
 /// One record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Its timestamp, in milliseconds since 1970, or -1.
+    /// The timestamp in milliseconds since 1970, or -1.
     pub timestamp: i64,
-    /// Its key.
+    /// The key, or `None` for a null key.
     pub key: Option<Bytes>,
-    /// Its value; null is a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers, in order; a name may stand more than once.
+    /// The headers, in order. Names may repeat.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
@@ -42,7 +42,7 @@ impl Iterator for Records {
     }
 }
 
-/// The record of a view into `body`, sharing its memory.
+/// Converts a view into `body` to a record that shares its memory.
 fn open(body: &Bytes, view: RecordView<'_>) -> Record {
     let slice = |bytes: &[u8]| body.slice_ref(bytes);
     Record {

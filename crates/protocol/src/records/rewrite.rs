@@ -1,9 +1,9 @@
-//! Writing a batch anew: by another codec, with some of its records, or with none.
+//! Rewriting a batch with another codec, a subset of its records, or no records.
 //!
-//! Compaction keeps the header's base offset, last offset and producer, so that offsets and sequence
-//! numbers are those that were given; count, greatest timestamp and CRC are made again. Where records
-//! without value begin to wait for their removal, the base timestamp becomes the time until which they
-//! wait and bit 6 of the attributes says so (KIP-534).
+//! Compaction keeps the header's base offset, last offset and producer, so offsets and sequence
+//! numbers do not change. The count, maximum timestamp and CRC are recomputed. When tombstones are
+//! scheduled for removal, the base timestamp becomes their delete horizon, and attribute bit 6 is
+//! set (KIP-534).
 
 use std::ops::Range;
 
@@ -16,34 +16,34 @@ use super::header::{CRC_AT, CRC_FROM};
 use super::walk::{RecordView, Walk};
 use super::{Batch, BatchError, BatchHeader, Compression, HEADER_SIZE, TimestampType};
 
-/// What decides about a record: no copy is made of it.
+/// A borrowed view of the record fields that filters need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRef<'a> {
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Its timestamp, in milliseconds since 1970, or -1.
+    /// The timestamp in milliseconds since 1970, or -1.
     pub timestamp: i64,
-    /// Its key.
+    /// The key, or `None` for a null key.
     pub key: Option<&'a [u8]>,
     /// False for a tombstone.
     pub has_value: bool,
 }
 
-/// Some of the records of a batch.
+/// A subset of a batch's records.
 #[derive(Clone, Debug)]
 pub struct Selection {
     header: BatchHeader,
     body: Bytes,
-    /// Timestamp and place of each record that was chosen.
+    /// Timestamp and byte range of each selected record.
     chosen: Vec<(i64, Range<usize>)>,
     has_tombstone: bool,
 }
 
 impl Batch {
-    /// Goes through the records. `limit` as for [`Batch::records`].
+    /// Calls `each` for every record. See [`Batch::records`] for `limit`.
     ///
     /// # Errors
-    /// Those of [`Batch::records`], and a malformed record.
+    /// The errors of [`Batch::records`], or a malformed record.
     pub fn each_record(
         &self,
         limit: usize,
@@ -57,10 +57,10 @@ impl Batch {
         Ok(())
     }
 
-    /// Chooses records. `limit` as for [`Batch::records`].
+    /// Selects the records for which `keep` returns true. See [`Batch::records`] for `limit`.
     ///
     /// # Errors
-    /// Those of [`Batch::records`], and a malformed record.
+    /// The errors of [`Batch::records`], or a malformed record.
     pub fn select(
         &self,
         limit: usize,
@@ -82,7 +82,7 @@ impl Batch {
         Ok(Selection { header: self.header, body, chosen, has_tombstone })
     }
 
-    /// The batch without its records, with this greatest timestamp.
+    /// Returns a copy of the batch with no records and the given maximum timestamp.
     pub fn emptied(&self, max_timestamp: i64) -> Bytes {
         let mut header = self.header.with_compression(Compression::None);
         header.set_delete_horizon(None);
@@ -91,11 +91,11 @@ impl Batch {
         assemble(header, &[])
     }
 
-    /// The batch under another codec; None for the codec's own level. `limit` as for
-    /// [`Batch::records`].
+    /// Returns the batch recompressed with `codec`. A `level` of `None` uses the codec's default.
+    /// See [`Batch::records`] for `limit`.
     ///
     /// # Errors
-    /// Those of [`Batch::records`], and [`BatchError::Compressed`] if the codec fails.
+    /// The errors of [`Batch::records`], or [`BatchError::Compressed`] if the codec fails.
     pub fn recompressed(
         &self,
         codec: Compression,
@@ -108,28 +108,28 @@ impl Batch {
 }
 
 impl Selection {
-    /// How many records were chosen.
+    /// Returns the number of selected records.
     pub fn len(&self) -> usize {
         self.chosen.len()
     }
 
-    /// True if none was.
+    /// Returns true if no record was selected.
     pub fn is_empty(&self) -> bool {
         self.chosen.is_empty()
     }
 
-    /// True if all were.
+    /// Returns true if all records were selected.
     pub fn is_whole(&self) -> bool {
         usize::try_from(self.header.record_count) == Ok(self.len())
     }
 
-    /// Whether a record without value was chosen.
+    /// Returns true if a tombstone was selected.
     pub fn has_tombstone(&self) -> bool {
         self.has_tombstone
     }
 
-    /// A batch of the records chosen, under the codec of the old one. With a `horizon` it says that its
-    /// tombstones and markers go after that time; without one it keeps what it said.
+    /// Builds a batch of the selected records with the original codec. `horizon` sets the delete
+    /// horizon, and `None` keeps the existing one.
     ///
     /// # Errors
     /// [`BatchError::Compressed`] if the codec fails.
@@ -168,7 +168,7 @@ impl<'a> RecordRef<'a> {
     }
 }
 
-/// Copies a record, which the walk has found whole, with another timestamp delta.
+/// Copies a validated record with a new timestamp delta.
 fn put_with_delta(out: &mut BytesMut, record: &[u8], delta: i64) {
     let mut cursor = Cursor(Cursor(record).bytes().unwrap_or_default());
     let attributes = cursor.byte().unwrap_or_default();
@@ -179,7 +179,7 @@ fn put_with_delta(out: &mut BytesMut, record: &[u8], delta: i64) {
     out.put_slice(cursor.0);
 }
 
-/// The batch of a header and its body as it is stored; length and CRC are set.
+/// Joins a header and an encoded body, and sets the length and CRC.
 fn assemble(mut header: BatchHeader, body: &[u8]) -> Bytes {
     header.set_body_size(body.len());
     let mut batch = BytesMut::with_capacity(HEADER_SIZE + body.len());
@@ -266,7 +266,7 @@ mod tests {
                 header.compression().unwrap(),
             );
             prop_assert_eq!(kept(new), kept(old));
-            // A second pass over what a horizon was set for keeps it.
+            // A later rewrite keeps the delete horizon.
             let again = after.select(DECOMPRESSED_MAX, |_| true).unwrap().rewrite(None).unwrap();
             let again = Batch::parse(&again).unwrap();
             prop_assert_eq!(again.header.delete_horizon(), horizon);

@@ -1,14 +1,14 @@
-//! Snappy as it is met in batches: Java's library frames blocks of raw Snappy (called xerial after
-//! it), librdkafka writes one raw block.
+//! Snappy in both batch formats: Java's xerial framing of raw blocks, and librdkafka's single raw
+//! block.
 
 use std::io;
 
 use snap::raw::{Decoder, Encoder, decompress_len};
 
-/// The mark, then version 1, readable by version 1.
+/// The xerial header: the magic bytes, version 1, and minimum compatible version 1.
 const FRAME_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 
-/// What the mark alone takes: the versions behind it are not looked at, as in Java's reader.
+/// The xerial magic bytes. As in Java's reader, the versions after them are ignored.
 const MARK: &[u8] = b"\x82SNAPPY\0";
 
 /// The block size of Java's writer, in bytes before compression.
@@ -27,7 +27,7 @@ pub(super) fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Decompresses either form, or gives `None` if that makes more than `limit` bytes.
+/// Decompresses either format. Returns `None` if the result exceeds `limit` bytes.
 pub(super) fn decompress(bytes: &[u8], limit: usize) -> io::Result<Option<Vec<u8>>> {
     let mut out = Vec::new();
     if !bytes.starts_with(MARK) {
@@ -46,7 +46,7 @@ pub(super) fn decompress(bytes: &[u8], limit: usize) -> io::Result<Option<Vec<u8
     Ok(Some(out))
 }
 
-/// Appends one raw block, or says false if `out` would then be larger than `limit`.
+/// Decompresses one raw block into `out`. Returns false if `out` would exceed `limit`.
 fn block(compressed: &[u8], out: &mut Vec<u8>, limit: usize) -> io::Result<bool> {
     let start = out.len();
     let length = decompress_len(compressed)?;

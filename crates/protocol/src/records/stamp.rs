@@ -1,4 +1,4 @@
-//! Changing a batch where it lies.
+//! In-place updates of a batch header.
 
 use super::batch::crc;
 use super::header::{CRC_AT, CRC_FROM};
@@ -12,10 +12,10 @@ pub struct BatchMut<'a> {
 }
 
 impl<'a> BatchMut<'a> {
-    /// Takes the batch at the front of `bytes`, and gives what stands behind it.
+    /// Parses the first batch in `bytes`, and also returns the bytes after it.
     ///
     /// # Errors
-    /// As [`BatchHeader::parse`]; [`BatchError::Cut`] if the bytes end before the batch does.
+    /// The errors of [`BatchHeader::parse`], or [`BatchError::Cut`] if the batch is truncated.
     pub fn parse(bytes: &'a mut [u8]) -> Result<(Self, &'a mut [u8]), BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let (needed, left) = (header.size(), bytes.len());
@@ -24,7 +24,7 @@ impl<'a> BatchMut<'a> {
         Ok((Self { header, bytes: batch }, behind))
     }
 
-    /// The header as it stands.
+    /// Returns the current header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
@@ -35,13 +35,13 @@ impl<'a> BatchMut<'a> {
         self.write_header();
     }
 
-    /// Sets the epoch of the leader that takes the batch. The CRC does not cover it.
+    /// Sets the partition leader epoch. The CRC does not cover it.
     pub fn set_leader_epoch(&mut self, leader_epoch: i32) {
         self.header.partition_leader_epoch = leader_epoch;
         self.write_header();
     }
 
-    /// Sets the greatest timestamp and what timestamps mean, and rewrites the CRC.
+    /// Sets the maximum timestamp and the timestamp type, and recomputes the CRC.
     pub fn set_max_timestamp(&mut self, timestamp_type: TimestampType, max_timestamp: i64) {
         self.header.max_timestamp = max_timestamp;
         self.header.set_timestamp_type(timestamp_type);

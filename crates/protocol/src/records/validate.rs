@@ -1,29 +1,29 @@
-//! The walk that a log does before it believes a batch (rule L3).
+//! Validation of a batch before a log accepts it (rule L3).
 
 use super::walk::Walk;
 use super::{Batch, BatchError};
 
-/// What the records of a batch say, against which its header can be checked.
+/// A summary of a validated batch's records, for comparison with its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validated {
-    /// How many records there are: one or more, as many as the header says.
+    /// Number of records, which is at least 1 and matches the header.
     pub count: i32,
-    /// The greatest timestamp, in milliseconds since 1970. Where the header says another, the
-    /// header is wrong: see [`BatchMut::set_max_timestamp`](super::BatchMut::set_max_timestamp).
+    /// The records' maximum timestamp, in milliseconds since 1970. If the header differs, correct
+    /// it with [`BatchMut::set_max_timestamp`](super::BatchMut::set_max_timestamp).
     pub max_timestamp: i64,
     /// The least timestamp of the records that have one, or -1.
     pub min_timestamp: i64,
-    /// The offset of the first record that has the greatest, less the base offset.
+    /// Offset delta of the first record with the maximum timestamp.
     pub max_timestamp_offset_delta: i32,
 }
 
 impl Batch {
-    /// Goes once through a batch as a producer sends it: the CRC, every record whole, offsets
-    /// without a gap, count and last offset as the header says. `limit` bounds the records
-    /// decompressed, in bytes.
+    /// Validates a producer's batch in one pass. The CRC must match, every record must be
+    /// well-formed, offsets must be consecutive, and the count and last offset must match the
+    /// header. `limit` is the maximum decompressed size in bytes.
     ///
     /// # Errors
-    /// Any [`BatchError`]: the batch is not to be appended.
+    /// Any [`BatchError`]. The batch must then be rejected.
     pub fn validate(&self, limit: usize) -> Result<Validated, BatchError> {
         self.verify_crc()?;
         let count = self.header.record_count;
@@ -33,8 +33,8 @@ impl Batch {
                 reason: "a batch must contain at least one record",
             });
         }
-        // The walk keeps offsets rising and within the last; with one record for each of them
-        // there is no room for a gap.
+        // The walk checks that offsets increase and stay within the batch. With this count, that
+        // rules out gaps.
         if self.header.last_offset_delta != count - 1 {
             return Err(BatchError::Count {
                 count,

@@ -1,18 +1,18 @@
-//! Going through the records of a batch, without memory of its own.
+//! Allocation-free iteration over the records of a batch.
 
 use super::cursor::Cursor;
 use super::{BatchError, BatchHeader, TimestampType};
 
-/// Where and when a record is.
+/// A record's offset and timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordTime {
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Its timestamp, in milliseconds since 1970, or -1.
+    /// The timestamp in milliseconds since 1970, or -1.
     pub timestamp: i64,
 }
 
-/// A record where it lies.
+/// A record borrowed from a batch's body.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordView<'a> {
     pub(super) time: RecordTime,
@@ -21,14 +21,14 @@ pub(super) struct RecordView<'a> {
     pub(super) headers: Headers<'a>,
 }
 
-/// The headers of a record, which [`Walk::next`] has found whole.
+/// A record's headers, already validated by [`Walk::next`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Headers<'a> {
     count: usize,
     cursor: Cursor<'a>,
 }
 
-/// How far a batch has been gone through.
+/// The state of an iteration over a batch's records.
 #[derive(Clone, Debug)]
 pub(super) struct Walk {
     header: BatchHeader,
@@ -43,12 +43,13 @@ impl Walk {
         Self { header: *header, at: 0, index: 0, last_delta: -1, ended: false }
     }
 
-    /// Where in the body the next record begins.
+    /// Returns the byte position of the next record in the body.
     pub(super) fn at(&self) -> usize {
         self.at
     }
 
-    /// The next record. The walk ends with the first error; `body` must always be the same.
+    /// Returns the next record. Iteration ends after the first error. `body` must be the same in
+    /// every call.
     #[inline(always)]
     pub(super) fn next<'a>(
         &mut self,
@@ -117,7 +118,8 @@ impl Walk {
 }
 
 impl<'a> Headers<'a> {
-    /// Reads the count and goes through the headers; `None` if they do not fill the bytes exactly.
+    /// Reads the count and validates the headers. Returns `None` unless they fill the remaining
+    /// bytes exactly.
     #[inline(always)]
     fn read(mut cursor: Cursor<'a>) -> Option<Self> {
         let count = usize::try_from(cursor.varint()?).ok()?;

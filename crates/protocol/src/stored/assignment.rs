@@ -1,19 +1,19 @@
-//! What a group's leader tells a consumer.
+//! The partition assignment that a group leader sends to a consumer.
 
 use bytes::Bytes;
 
 schema! {
     /// The fields with which a consumer's assignment begins.
     struct ConsumerAssignment {
-        /// The partitions that it reads.
+        /// The partitions assigned to the consumer.
         assigned_partitions: Vec<AssignedTopic>, 0..;
-        /// Of no concern to the consumer's library.
+        /// Opaque data of the assignor.
         user_data: Option<Bytes>, 0.., null 0..;
     }
 
     /// The partitions of a topic in a [`ConsumerAssignment`].
     struct AssignedTopic {
-        /// Its name.
+        /// The topic name.
         topic: String, 0..;
         /// The partitions.
         partitions: Vec<i32>, 0..;

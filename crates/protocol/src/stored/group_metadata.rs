@@ -3,15 +3,15 @@
 use bytes::Bytes;
 
 schema! {
-    /// Which group.
+    /// The key of a group's metadata record.
     struct GroupMetadataKey {
-        /// The group.
+        /// The group id.
         group: String, 2..;
     }
 
     /// A generation of a group, once its members have their assignments.
     struct GroupMetadataValue {
-        /// What kind of group it is, `consumer` for consumers.
+        /// The group's protocol type, which is `consumer` for consumers.
         protocol_type: String, 0..;
         /// The generation.
         generation: i32, 0..;
@@ -19,7 +19,7 @@ schema! {
         protocol: Option<String>, 0.., null 0..;
         /// The leader's member id, null for a group without members.
         leader: Option<String>, 0.., null 0..;
-        /// Since when the group is in its state, in milliseconds since 1970, or -1.
+        /// Time of the group's last state change in milliseconds since 1970, or -1.
         current_state_timestamp: i64 = -1, 2..;
         /// The members.
         members: Vec<MemberMetadata>, 0..;
@@ -27,21 +27,21 @@ schema! {
 
     /// A member of a stored group.
     struct MemberMetadata {
-        /// Its member id.
+        /// The member id.
         member_id: String, 0..;
-        /// The name of a static member (KIP-345).
+        /// The instance id of a static member, or null (KIP-345).
         group_instance_id: Option<String>, 3.., null 3..;
-        /// The client's name for itself.
+        /// The member's client id.
         client_id: String, 0..;
-        /// From where it is connected.
+        /// The host from which the member is connected.
         client_host: String, 0..;
-        /// How long a rebalance waits for it, in milliseconds; -1 where the version lacks it.
+        /// The rebalance timeout in milliseconds, or -1 in versions without it.
         rebalance_timeout: i32 = -1, 1..;
-        /// How long it may be silent, in milliseconds.
+        /// The session timeout, in milliseconds.
         session_timeout: i32, 0..;
-        /// Its metadata under the protocol chosen.
+        /// The member's metadata for the selected protocol.
         subscription: Bytes, 0..;
-        /// What the leader assigned to it.
+        /// The assignment that the leader gave the member.
         assignment: Bytes, 0..;
     }
 }

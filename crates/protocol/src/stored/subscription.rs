@@ -1,13 +1,13 @@
-//! What a consumer tells its group.
+//! The subscription that a consumer sends to its group.
 
 use bytes::Bytes;
 
 schema! {
     /// The fields with which a consumer's metadata begins.
     struct ConsumerSubscription {
-        /// The topics it wants.
+        /// The subscribed topics.
         topics: Vec<String>, 0..;
-        /// Of no concern to the broker.
+        /// Opaque data that the broker ignores.
         user_data: Option<Bytes>, 0.., null 0..;
     }
 }

@@ -1,4 +1,4 @@
-//! Bytes that are no message are an error: never a panic, never memory beyond the frame.
+//! Malformed input must yield an error, never a panic or an allocation larger than the frame.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -18,7 +18,7 @@ impl Visitor for Decode<'_> {
     }
 }
 
-/// Cuts every message at every byte, and lengthens it by one.
+/// Truncates every message at every byte, and also extends it by one byte.
 struct Cut<'a>(&'a [u8]);
 
 impl Visitor for Cut<'_> {
@@ -96,7 +96,7 @@ proptest! {
     }
 }
 
-/// The body on which other codecs make room for 2^31 - 2 topics.
+/// This body makes other codecs allocate space for 2^31 - 2 topics.
 #[test]
 fn a_huge_array_in_a_small_body_is_an_error() {
     let length = 0x7fff_fffe;
@@ -161,7 +161,7 @@ fn unknown_versions_and_keys_are_errors() {
     assert_eq!(RequestHeader::decode(&mut frame), Err(DecodeError::UnknownApi { key: 71 }));
 }
 
-/// A header of a version from the future is read to its end, so that it can be answered.
+/// The header of a future version is read completely, so that the request can be answered.
 #[test]
 fn a_header_of_an_unknown_version_is_read() {
     let mut frame = Bytes::from_static(&[0, 18, 0, 99, 0, 0, 0, 5, 0xff, 0xff, 1, 9, 2, 7, 7, 1]);

@@ -1,4 +1,4 @@
-//! Known answers: bytes written down by hand, from Kafka's schemas.
+//! Known-answer tests, with bytes written by hand from Kafka's schemas.
 
 use bytes::BytesMut;
 
@@ -46,7 +46,7 @@ fn list_offsets_11_has_the_fields_of_10() {
     assert_eq!(ListOffsetsResponse::decode_body(bytes(&response, 11).into(), 11), Ok(response));
 }
 
-/// What the spare tags of an ApiVersions answer cost: nothing, when they say nothing.
+/// The tagged fields of an ApiVersions response take no space if they have their default values.
 #[test]
 fn tagged_fields_are_left_out_when_they_are_the_default() {
     let mut response = ApiVersionsResponse::default();
@@ -65,7 +65,7 @@ fn a_request_frame_of_each_header() {
     assert_eq!(out.as_ref(), [0, 0, 0, 14, 0, 18, 0, 3, 0, 0, 0, 5, 0xff, 0xff, 0, 1, 1, 0]);
 }
 
-/// The answer to ApiVersions has the old header even where its body is flexible.
+/// The ApiVersions response uses header version 0 even if its body is flexible.
 #[test]
 fn a_response_frame_of_each_header() {
     let mut out = BytesMut::new();
@@ -92,7 +92,7 @@ fn error_codes_have_their_names() {
     assert!(!ErrorCode::NONE.is_retriable());
 }
 
-/// A topic without a name is null from version 12 of the answer on; before, its name is empty.
+/// A missing topic name is encoded as null from version 12 of the response, and as empty before.
 #[test]
 fn null_stands_only_in_its_versions() {
     let topic = MetadataResponseTopic { name: None, ..Default::default() };

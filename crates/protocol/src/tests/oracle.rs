@@ -1,7 +1,7 @@
-//! Against the codec of the `kafka-protocol` crate, for every version that both know.
+//! Comparison with the codec of the `kafka-protocol` crate, in every version that both support.
 //!
-//! Skipped: ListOffsets 11, which that crate does not know ([`known`](super::known) holds it
-//! against version 10, whose fields it has).
+//! That crate lacks ListOffsets 11. [`known`](super::known) compares it with version 10, which has
+//! the same fields.
 
 use std::fmt::Debug;
 
@@ -13,12 +13,13 @@ use proptest::prelude::*;
 use super::{Sample, sampled};
 use crate::*;
 
-/// The versions that both codecs know.
+/// Returns the versions that both codecs support.
 fn shared<M: Message, T: kafka_protocol::protocol::Message>() -> impl Iterator<Item = i16> {
     M::VERSIONS.filter(|version| (T::VERSIONS.min..=T::VERSIONS.max).contains(version))
 }
 
-/// Our bytes, read by them, say the same field by field; their bytes for it are our bytes.
+/// Asserts that the reference codec decodes this crate's bytes to the same fields, and re-encodes
+/// them identically.
 fn agree<M, T>(choices: &[u8])
 where
     M: Message + Sample + Debug + PartialEq,
@@ -38,8 +39,8 @@ where
     }
 }
 
-/// Names and values of our fields stand in theirs, in order. They have fields more: those of
-/// versions that we do not speak.
+/// Asserts that this crate's field names and values appear in order in the reference's. The
+/// reference has additional fields for unsupported versions.
 fn assert_same_fields(ours: &impl Debug, theirs: &impl Debug) {
     let (ours, theirs) = (format!("{ours:?}"), format!("{theirs:?}"));
     let mut rest = words(&theirs);
@@ -48,9 +49,9 @@ fn assert_same_fields(ours: &impl Debug, theirs: &impl Debug) {
     }
 }
 
-/// The words of a `Debug` text without brackets and the names of types, and without null and empty
-/// strings: where a version lacks a nullable field the codecs choose differently between the two.
-/// What is on the wire is compared by its bytes.
+/// Splits `Debug` output into words, dropping brackets, type names, nulls and empty strings. The
+/// codecs choose differently between null and empty for a field that a version lacks. The wire
+/// format is compared separately, by bytes.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(['{', '}', '(', ')', '[', ']', ',', ' '])
         .filter(|word| !word.is_empty() && *word != "\"\"")
@@ -157,7 +158,7 @@ proptest! {
     }
 }
 
-/// So that a version does not fall out of the comparison unseen.
+/// Ensures that no version is silently left out of the comparison.
 #[test]
 fn only_list_offsets_11_is_not_compared() {
     for api in ApiKey::ALL.iter().copied() {

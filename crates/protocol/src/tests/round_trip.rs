@@ -1,4 +1,4 @@
-//! What is encoded is decoded, at every version.
+//! Round-trip tests of every message version.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;

@@ -1,11 +1,11 @@
-//! Messages to test with, made of a string of choices so that a failure shrinks well.
+//! Test messages generated from a byte string of choices, so that failures shrink well.
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::{ErrorCode, Records, Secret};
 
-/// Bytes that decide what a message holds; when they run out, everything is zero.
+/// The bytes that determine a generated message. Once they run out, all choices are zero.
 pub(crate) struct Choices<'a> {
     bytes: &'a [u8],
     pub(crate) version: i16,
@@ -30,13 +30,13 @@ impl<'a> Choices<'a> {
         self.byte() % (most + 1)
     }
 
-    /// A value or null; null only where the version has it.
+    /// Generates a value, or possibly null if `allowed`.
     pub(crate) fn nullable<T: Sample>(&mut self, allowed: bool) -> Option<T> {
         if allowed && self.up_to(2) == 0 { None } else { Some(T::sample(self)) }
     }
 }
 
-/// A type that choices can make.
+/// A type that can be generated from choices.
 pub(crate) trait Sample: Sized {
     fn sample(choices: &mut Choices<'_>) -> Self;
 }

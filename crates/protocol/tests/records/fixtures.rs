@@ -21,7 +21,7 @@ fn repeated(bytes: usize) -> Option<Bytes> {
     Some(b"highwater".iter().copied().cycle().take(bytes).collect())
 }
 
-/// The records of the Java fixtures, whose last value has `bytes` bytes.
+/// Returns the records of the Java fixtures, whose last value has `bytes` bytes.
 fn java_records(bytes: usize) -> Vec<Record> {
     let header = Bytes::from_static(b"h");
     let headers = vec![(header.clone(), text("x")), (header, None)];
@@ -116,7 +116,8 @@ fn markers_are_recognised() {
     assert_eq!(Marker::parse(&[0, 0, 0]), None);
 }
 
-/// Every bit of a batch is under the CRC, or is the leader's to set, or makes the header wrong.
+/// Every bit of a batch is covered by the CRC, is set by the leader, or invalidates the header when
+/// flipped.
 #[test]
 fn a_flipped_bit_is_found() {
     let whole = fixture!("java-zstd").bytes;

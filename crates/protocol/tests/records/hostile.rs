@@ -1,5 +1,4 @@
-//! Damaged batches with a CRC that fits are errors at worst: never a panic, never memory without
-//! bound.
+//! Corrupt batches with a valid CRC may yield errors, but never a panic or unbounded allocation.
 
 use bytes::Bytes;
 use highwater_protocol::records::{Batch, BatchBuilder, BatchError, Compression};
@@ -8,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::with_crc;
 
-/// Small, so that a batch that wants more is met often.
+/// A decompression limit that is small enough to be exceeded often.
 const LIMIT: usize = 4096;
 
 fn open(bytes: Bytes) {
@@ -16,12 +15,12 @@ fn open(bytes: Bytes) {
     let _ = batch.validate(LIMIT);
     let _ = batch.first_at_or_after(0, 0, LIMIT);
     if let Ok(records) = batch.records(LIMIT) {
-        // As many records as bytes at most, whatever the header counts.
+        // There cannot be more records than bytes, whatever the header claims.
         assert!(records.count() <= LIMIT.max(bytes.len()));
     }
 }
 
-/// A batch whose body is these bytes, whatever they are.
+/// Builds a batch with an arbitrary body and a valid CRC.
 fn enclosed(codec: i16, count: i32, body: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(0, None, None, &[]);
@@ -74,7 +73,7 @@ proptest! {
     ) {
         let mut bytes = good(codec, &values);
         for bit in bits {
-            // Behind the length, so that the batch stays whole.
+            // Flip only bits after the length field, so that the batch stays complete.
             let bit = 12 * 8 + bit % ((bytes.len() - 12) * 8);
             bytes[bit / 8] ^= 1 << (bit % 8);
         }
@@ -91,7 +90,7 @@ proptest! {
         let body = &bytes[61..];
         let cut = enclosed(codec as i16, values.len() as i32, &body[..end % body.len()]);
         let validated = Batch::parse(&cut).unwrap().validate(LIMIT);
-        // Of an LZ4 frame only the end mark may be missing; then the records are whole.
+        // An LZ4 frame may lack only its end mark, in which case the records are complete.
         prop_assert!(validated.is_err() || codec == Compression::Lz4, "{:?}", validated);
     }
 }
@@ -112,7 +111,7 @@ fn bombs_stop_at_the_limit() {
     assert!(Batch::parse(&claim).unwrap().validate(LIMIT).is_err());
 }
 
-/// A variable-length integer of more bits than its type has is no number.
+/// A variable-length integer that exceeds its type's width is invalid.
 #[test]
 fn integers_end_within_their_width() {
     let record = |timestamp: &[u8], offset: &[u8]| {
@@ -125,7 +124,7 @@ fn integers_end_within_their_width() {
     assert_eq!(record(&longest(1), &[0]).map(|found| found.max_timestamp), Ok(i64::MIN));
     assert_eq!(record(&longest(2), &[0]), error("invalid timestamp"));
     assert_eq!(record(&longest(0x81), &[0]), error("invalid timestamp"));
-    // 32 bits are a number, though no offset of this batch; 33 are none.
+    // A 32-bit value decodes but is outside the batch. A 33-bit value does not decode.
     let outside = "the offset does not increase or is outside the batch";
     assert_eq!(record(&[0], &[0xff, 0xff, 0xff, 0xff, 0x0f]), error(outside));
     assert_eq!(record(&[0], &[0xff, 0xff, 0xff, 0xff, 0x1f]), error("invalid offset"));

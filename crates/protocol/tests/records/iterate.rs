@@ -21,7 +21,7 @@ fn whole_batches_are_found() {
     assert!(found.rest().is_empty());
 }
 
-/// A fetch may end with a cut batch, at any byte.
+/// A fetch response may end with a batch that is truncated at any byte.
 #[test]
 fn a_cut_batch_ends_it() {
     let (all, joined) = three();
@@ -62,7 +62,7 @@ fn it_ends_behind_the_first_error() {
     }
 }
 
-/// Space that was allocated ahead reads as zeros; it is no batch.
+/// Preallocated space reads as zeros, which must not parse as a batch.
 #[test]
 fn zeros_are_no_batch() {
     let mut found = batches(Bytes::from_static(&[0; 100]));

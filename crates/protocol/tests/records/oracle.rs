@@ -1,5 +1,5 @@
-//! Against the record codec of the `kafka-protocol` crate, without compression (the other codecs
-//! are held against Apache Kafka's and librdkafka's own bytes, see `fixtures`).
+//! Comparison with the record codec of the `kafka-protocol` crate, without compression. `fixtures`
+//! checks the compression codecs against bytes from Apache Kafka and librdkafka.
 
 use bytes::{Bytes, BytesMut};
 use highwater_protocol::records::{BatchBuilder, Compression, Record};
@@ -26,7 +26,7 @@ prop_compose! {
     }
 }
 
-/// Our record as theirs, which repeats the batch's fields.
+/// Converts a record to the reference codec's type, which repeats the batch's fields.
 fn theirs(offset: i64, record: &Record) -> theirs::Record {
     let name = |name: &Bytes| String::from_utf8(name.to_vec()).unwrap();
     theirs::Record {

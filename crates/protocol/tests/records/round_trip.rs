@@ -1,4 +1,4 @@
-//! What is built is opened.
+//! Round-trip tests of record batches.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, BatchHeader, Compression, Record};

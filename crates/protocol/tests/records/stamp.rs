@@ -1,4 +1,4 @@
-//! Stamping a batch where it lies.
+//! Tests of in-place header updates.
 
 use highwater_protocol::records::{BatchError, BatchMut, Compression, TimestampType};
 

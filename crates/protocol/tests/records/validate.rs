@@ -1,16 +1,16 @@
-//! What the walk of rule L3 refuses.
+//! Tests of batch validation (rule L3).
 
 use bytes::Bytes;
 use highwater_protocol::records::{Batch, BatchBuilder, BatchError, Compression, Validated};
 
 use crate::{LIMIT, batch, timed, with_crc};
 
-/// Validates the bytes with the CRC that fits them, so that nothing but the records is at fault.
+/// Validates the bytes with a recomputed CRC, so that only the records can be at fault.
 fn validate(bytes: Vec<u8>) -> Result<Validated, BatchError> {
     Batch::parse(&with_crc(bytes)).and_then(|batch| batch.validate(LIMIT))
 }
 
-/// Three records, uncompressed, with `bytes` put in at `at`.
+/// Builds an uncompressed batch of three records, overwritten with `bytes` at position `at`.
 fn patched(at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = timed(Compression::None, &[1, 2, 3]).to_vec();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
@@ -28,7 +28,7 @@ fn count(count: i32, reason: &'static str) -> Result<Validated, BatchError> {
 const LAST_OFFSET_DELTA: usize = 23;
 const RECORD_COUNT: usize = 57;
 const FIRST_RECORD: usize = 61;
-/// An empty record: length, attributes, timestamp, offset, key, value, headers.
+/// Size of an empty record: length, attributes, timestamp, offset, key, value and headers.
 const RECORD_SIZE: usize = 7;
 
 #[test]
@@ -52,7 +52,7 @@ fn an_unfit_crc() {
     assert!(matches!(broken.validate(LIMIT), Err(BatchError::Crc { .. })));
 }
 
-/// The count on which other codecs make room for 2^31 - 1 records.
+/// This count makes other codecs allocate space for 2^31 - 1 records.
 #[test]
 fn a_huge_count_with_a_valid_crc() {
     let huge = i32::MAX.to_be_bytes();
@@ -91,7 +91,7 @@ fn offsets_that_do_not_rise_by_one() {
     let reason = "the offset does not increase or is outside the batch";
     let second = FIRST_RECORD + RECORD_SIZE + 3;
     for delta in [0, 4, 6, 1] {
-        // Zigzag: 0 is 0, 4 is 2, 6 is 3, 1 is -1; right would be 2.
+        // In zigzag encoding, 0 is 0, 4 is 2, 6 is 3 and 1 is -1. The correct byte is 2.
         let index = if delta == 4 { 2 } else { 1 };
         assert_eq!(validate(patched(second, &[delta])), record(index, reason));
     }
@@ -109,7 +109,7 @@ fn lengths_that_do_not_fit() {
     assert_eq!(first(5, 8), record(0, "invalid value"));
     assert_eq!(first(6, 2), record(0, "invalid headers"));
     assert_eq!(first(6, 1), record(0, "invalid headers"));
-    // A longer record that swallows the next one's first byte has bytes behind its headers.
+    // A record that extends into the next one has trailing bytes after its headers.
     assert_eq!(first(0, 14), record(0, "invalid headers"));
 }
 
@@ -143,8 +143,8 @@ fn an_empty_batch_is_not_built() {
     assert_eq!(built, Err(BatchError::Count { count: 0, reason }));
 }
 
-/// A compaction may leave a batch without records, which keeps its producer's sequence; a reader
-/// passes over it, though no producer may send it.
+/// Compaction may leave an empty batch to preserve its producer's sequence. Readers skip it, but
+/// producers may not send one.
 #[test]
 fn an_empty_batch_is_read() {
     let mut bytes = timed(Compression::None, &[1]).to_vec();
@@ -157,7 +157,7 @@ fn an_empty_batch_is_read() {
     assert!(empty.validate(LIMIT).is_err());
 }
 
-/// One byte too many in the middle of nothing: the whole body must be records.
+/// The body must consist entirely of records.
 #[test]
 fn a_byte_behind_the_records() {
     let mut bytes = timed(Compression::None, &[1]).to_vec();

@@ -1,4 +1,4 @@
-//! ApiVersions: what is offered.
+//! ApiVersions: lists the supported APIs and their versions.
 
 use highwater_protocol::{
     ApiKey, ApiVersion, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, FinalizedFeatureKey,
@@ -37,7 +37,7 @@ pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsR
     }
 }
 
-/// The answer to a version that we do not speak; it is read as one of version 0.
+/// Returns the response to an unsupported ApiVersions version. Clients decode it as version 0.
 pub(crate) fn unsupported() -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UNSUPPORTED_VERSION,
@@ -55,7 +55,8 @@ fn offered() -> Vec<ApiVersion> {
     ApiKey::ALL.iter().map(entry).collect()
 }
 
-/// Letters, digits, hyphens and dots, the last two not at the ends (KIP-511).
+/// Returns true if `text` consists of letters, digits, hyphens and dots, and starts and ends with a
+/// letter or digit (KIP-511).
 fn is_name(text: &str) -> bool {
     let inside = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     let (Some(first), Some(last)) = (text.bytes().next(), text.bytes().last()) else {
@@ -71,7 +72,8 @@ mod tests {
     const BEGIN: &str = "<!-- offered:begin -->\n";
     const END: &str = "<!-- offered:end -->";
 
-    /// `HIGHWATER_WRITE_DOCS=1` writes the table of what is offered into the documentation.
+    /// With `HIGHWATER_WRITE_DOCS=1`, the test rewrites the table of supported APIs in the
+    /// documentation.
     #[test]
     fn the_documentation_says_what_is_offered() {
         let path =

@@ -1,4 +1,4 @@
-//! DescribeCluster: the one broker.
+//! DescribeCluster: describes the cluster, which has a single broker.
 
 use highwater_protocol::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, ErrorCode,
@@ -6,7 +6,7 @@ use highwater_protocol::{
 
 use crate::node::Node;
 
-/// The kinds of endpoints: we are a broker.
+/// Endpoint types. Only the broker type is supported.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 

@@ -1,4 +1,4 @@
-//! DescribeLogDirs: what the data folder holds, for tools that show sizes (KIP-113, KIP-827).
+//! DescribeLogDirs: reports partition sizes in the data directory (KIP-113, KIP-827).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) async fn answer(
     DescribeLogDirsResponse { results: vec![folder], ..Default::default() }
 }
 
-/// The one folder there is. What is not in it is left out, as Kafka does.
+/// Describes the single log directory. Unknown partitions are omitted, as in Kafka.
 fn folder(node: &Node, asked: Option<Vec<DescribableLogDirTopic>>) -> DescribeLogDirsResult {
     let asked: Vec<(String, Vec<i32>)> = match asked {
         None => {
@@ -55,7 +55,8 @@ fn topic(
     DescribeLogDirsTopic { name, partitions: partitions.into_values().collect() }
 }
 
-/// None for one that does not exist or could not be opened: nobody knows its size.
+/// Describes a partition. Returns None if it does not exist or could not be opened, because its
+/// size is then unknown.
 fn partition(node: &Node, topic: &str, index: i32) -> Option<DescribeLogDirsPartition> {
     let partition = node.log.partition(topic, index)?;
     let state = partition.watermarks_now().state;

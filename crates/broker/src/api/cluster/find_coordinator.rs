@@ -1,4 +1,4 @@
-//! FindCoordinator: the one broker coordinates every group and every transactional id.
+//! FindCoordinator: the single broker coordinates every group and every transactional id.
 
 use highwater_protocol::{Coordinator, ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse};
 
@@ -8,7 +8,7 @@ use crate::node::Node;
 /// The first version that asks for several keys at once.
 const BATCHED_SINCE: i16 = 4;
 
-/// Kinds of keys: groups, and transactional ids.
+/// Coordinator key types: group id and transactional id.
 const GROUP: i8 = 0;
 pub(crate) const TRANSACTION: i8 = 1;
 

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: one broker moves nothing to another.
+//! ListPartitionReassignments: always empty, because a single broker never reassigns partitions.
 
 use highwater_protocol::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 

@@ -1,4 +1,4 @@
-//! Metadata: the one broker, and the topics.
+//! Metadata: describes the single broker and the topics.
 
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ async fn found(
     }
 }
 
-/// Makes a topic that was named. Another request may have made it in the meantime.
+/// Auto-creates a topic, or returns it if a concurrent request created it first.
 async fn created(node: &Arc<Node>, name: &str) -> Result<TopicInfo, ErrorCode> {
     let (node, name) = (Arc::clone(node), name.to_owned());
     blocking(move || match creation::auto_create(&node, &name) {

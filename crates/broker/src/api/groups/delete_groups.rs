@@ -1,4 +1,4 @@
-//! DeleteGroups: answered once it is safe that they are gone.
+//! DeleteGroups: responds once the deletion is durable.
 
 use std::sync::Arc;
 

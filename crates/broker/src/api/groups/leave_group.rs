@@ -1,4 +1,4 @@
-//! LeaveGroup: of one member up to version 2, of several from version 3.
+//! LeaveGroup: removes one member up to version 2, and several from version 3.
 
 use highwater_protocol::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 

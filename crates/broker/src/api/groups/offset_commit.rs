@@ -1,4 +1,4 @@
-//! OffsetCommit: answered once the offsets are safe on disk.
+//! OffsetCommit: responds once the offsets are durable.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! OffsetDelete: answered once it is safe that they are gone.
+//! OffsetDelete: responds once the deletion is durable.
 
 use std::sync::Arc;
 

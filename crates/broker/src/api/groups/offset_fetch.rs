@@ -1,4 +1,4 @@
-//! OffsetFetch: of one group up to version 7, of several from version 8.
+//! OffsetFetch: reads the offsets of one group up to version 7, and of several from version 8.
 
 use highwater_protocol::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 
@@ -7,7 +7,7 @@ use crate::node::Node;
 
 /// The first version that asks for several groups.
 const BATCHED_SINCE: i16 = 8;
-/// The first version that has a place for an error of the whole group.
+/// The first version with a group-level error field.
 const HAS_GROUP_ERROR: i16 = 2;
 
 pub(crate) fn answer(

@@ -1,4 +1,4 @@
-//! SyncGroup: answered once the leader's assignment is safe.
+//! SyncGroup: responds once the leader's assignment is durable.
 
 use std::sync::Arc;
 

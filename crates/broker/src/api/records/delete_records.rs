@@ -1,4 +1,4 @@
-//! DeleteRecords: moves the start of a log forward.
+//! DeleteRecords: advances the log start offset.
 
 use std::sync::Arc;
 

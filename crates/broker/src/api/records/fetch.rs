@@ -1,5 +1,5 @@
-//! Fetch: finds what is asked for, and waits for more when there is too little. The records are not read
-//! here: they go from the files to the socket.
+//! Fetch: locates the requested records, and waits until `min_bytes` are available. Records are not
+//! read into memory here; they are sent from the segment files to the socket.
 
 use std::io;
 use std::sync::Arc;
@@ -36,8 +36,9 @@ async fn answer(
     refused: Refused<FetchResponse>,
     writer: Option<SendfileWriter>,
 ) -> io::Result<Answer> {
-    // We give every session the id 0, which is none (KIP-227): there is none to go on with. A request
-    // that begins one (epoch 0) or wants none (-1) names all its partitions.
+    // Fetch sessions (KIP-227) are not supported: every response has session id 0, so there is no
+    // session to continue. A request that opens a session (epoch 0) or uses none (-1) lists all its
+    // partitions.
     if !matches!(request.session_epoch, 0 | -1) {
         let error_code = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
         let mut response = FetchResponse { error_code, ..Default::default() };
@@ -65,19 +66,19 @@ fn patience(node: &Node, max_wait_ms: i32) -> Duration {
     asked.min(node.config.limits.fetch_wait)
 }
 
-/// A Fetch on its way.
+/// A Fetch request in progress.
 struct Query {
     visible: Visible,
-    /// Bytes that are waited for.
+    /// Minimum number of bytes to wait for (`min_bytes`).
     least: usize,
-    /// Bytes that all partitions together may take.
+    /// Maximum number of bytes across all partitions.
     most: usize,
     topics: Vec<(String, Vec<PartitionFetch>)>,
-    /// What was asked, and what of it is refused.
+    /// The request's metadata, and the errors for its unauthorized topics.
     asked: (Call, Refused<FetchResponse>),
 }
 
-/// How far a Fetch has come.
+/// The result of one attempt to complete a Fetch.
 enum Advanced {
     Answered(Answer),
     TooLittle(Query),
@@ -122,10 +123,10 @@ impl Query {
         blocking(move || self.find_and_send(writer)).await
     }
 
-    /// Sends the answer as far as the writer takes it, once there is enough. Blocks on the disk if it [is
-    /// behind](Self::is_behind).
+    /// Looks for records and, once there are enough, sends as much of the response as the writer
+    /// accepts. Blocks on disk I/O if the query [is behind](Self::is_behind).
     fn find_and_send(mut self, writer: Option<SendfileWriter>) -> io::Result<Advanced> {
-        // A slice ends at the end of a segment.
+        // A slice never crosses a segment boundary, so one pass may not be enough.
         while self.find() > 0 && !self.is_answered() && self.is_behind() {}
         if !self.is_answered() {
             return Ok(Advanced::TooLittle(self));
@@ -137,7 +138,7 @@ impl Query {
         Ok(Advanced::Answered(answer))
     }
 
-    /// How many bytes more were found.
+    /// Looks for more records in every partition. Returns the number of additional bytes found.
     fn find(&mut self) -> usize {
         let before = self.bytes();
         let mut taken = before;
@@ -149,7 +150,8 @@ impl Query {
         taken - before
     }
 
-    /// Whether waiting would be of no use.
+    /// Returns true if the response can be sent now: there are enough bytes, there are no
+    /// partitions, or a partition has failed.
     fn is_answered(&self) -> bool {
         let bytes = self.bytes();
         bytes >= self.least.min(self.most)
@@ -157,7 +159,7 @@ impl Query {
             || self.fetches().any(PartitionFetch::has_failed)
     }
 
-    /// Waits until any partition has moved.
+    /// Waits until the watermarks of any partition change.
     async fn moved(&mut self) {
         let fetches = self.topics.iter_mut().flat_map(|(_, fetches)| fetches);
         select_all(fetches.map(|fetch| Box::pin(fetch.moved()))).await;

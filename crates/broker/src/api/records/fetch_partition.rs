@@ -1,4 +1,4 @@
-//! How far one Fetch has come in one partition.
+//! The progress of a Fetch request in one partition.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use tokio::sync::watch;
 use crate::api_error::ApiError;
 use crate::node::Node;
 
-/// What holds for all partitions of a Fetch.
+/// Request-wide limits that apply to the next read of a partition.
 #[derive(Clone, Copy)]
 pub(super) struct Terms {
     pub(super) visible: Visible,
-    /// Bytes that all partitions together may still take.
+    /// Remaining byte budget across all partitions.
     pub(super) room: usize,
-    /// Whether a batch may be larger than the room: nothing was found so far.
+    /// True if nothing has been found yet, so the first batch may exceed the budget.
     pub(super) first: bool,
 }
 
@@ -28,14 +28,15 @@ pub(super) struct PartitionFetch {
 struct Source {
     partition: Arc<Partition>,
     watermarks: watch::Receiver<Watermarks>,
-    /// The leader epoch that the client knows, or -1. Kafka takes every negative one for none here.
+    /// The client's current leader epoch, or -1 for none. Kafka treats every negative value as none
+    /// here.
     epoch: i32,
-    /// Where to read on.
+    /// The next offset to read.
     next: i64,
-    /// Bytes that this partition may still take.
+    /// Remaining byte budget of this partition.
     room: usize,
     found: Vec<Slice>,
-    /// The aborted transactions that have records in what was found; none twice.
+    /// The distinct aborted transactions that have records in `found`.
     aborted: Vec<Aborted>,
 }
 
@@ -53,7 +54,8 @@ impl PartitionFetch {
         Self { index: asked.partition, source }
     }
 
-    /// Whether reading on would find something, or an error.
+    /// Returns true if the next offset is below the visible end, so that a read would return
+    /// records or an error.
     pub(super) fn is_behind(&self, visible: Visible) -> bool {
         self.source
             .as_ref()
@@ -64,13 +66,13 @@ impl PartitionFetch {
         self.source.is_err()
     }
 
-    /// Bytes found so far.
+    /// Returns the number of bytes found so far.
     pub(super) fn bytes(&self) -> usize {
         self.source.as_ref().map_or(0, |source| bytes(&source.found))
     }
 
-    /// Looks for more and says how many bytes that brought. Blocks on the disk if it [is
-    /// behind](Self::is_behind).
+    /// Looks for more records and returns the number of additional bytes. Blocks on disk I/O if the
+    /// fetch [is behind](Self::is_behind).
     pub(super) fn advance(&mut self, terms: Terms) -> usize {
         let Ok(source) = &mut self.source else { return 0 };
         match source.advance(terms) {
@@ -91,7 +93,7 @@ impl PartitionFetch {
         }
     }
 
-    /// The answer, and what was found for it.
+    /// Returns the partition's response and the slices that hold its records.
     pub(super) fn into_response(self, visible: Visible) -> (PartitionData, Vec<Slice>) {
         match self.source {
             Ok(source) => source.into_response(self.index, visible),
@@ -132,7 +134,7 @@ impl Source {
         let found = self.partition.slice_committed(self.next, room, terms.first)?;
         let Some((found, aborted)) = found else { return Ok(None) };
         for one in aborted {
-            // One that reaches into what was found before is known already.
+            // A transaction that overlaps an earlier slice is already in the list.
             if !self.aborted.contains(&one) {
                 self.aborted.push(one);
             }
@@ -140,7 +142,8 @@ impl Source {
         Ok(Some(found))
     }
 
-    /// The order of the checks is Kafka's: epoch, then offset.
+    /// Checks the leader epoch, the partition state and then the offset, in the same order as
+    /// Kafka.
     fn check(&self, watermarks: Watermarks) -> Result<(), ApiError> {
         self.partition.check_leader_epoch(self.epoch)?;
         let Watermarks { log_start, log_end, state, .. } = watermarks;
@@ -150,7 +153,8 @@ impl Source {
                 let text = "the partition is offline";
                 return Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, text));
             }
-            // The client's next look at the metadata shows whether the topic is gone or the broker.
+            // The client's next metadata refresh shows whether the topic was deleted or the broker
+            // stopped.
             PartitionState::Gone => {
                 let text = "the partition is no longer on this broker";
                 return Err(ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, text));

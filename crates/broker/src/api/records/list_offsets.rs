@@ -1,4 +1,5 @@
-//! ListOffsets: offsets by timestamp, and the special ones (KIP-79, KIP-734).
+//! ListOffsets: looks up offsets by timestamp or by a special value such as earliest and latest
+//! (KIP-79, KIP-734).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,23 +14,23 @@ use highwater_protocol::{
 use crate::api_error::ApiError;
 use crate::node::Node;
 
-/// The first version that knows OFFSET_NOT_AVAILABLE.
+/// The first version that supports `OFFSET_NOT_AVAILABLE`.
 const NOT_AVAILABLE_SINCE: i16 = 5;
 
-/// Who asks, as far as it matters to what is seen.
+/// The kind of requester, which determines the visible offsets.
 #[derive(Clone, Copy)]
 enum Asker {
     Client(Isolation),
-    /// A follower sees the log to its end.
+    /// A follower replica, which sees up to the log end offset.
     Follower,
 }
 
-/// What holds for a whole request.
+/// State shared by all partitions of a ListOffsets request.
 struct Question<'a> {
     node: &'a Node,
     version: i16,
     asker: Asker,
-    /// How often the request names each partition that is not answered for yet.
+    /// The number of times the request lists each partition that has no response yet.
     named: HashMap<(&'a str, i32), usize>,
 }
 
@@ -57,7 +58,8 @@ impl<'a> Question<'a> {
         Self { node, version, asker: Asker::of(request), named }
     }
 
-    /// A partition that is named twice is answered once, as Kafka does.
+    /// Builds the response for one topic. A duplicated partition gets a single `INVALID_REQUEST`
+    /// entry, as in Kafka.
     fn of_topic(&mut self, asked: &'a ListOffsetsTopic) -> ListOffsetsTopicResponse {
         let partitions = asked.partitions.iter().filter_map(|one| {
             let named = self.named.remove(&(asked.name.as_str(), one.partition_index))?;
@@ -72,7 +74,7 @@ impl<'a> Question<'a> {
         ListOffsetsTopicResponse { name: asked.name.clone(), partitions }
     }
 
-    /// The order of the checks is Kafka's.
+    /// Looks up the offset in one partition. The checks run in the same order as in Kafka.
     fn of_partition(
         &self,
         topic: &str,
@@ -110,13 +112,13 @@ fn log_end(partition: &highwater_log::Partition) -> FoundOffset {
     FoundOffset { offset: watermarks.log_end, timestamp: -1, leader_epoch: watermarks.leader_epoch }
 }
 
-/// What a timestamp asks for, if this version may ask for it.
+/// Interprets a request's timestamp. Returns None if the value is unknown or needs a later version.
 fn spec(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     OffsetSpec::from_wire(timestamp).filter(|spec| version >= spec.since_version())
 }
 
-/// A partition that reopens itself will know the offset soon; clients before version 5 know only
-/// a missing leader as such.
+/// Maps a log error to an error code. A poisoned partition reopens itself, so its error is
+/// retriable: `OFFSET_NOT_AVAILABLE`, or `LEADER_NOT_AVAILABLE` before version 5.
 fn refusal(error: LogError, version: i16) -> ErrorCode {
     match error {
         LogError::Poisoned { .. } if version < NOT_AVAILABLE_SINCE => {

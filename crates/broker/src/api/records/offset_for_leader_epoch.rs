@@ -1,4 +1,5 @@
-//! OffsetForLeaderEpoch: where an epoch ended, so that a reader learns that the log was cut.
+//! OffsetForLeaderEpoch: returns the end offset of a leader epoch, so that a consumer can detect
+//! log truncation.
 
 use std::sync::Arc;
 

@@ -1,16 +1,18 @@
-//! Produce 0 to 2: advertised, so that librdkafka compresses, and refused (KAFKA-18659).
+//! Produce versions 0 to 2. They are advertised because librdkafka otherwise disables compression,
+//! but requests are rejected (KAFKA-18659).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_protocol::{ErrorCode, Message, ProduceRequest, Reader, RequestHeader};
 
 use crate::api::call::{Call, Refused, Reply};
 
-/// The version that differs from these only by a transactional id in front.
+/// The version used to decode these requests. It differs only by a leading transactional id.
 const READ_AS: i16 = 3;
-/// A transactional id that is null.
+/// The encoding of a null transactional id.
 const NO_TRANSACTION: &[u8] = &[0xff, 0xff];
 
-/// Says UNSUPPORTED_VERSION of every partition, in the form that the version has.
+/// Responds with `UNSUPPORTED_VERSION` for every partition, in the response format of the request's
+/// version.
 pub(crate) fn refuse(call: Call, mut frame: Bytes) -> Result<Reply, Refused> {
     RequestHeader::decode(&mut frame)?;
     let body = Bytes::from([NO_TRANSACTION, &frame].concat());
@@ -26,7 +28,7 @@ fn refusal(call: Call, request: &ProduceRequest) -> BytesMut {
     out.put_i32(call.correlation_id);
     put_count(&mut out, request.topic_data.len());
     for topic in &request.topic_data {
-        // It came with a length of 16 bits, so it fits one.
+        // The name was decoded with a 16-bit length, so the conversion cannot fail.
         out.put_u16(u16::try_from(topic.name.len()).unwrap_or(0));
         out.put_slice(topic.name.as_bytes());
         put_count(&mut out, topic.partition_data.len());

@@ -1,4 +1,4 @@
-//! Produce: appends at once, answers when the sender wants it (rule L1).
+//! Produce: appends immediately, and responds as the `acks` setting requires (rule L1).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,17 +19,17 @@ use crate::api::topics::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
 use crate::node::Node;
 
-/// When the sender wants an answer.
+/// The `acks` setting of a Produce request.
 #[derive(Clone, Copy)]
 enum Acks {
     Never,
-    /// Once written.
+    /// Respond once the records are written (`acks=1`).
     Written,
-    /// Once safe on disk.
+    /// Respond once the records are durable (`acks=-1`).
     Durable,
 }
 
-/// What a request says that holds for all its partitions.
+/// Request-level values that apply to every partition.
 #[derive(Clone, Copy)]
 struct Sender<'a> {
     version: i16,
@@ -38,13 +38,13 @@ struct Sender<'a> {
     not_added: Option<ErrorCode>,
 }
 
-/// What became of the data for a partition.
+/// The result of the append to one partition.
 struct Entry {
     index: i32,
     outcome: Result<(Arc<Partition>, Appended), ApiError>,
 }
 
-/// All of a request's partitions, by topic.
+/// The append results of a request, grouped by topic.
 type Entries = Vec<(String, Vec<Entry>)>;
 
 pub(crate) async fn begin(
@@ -88,7 +88,7 @@ fn patience(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
-/// Appends what every partition was sent. Blocks on the disk.
+/// Appends the records of every partition. Blocks on disk I/O.
 fn append(
     node: &Node,
     version: i16,
@@ -114,7 +114,7 @@ fn append(
     request.topic_data.into_iter().map(of_topic).collect()
 }
 
-/// What is wrong with a request as a whole.
+/// Returns the error that rejects the whole request, if any.
 fn refusal(request: &ProduceRequest) -> Option<ApiError> {
     let mut data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     if request.transactional_id.is_none() && data.any(is_transactional) {
@@ -158,7 +158,7 @@ fn refused(partition: &Partition, error: LogError) -> ApiError {
     ApiError { log_start_offset, records, ..error.into() }
 }
 
-/// Waits until every append is safe, or is known to be lost, or time is up.
+/// Waits until every append is durable or has failed, or until the deadline.
 async fn settle(entries: &mut Entries, deadline: Instant) {
     for entry in entries.iter_mut().flat_map(|(_, entries)| entries) {
         let Ok((partition, appended)) = &entry.outcome else { continue };
@@ -174,7 +174,8 @@ async fn settle(entries: &mut Entries, deadline: Instant) {
     }
 }
 
-/// Nobody reads an answer; its sender learns of an error by the end of the connection.
+/// Completes an `acks=0` request. No response is sent, so an error is reported by closing the
+/// connection.
 fn unanswered(call: Call, response: &ProduceResponse) -> Result<Reply, Refused> {
     call.count(response);
     let mut failed = false;

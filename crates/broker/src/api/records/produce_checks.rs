@@ -1,5 +1,5 @@
-//! What Apache Kafka's broker asks of produced batches before its log sees them: one batch a partition,
-//! of format 2, by a codec that the version knows.
+//! The checks that Apache Kafka applies to produced batches before the append: one batch per
+//! partition, record format 2, and a codec that the request version supports.
 
 use bytes::Bytes;
 use highwater_log::LogError;
@@ -20,7 +20,7 @@ pub(super) fn check(version: i16, records: &Bytes) -> Result<(), ApiError> {
                 "Produce version 3 and later require record format 2, not {magic}"
             ));
         }
-        // The log says what is wrong.
+        // The log reports the exact error on append.
         Some(Err(_)) => return Ok(()),
         None => return refused("the request contains no complete batch for the partition"),
     };
@@ -40,8 +40,9 @@ fn refused<T>(text: &str) -> Result<T, ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_RECORD, text))
 }
 
-/// Whether an answer tells the log start beside a refusal. Apache Kafka does so where the batch was looked
-/// into, and not where the partition could not take it.
+/// Returns true if the response for this error includes the log start offset. Apache Kafka includes
+/// it when the batch's contents were validated, but not when the partition could not accept the
+/// batch.
 pub(super) fn tells_log_start(error: &LogError) -> bool {
     !matches!(
         error.kafka_code(),

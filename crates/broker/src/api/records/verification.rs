@@ -1,8 +1,8 @@
-//! Checks that a batch belongs to an open transaction of its producer (KIP-890). From Produce version 12, the
-//! partition is first added to the transaction.
+//! Checks that a batch belongs to an open transaction of its producer (KIP-890). From Produce
+//! version 12, the partition is first added to the transaction.
 //!
-//! It is asked of every transactional batch before it is appended. That the transaction does not end between
-//! question and append, the log sees to: it refuses the batch if a marker came in between.
+//! Every transactional batch is verified before it is appended. The transaction could end between
+//! verification and append, so the log rejects the batch if a marker was written in between.
 
 use std::collections::BTreeSet;
 
@@ -17,13 +17,13 @@ use crate::api::topics::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
 use crate::node::Node;
 
-/// The first version whose clients know TRANSACTION_ABORTABLE.
+/// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 11;
 
 /// The first version that needs no AddPartitionsToTxn (KIP-890, part 2).
 const ADDS_SINCE: i16 = 12;
 
-/// Where a batch is to go, and in whose name it came.
+/// The destination and transactional id of a batch to be verified.
 #[derive(Clone, Copy)]
 pub(super) struct Claim<'a> {
     pub(super) version: i16,
@@ -66,18 +66,20 @@ pub(super) fn transactional_header(batches: &Bytes) -> Option<BatchHeader> {
     BatchHeader::parse(batches).ok().filter(BatchHeader::is_transactional)
 }
 
-/// How the batches are to be appended.
+/// Returns the append options for the batches. A transactional batch is first verified with the
+/// coordinator.
 pub(super) fn options(
     node: &Node,
     claim: Claim<'_>,
     partition: &Partition,
     batches: &Bytes,
 ) -> Result<AppendOptions, ApiError> {
-    // What is no batch, the log refuses.
+    // A non-transactional batch needs no verification, and the log rejects a malformed one.
     let Some(header) = transactional_header(batches) else {
         return Ok(AppendOptions::client(now_ms()));
     };
-    // Before the question: a marker behind it came after the answer.
+    // Start before asking the coordinator, so that the append detects any marker written from now
+    // on.
     let origin = partition.begin_verification(&header, now_ms())?;
     let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
     let id = claim.transactional_id.unwrap_or_default();
@@ -105,7 +107,7 @@ pub(super) fn check_first_sequence(
     }
 }
 
-/// In codes that producers know how to go on from, as Apache Kafka chooses them.
+/// Maps a verification error to a code that producers can handle, as Apache Kafka does.
 fn refusal(version: i16, error: ErrorCode) -> ApiError {
     match error {
         ErrorCode::TRANSACTION_ABORTABLE => {
@@ -122,7 +124,8 @@ fn refusal(version: i16, error: ErrorCode) -> ApiError {
         ErrorCode::POLICY_VIOLATION => {
             ApiError::new(error, "transaction state has reached its size limit")
         }
-        // Old clients give up on these; this one they try again after, and ask nobody for metadata.
+        // Old clients treat these codes as fatal. They retry `NOT_ENOUGH_REPLICAS` without a
+        // metadata refresh.
         ErrorCode::CONCURRENT_TRANSACTIONS
         | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         | ErrorCode::COORDINATOR_NOT_AVAILABLE => {

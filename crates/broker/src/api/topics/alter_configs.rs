@@ -1,4 +1,4 @@
-//! AlterConfigs: replaces the settings of topics as a whole, as it was done before KIP-339.
+//! AlterConfigs: replaces a topic's whole configuration. This API predates KIP-339.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ fn alter(node: &Node, asked: &ReplacedConfigsResource, only_check: bool) -> Resu
         overrides.insert(entry.name.clone(), value(&entry.name, entry.value.as_ref())?);
     }
     let name = &asked.resource_name;
-    // Kafka looks at the name, then at the settings, then for the topic.
+    // Kafka validates the name, then the settings, then the topic's existence.
     check_given(name)?;
     check_name(name)?;
     TopicConfig::parse(overrides.clone())?;
@@ -53,7 +53,7 @@ fn alter(node: &Node, asked: &ReplacedConfigsResource, only_check: bool) -> Resu
     set(node, &topic, |current| replaced(name, current, overrides), only_check)
 }
 
-/// Settings of topics change while the broker runs, and no others.
+/// Rejects every resource type except topics, because only topic settings can change at run time.
 pub(crate) fn check_type(kind: i8) -> Result<(), ApiError> {
     if kind == TOPIC_RESOURCE {
         return Ok(());
@@ -62,7 +62,8 @@ pub(crate) fn check_type(kind: i8) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_REQUEST, text))
 }
 
-/// Brokers have settings for all of their kind, topics have not.
+/// Rejects an empty topic name. An empty name selects cluster-wide defaults for brokers, but has no
+/// meaning for topics.
 pub(crate) fn check_given(topic: &str) -> Result<(), ApiError> {
     if topic.is_empty() {
         return Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the topic name is empty"));
@@ -70,14 +71,14 @@ pub(crate) fn check_given(topic: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The value that a request has to have for a setting.
+/// Returns a setting's value, or `INVALID_REQUEST` if it is null.
 pub(crate) fn value(name: &str, value: Option<&String>) -> Result<String, ApiError> {
     let missing =
         || ApiError::new(ErrorCode::INVALID_REQUEST, format!("setting {name} has no value"));
     value.cloned().ok_or_else(missing)
 }
 
-/// Gives a topic the settings that `change` makes of those it has, or only looks whether that can be done.
+/// Sets a topic's configuration to the result of `change`. With `only_check`, only validates it.
 pub(crate) fn set(
     node: &Node,
     topic: &TopicInfo,
@@ -92,7 +93,8 @@ pub(crate) fn set(
     Ok(())
 }
 
-/// Who replaces Kafka's settings need not know ours: holds, owners and flush policies stay.
+/// Returns the replacement overrides. Existing `highwater.*` settings (holds, owners and flush
+/// policies) are kept unless specified, because Kafka tools do not know them.
 fn replaced(name: &str, current: &TopicConfig, mut new: Overrides) -> Result<Overrides, ApiError> {
     let own = current.overrides().iter().filter(|(name, _)| name.starts_with("highwater."));
     for (name, value) in own {

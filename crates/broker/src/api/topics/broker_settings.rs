@@ -1,4 +1,4 @@
-//! The broker's settings by Kafka's names, for those who ask.
+//! The broker's settings under Kafka's names, for DescribeConfigs.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::config_source::{BROKER, DEFAULT};
 use crate::config::AutoCreate;
 use crate::node::Node;
 
-/// Name, value and source of every setting.
+/// Returns the name, value and source of every setting.
 pub(super) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {
     let config = &node.config;
     let limits = &config.limits;
@@ -44,7 +44,7 @@ pub(super) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {
     settings
 }
 
-/// Those of the coordinators, by name.
+/// Returns the names and values of the coordinator settings.
 fn of_coordinators(config: &CoordinatorConfig) -> [(&'static str, String); 8] {
     let CoordinatorConfig { groups, transactions } = config;
     let retention_minutes = groups.offsets_retention_ms / 60_000;
@@ -60,7 +60,7 @@ fn of_coordinators(config: &CoordinatorConfig) -> [(&'static str, String); 8] {
     ]
 }
 
-/// The name that Kafka has for how the listener is guarded.
+/// Returns Kafka's name for the listener's security protocol.
 fn protocol(node: &Node) -> &'static str {
     let logs_in = node.config.access.everybody().is_none();
     match (node.config.tls.is_some(), logs_in) {

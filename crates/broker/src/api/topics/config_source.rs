@@ -1,4 +1,4 @@
-//! Where a setting's value comes from, as Kafka numbers it.
+//! Kafka's numeric codes for the source of a setting's value.
 
 use highwater_log::ConfigEntry;
 
@@ -6,7 +6,7 @@ use highwater_log::ConfigEntry;
 pub(super) const TOPIC: i8 = 1;
 /// Set when the broker was started.
 pub(super) const BROKER: i8 = 4;
-/// Nobody set it.
+/// The default value.
 pub(super) const DEFAULT: i8 = 5;
 
 pub(super) fn of_topic(entry: &ConfigEntry) -> i8 {

@@ -1,4 +1,4 @@
-//! CreatePartitions: raises the number of a topic's partitions.
+//! CreatePartitions: increases a topic's partition count.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(crate) async fn answer(
     CreatePartitionsResponse { results: results.await, ..Default::default() }
 }
 
-/// The topics by name; nothing stands for one that is named twice.
+/// Indexes the topics by name. A topic that is listed more than once maps to None.
 fn once(topics: Vec<CreatePartitionsTopic>) -> BTreeMap<String, Option<CreatePartitionsTopic>> {
     let mut by_name = BTreeMap::new();
     for topic in topics {
@@ -84,7 +84,7 @@ fn raise(node: &Node, asked: &CreatePartitionsTopic, only_check: bool) -> Result
     Ok(())
 }
 
-/// An assignment by hand has to name this broker for each new partition.
+/// Checks that a manual assignment names this broker as the only replica of each new partition.
 fn check_assignments(
     node: &Node,
     assignments: &[CreatePartitionsAssignment],

@@ -31,7 +31,7 @@ pub(crate) async fn answer(node: &Arc<Node>, request: CreateTopicsRequest) -> Cr
     CreateTopicsResponse { topics: topics.await, ..Default::default() }
 }
 
-/// Each topic once, and whether the request names it twice.
+/// Deduplicates the topics. The flag is true for a topic that the request lists more than once.
 fn once(topics: Vec<CreatableTopic>) -> Vec<(CreatableTopic, bool)> {
     let mut places: HashMap<String, usize> = HashMap::new();
     let mut all: Vec<(CreatableTopic, bool)> = Vec::with_capacity(topics.len());
@@ -73,7 +73,7 @@ fn refused(asked: &CreatableTopic, error: ApiError) -> CreatableTopicResult {
     }
 }
 
-/// So many partitions are asked for.
+/// Returns the requested number of partitions.
 fn partitions(node: &Node, asked: &CreatableTopic) -> i32 {
     match (asked.assignments.len(), asked.num_partitions) {
         (0, -1) => node.config.default_partitions,
@@ -89,7 +89,7 @@ fn made(
 ) -> Result<CreatableTopicResult, ApiError> {
     let plan = creation::plan(node, asked)?;
     let (partitions, configs) = (plan.partitions, configs(&plan.config));
-    // Kafka shows an id also where nothing is made.
+    // Kafka returns a topic id even for a validate-only request.
     let topic_id = if validate_only { Uuid::new_v4() } else { plan.carry_out(node)?.id };
     Ok(CreatableTopicResult {
         name: asked.name.clone(),

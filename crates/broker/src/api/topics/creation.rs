@@ -1,4 +1,4 @@
-//! Making topics: what the broker adds to what was asked, and what it refuses.
+//! Topic creation: validation and broker defaults.
 
 use highwater_log::{LogError, Overrides, TopicConfig, TopicInfo, check_name};
 use highwater_protocol::{CreatableTopic, ErrorCode};
@@ -7,7 +7,7 @@ use super::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
 use crate::node::Node;
 
-/// A topic that may be made.
+/// A validated topic that is ready to be created.
 pub(crate) struct Plan {
     name: String,
     pub(crate) partitions: i32,
@@ -15,13 +15,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Makes the topic. Blocks on the disk.
+    /// Creates the topic. Blocks on disk I/O.
     pub(crate) fn carry_out(self, node: &Node) -> Result<TopicInfo, ApiError> {
         Ok(node.log.create_topic(&self.name, self.partitions, self.config)?)
     }
 }
 
-/// Makes a topic by the broker's defaults. Blocks on the disk.
+/// Creates a topic with the broker's defaults. Blocks on disk I/O.
 pub(crate) fn auto_create(node: &Node, name: &str) -> Result<TopicInfo, ApiError> {
     let asked = CreatableTopic {
         name: name.to_owned(),
@@ -32,7 +32,7 @@ pub(crate) fn auto_create(node: &Node, name: &str) -> Result<TopicInfo, ApiError
     plan(node, &asked)?.carry_out(node)
 }
 
-/// What making a topic as asked would come to.
+/// Validates a request and applies the defaults, without creating the topic.
 pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, ApiError> {
     check_name(&asked.name)?;
     check_not_internal(&asked.name)?;
@@ -45,8 +45,8 @@ pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, ApiError
     Ok(Plan { name: asked.name.clone(), partitions, config })
 }
 
-/// Refuses a request that is to make more partitions than one topic may have, as Apache Kafka does. A number
-/// that is refused by itself does not count.
+/// Rejects a request whose total number of new partitions exceeds the per-topic limit, as Apache
+/// Kafka does. Counts that are invalid on their own are excluded from the total.
 pub(crate) fn check_together(
     node: &Node,
     counts: impl Iterator<Item = i32>,
@@ -60,7 +60,8 @@ pub(crate) fn check_together(
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, text))
 }
 
-/// A dot and an underscore are one in the names of Kafka's metrics: no two topics may differ by it alone.
+/// Rejects a name that differs from an existing topic's only in dots and underscores, because
+/// Kafka's metric names do not distinguish them.
 fn check_collision(node: &Node, name: &str) -> Result<(), ApiError> {
     if !name.contains(['.', '_']) {
         return Ok(());
@@ -96,7 +97,8 @@ fn partitions(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
     }
 }
 
-/// An assignment by hand has to name this broker for the partitions from 0 on, each once.
+/// Validates a manual assignment and returns its partition count. Partitions must be numbered from
+/// 0 without gaps, with this broker as the only replica.
 fn assigned(node: &Node, asked: &CreatableTopic) -> Result<i32, ApiError> {
     let refused = |text: &str| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, text));
     if asked.num_partitions != -1 || asked.replication_factor != -1 {

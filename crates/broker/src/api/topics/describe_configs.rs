@@ -14,10 +14,10 @@ use crate::auth::topics::TOPIC_RESOURCE;
 use crate::dedup_names::once;
 use crate::node::Node;
 
-/// Kafka's number for a broker.
+/// Kafka's resource type code for a broker.
 pub(crate) const BROKER: i8 = 4;
 
-/// Kafka's number for a setting that is a text.
+/// Kafka's type code for a string setting.
 const STRING: i8 = 2;
 
 pub(crate) fn answer(node: &Arc<Node>, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
@@ -69,12 +69,14 @@ fn settings(
     }
 }
 
-/// The name is looked at first, as Kafka does where settings are asked for or changed.
+/// Returns the error for a missing topic. An invalid name takes precedence, as in Kafka's
+/// configuration APIs.
 pub(crate) fn unknown_topic(name: &str) -> ApiError {
     check_name(name).map_or_else(ApiError::from, |()| ApiError::unknown_topic(name))
 }
 
-/// An empty name means the defaults of all brokers, which are those of the one.
+/// Checks that `name` identifies this broker. An empty name means the cluster-wide defaults, which
+/// are this broker's settings.
 fn check_broker(node: &Node, name: &str) -> Result<(), ApiError> {
     if name.is_empty() || name == node.config.node_id.to_string() {
         return Ok(());
@@ -119,7 +121,7 @@ fn of_broker((name, value, source): (&str, String, i8)) -> DescribeConfigsResour
     }
 }
 
-/// Kafka's numbers for the types of settings.
+/// Returns Kafka's code for a setting's type.
 fn type_of(kind: ConfigKind) -> i8 {
     match kind {
         ConfigKind::Boolean => 1,

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: changes single settings of topics (KIP-339).
+//! IncrementalAlterConfigs: changes individual topic settings (KIP-339).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ fn alter(node: &Node, asked: &AlterConfigsResource, only_check: bool) -> Result<
         let text = format!("setting {} is specified more than once", twice.name);
         return Err(ApiError::new(ErrorCode::INVALID_REQUEST, text));
     }
-    // Kafka looks at the operations, then at the name, then at the settings, then for the topic.
+    // Kafka validates the operations, then the name, then the settings, then the topic's existence.
     asked.configs.iter().try_for_each(check_operation)?;
     check_given(name)?;
     let Some(topic) = node.log.topic(name) else {
@@ -60,7 +60,7 @@ fn alter(node: &Node, asked: &AlterConfigsResource, only_check: bool) -> Result<
     set(node, &topic, |current| changed(asked, current), only_check)
 }
 
-/// The settings after all changes.
+/// Applies all changes and returns the validated overrides.
 fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overrides, ApiError> {
     let mut overrides = current.overrides().clone();
     for change in &asked.configs {
@@ -72,7 +72,8 @@ fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overri
     Ok(overrides)
 }
 
-/// Does one change to `overrides`; `current` has the value in force of a list that is not set.
+/// Applies one change to `overrides`. `current` supplies the effective value of a list that has no
+/// override.
 fn apply(
     change: &AlterableConfig,
     overrides: &mut Overrides,
@@ -92,7 +93,7 @@ fn apply(
             let mut list = list(name, overrides, current);
             for item in changed.split(',').map(str::trim) {
                 match list.iter().position(|known| known == item) {
-                    // What is there stays where it stands.
+                    // Appending an existing item leaves it in its position.
                     None if operation == 2 => list.push(item.to_owned()),
                     Some(at) if operation == 3 => drop(list.remove(at)),
                     _ => {}
@@ -105,7 +106,7 @@ fn apply(
     Ok(())
 }
 
-/// Only to a list something can be added, or taken from it.
+/// Rejects an append or subtract operation on a setting that is not a list.
 fn check_operation(change: &AlterableConfig) -> Result<(), ApiError> {
     let AlterableConfig { name, value, config_operation } = change;
     let is_list = |entry: ConfigEntry| entry.name == *name && entry.kind == ConfigKind::List;
@@ -116,7 +117,7 @@ fn check_operation(change: &AlterableConfig) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The items of a setting that is a list.
+/// Returns the items of a list setting.
 fn list(name: &str, overrides: &Overrides, current: &TopicConfig) -> Vec<String> {
     let in_force = current.entries().into_iter().find(|entry| entry.name == name);
     let in_force = in_force.map(|entry| entry.value).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The topics in which the coordinators keep their state: theirs alone to make, write and delete.
+//! The coordinators' state topics. Only the coordinators may create, write or delete them.
 
 use highwater_coordinator::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use highwater_log::{Overrides, TopicConfig};
@@ -6,12 +6,12 @@ use highwater_protocol::ErrorCode;
 
 use crate::api_error::ApiError;
 
-/// Whether a topic is one of theirs.
+/// Returns true for a coordinator state topic.
 pub(crate) fn is_internal(topic: &str) -> bool {
     matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE)
 }
 
-/// Refuses what would break a coordinator's state.
+/// Rejects an operation on a coordinator state topic, because it could corrupt the state.
 pub(crate) fn check_not_internal(topic: &str) -> Result<(), ApiError> {
     if !is_internal(topic) {
         return Ok(());
@@ -22,7 +22,8 @@ pub(crate) fn check_not_internal(topic: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
 }
 
-/// Settings of theirs that an operator may choose: what size and how often, and not what is kept.
+/// Settings of the state topics that an operator may change. They affect sizes and timing, but not
+/// which state is retained.
 const CHOSEN: [&str; 8] = [
     "compression.type",
     "delete.retention.ms",
@@ -34,8 +35,8 @@ const CHOSEN: [&str; 8] = [
     "segment.ms",
 ];
 
-/// Refuses settings under which a coordinator's state would not be kept, or not be on disk when a client
-/// hears of it. Apache Kafka takes them.
+/// Rejects changes to a state topic that could discard coordinator state, or acknowledge it before
+/// it is on disk. Apache Kafka accepts such changes.
 pub(crate) fn check_settings(
     topic: &str,
     current: &TopicConfig,

@@ -1,4 +1,5 @@
-//! AddOffsetsToTxn: a group's offsets will be committed with a transaction.
+//! AddOffsetsToTxn: adds the offsets partition to a transaction, so that group offsets can be
+//! committed in it.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use highwater_protocol::{
 use super::producer_fenced;
 use crate::node::Node;
 
-/// The first version whose clients know PRODUCER_FENCED.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 
 pub(crate) async fn answer(

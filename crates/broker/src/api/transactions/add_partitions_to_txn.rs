@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn: partitions join a transaction, all of them or none.
+//! AddPartitionsToTxn: adds partitions to a transaction, either all or none.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::producer_fenced;
 use crate::auth::transactions::partition_results;
 use crate::node::Node;
 
-/// The first version whose clients know PRODUCER_FENCED.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 
 pub(crate) async fn answer(
@@ -36,7 +36,8 @@ pub(crate) async fn answer(
     partition_results(&topics, |_, _| error)
 }
 
-/// One partition that cannot join keeps all others out, too.
+/// Returns an error response if any partition cannot be added. The other partitions then get
+/// `OPERATION_NOT_ATTEMPTED`.
 fn refused(node: &Node, topics: &[AddPartitionsToTxnTopic]) -> Option<AddPartitionsToTxnResponse> {
     let fails = |topic: &AddPartitionsToTxnTopic| {
         topic.partitions.iter().any(|index| !check(node, &topic.name, *index).is_ok())
@@ -49,7 +50,8 @@ fn refused(node: &Node, topics: &[AddPartitionsToTxnTopic]) -> Option<AddPartiti
     })
 }
 
-/// The coordinators' own topics are written for clients, and not by them.
+/// Checks that a partition exists and is not in a coordinator state topic, which clients may not
+/// write to directly.
 fn check(node: &Node, topic: &str, index: i32) -> ErrorCode {
     if topic == CONSUMER_OFFSETS || topic == TRANSACTION_STATE {
         return ErrorCode::TOPIC_AUTHORIZATION_FAILED;

@@ -1,4 +1,4 @@
-//! DescribeProducers: who writes to a partition with sequence numbers, and which transactions are open there.
+//! DescribeProducers: lists a partition's idempotent producers and their open transactions.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) async fn answer(
     for DescribeProducersTopic { name, partition_indexes } in &mut topics {
         partition_indexes.retain(|index| named.insert((name.clone(), *index)));
     }
-    // A partition that is being written to is waited for.
+    // Reading the producer state blocks while the partition is being written to.
     let topics = blocking(move || topics.into_iter().map(|topic| of_topic(&node, topic)).collect());
     DescribeProducersResponse { topics: topics.await, ..Default::default() }
 }

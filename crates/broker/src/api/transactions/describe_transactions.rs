@@ -1,4 +1,4 @@
-//! DescribeTransactions: how transactional ids stand.
+//! DescribeTransactions: returns the current state of transactional ids.
 
 use highwater_coordinator::TransactionMetadata;
 use highwater_protocol::{
@@ -38,7 +38,7 @@ fn describe(node: &Node, transactional_id: String) -> DescribedTransaction {
     }
 }
 
-/// The partitions come sorted.
+/// Groups the transaction's partitions by topic. Relies on the partitions being sorted.
 fn topics(stands: &TransactionMetadata) -> Vec<TransactionTopic> {
     let mut topics = Vec::<TransactionTopic>::new();
     for one in &stands.partitions {

@@ -6,7 +6,7 @@ use highwater_protocol::{EndTxnRequest, EndTxnResponse};
 use super::producer_fenced;
 use crate::node::Node;
 
-/// The first version whose clients know PRODUCER_FENCED.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 
 /// The first version that raises the producer's epoch (KIP-890, part 2).

@@ -1,4 +1,5 @@
-//! InitProducerId: an id and an epoch for a producer; with a transactional id it fences the one before.
+//! InitProducerId: assigns a producer id and epoch. With a transactional id, it fences the previous
+//! producer.
 
 use highwater_coordinator::Producer;
 use highwater_protocol::{ErrorCode, InitProducerIdRequest, InitProducerIdResponse};
@@ -6,10 +7,10 @@ use highwater_protocol::{ErrorCode, InitProducerIdRequest, InitProducerIdRespons
 use super::producer_fenced;
 use crate::node::Node;
 
-/// The first version whose clients know PRODUCER_FENCED.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 4;
 
-/// What a producer that has no id or no epoch sends.
+/// The wire value for a missing producer id or epoch.
 const NONE: i64 = -1;
 
 pub(crate) async fn answer(
@@ -37,7 +38,7 @@ async fn init(node: &Node, request: InitProducerIdRequest) -> Result<Producer, E
     node.coordinator.transactions().init_producer_id(id, timeout_ms, resumes).await
 }
 
-/// The producer that wants to go on under a higher epoch (KIP-360).
+/// Returns the existing producer that requests an epoch bump, or None for a new producer (KIP-360).
 fn resumed(id: i64, epoch: i16) -> Result<Option<Producer>, ErrorCode> {
     match (id, i64::from(epoch)) {
         (NONE, NONE) => Ok(None),

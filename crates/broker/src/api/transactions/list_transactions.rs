@@ -1,4 +1,4 @@
-//! ListTransactions: which transactional ids there are.
+//! ListTransactions: lists the transactional ids.
 
 use highwater_coordinator::{TransactionFilter, TransactionState};
 use highwater_protocol::{ListTransactionsRequest, ListTransactionsResponse, ListedTransaction};

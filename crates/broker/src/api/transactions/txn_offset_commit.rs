@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: a group's offsets, which count once the producer's transaction is committed.
+//! TxnOffsetCommit: writes group offsets that take effect when the producer's transaction commits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use highwater_protocol::{
 use super::add_offsets_to_txn::offsets_partition;
 use crate::node::Node;
 
-/// What became of each offset, by topic and partition.
+/// The error code of each offset, by topic and partition.
 type Codes = HashMap<(String, i32), ErrorCode>;
 
-/// The first version whose clients know that the coordinator may still be loading (KAFKA-7296).
+/// The first version whose clients handle `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
 const LOADING_SINCE: i16 = 2;
 
-/// The first version whose clients know TRANSACTION_ABORTABLE.
+/// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 4;
 
 /// The first version that needs no AddOffsetsToTxn (KIP-890, part 2).
@@ -86,7 +86,8 @@ pub(crate) fn begin(
     }
 }
 
-/// What is to be committed. A partition that does not exist is refused alone.
+/// Returns the offsets whose partitions exist. An unknown partition is rejected without affecting
+/// the others.
 fn known(node: &Node, topics: &[TxnOffsetCommitRequestTopic]) -> Vec<OffsetCommitRequestTopic> {
     let of_topic = |topic: &TxnOffsetCommitRequestTopic| OffsetCommitRequestTopic {
         name: topic.name.clone(),
@@ -109,7 +110,8 @@ fn asked(one: &TxnOffsetCommitRequestPartition) -> OffsetCommitRequestPartition 
     }
 }
 
-/// Asked right before the append, so that the transaction does not end in between.
+/// Returns a check that the transaction is still open. It runs immediately before the append, so
+/// that the transaction cannot end in between.
 fn still_open(
     node: &Arc<Node>,
     transactional_id: String,
@@ -119,7 +121,7 @@ fn still_open(
     let transactions = node.coordinator.transactions().clone();
     let offsets = node.log.partition(CONSUMER_OFFSETS, 0);
     Box::new(move || {
-        // The partition is asked before the coordinator, as by Apache Kafka.
+        // Check the partition's producer epoch before asking the coordinator, as Apache Kafka does.
         let known = offsets
             .as_ref()
             .map(|offsets| offsets.check_producer_epoch(producer.id, producer.epoch));
@@ -155,7 +157,7 @@ fn codes_of_all(topics: &[OffsetCommitRequestTopic], error: ErrorCode) -> Codes 
     topics.iter().flat_map(of_topic).collect()
 }
 
-/// In codes that clients of this version know, as Apache Kafka chooses them.
+/// Maps an error to a code that clients of this version understand, as Apache Kafka does.
 fn as_known_to(version: i16, error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,

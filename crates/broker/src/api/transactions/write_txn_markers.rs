@@ -1,4 +1,5 @@
-//! WriteTxnMarkers: an operator ends a transaction that hangs in a partition (`kafka-transactions abort`).
+//! WriteTxnMarkers: lets an operator end a hanging transaction in a partition
+//! (`kafka-transactions abort`).
 
 use highwater_log::{EndMarker, MarkerKind};
 use highwater_protocol::{

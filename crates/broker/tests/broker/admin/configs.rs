@@ -143,7 +143,7 @@ async fn what_a_list_has_already_stays_where_it_stands() {
     assert_eq!(result.configs[0].value.as_deref(), Some("compact,delete"));
 }
 
-/// In the order of Apache Kafka's checks.
+/// Apache Kafka runs its checks in this order.
 #[tokio::test]
 async fn an_operation_that_no_setting_allows_is_refused_before_the_name_is_looked_at() {
     let server = Server::start().await;
@@ -224,7 +224,7 @@ async fn delete_before(client: &mut Client, topic: &str, offset: i64) -> (ErrorC
     (answer.error_code, answer.low_watermark)
 }
 
-/// A coordinator's state would be lost in silence under other settings.
+/// Other settings could silently lose coordinator state.
 #[tokio::test]
 async fn the_coordinators_topics_keep_what_keeps_their_state() {
     let server = Server::start().await;
@@ -247,7 +247,7 @@ async fn the_coordinators_topics_keep_what_keeps_their_state() {
         let chosen = changes_of(topic, &[("segment.bytes", SET, Some("1048576"))]);
         assert!(client.call(1, &chosen).await.responses[0].error_code.is_ok());
 
-        // What is not named would go back to its default.
+        // AlterConfigs would reset the omitted settings to their defaults.
         let resource = ReplacedConfigsResource {
             resource_type: TOPIC,
             resource_name: topic.to_owned(),
@@ -268,7 +268,7 @@ async fn the_coordinators_topics_keep_what_keeps_their_state() {
     }
 }
 
-/// Of changes that come at once none is lost: a hold least of all.
+/// No concurrent change may be lost, especially not a hold.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_that_come_at_once_all_hold() {
     let server = Server::start().await;

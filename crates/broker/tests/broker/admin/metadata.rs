@@ -43,7 +43,7 @@ async fn all_topics() {
     server.topic("a");
     server.topic("b");
     let mut client = server.client().await;
-    // Version 0 has no null: there, an empty list asks for all.
+    // Version 0 has no null array, so an empty list requests all topics.
     for (version, request) in [(0, named(&[])), (1, all()), (12, all())] {
         let answer = client.call(version, &request).await;
         let mut names: Vec<_> = answer.topics.iter().flat_map(|topic| topic.name.clone()).collect();
@@ -53,7 +53,7 @@ async fn all_topics() {
     assert!(client.call(1, &named(&[])).await.topics.is_empty());
 }
 
-/// What librdkafka 2.16 sends when it asks for all topics: three bytes too many.
+/// librdkafka 2.16 sends three extra bytes when it requests all topics.
 #[tokio::test]
 async fn bytes_behind_a_request_are_let_pass() {
     let server = Server::start().await;

@@ -228,7 +228,8 @@ async fn a_topic_that_is_held_is_not_deleted() {
     assert!(client.call(5, &request).await.responses[0].error_code.is_ok(), "it was released");
 }
 
-/// Partitions are folders and open files: one request makes no more than one topic may have.
+/// Each partition costs a directory and open files, so the per-topic limit also applies to a whole
+/// request.
 #[tokio::test]
 async fn one_request_makes_only_so_many_partitions() {
     let server = Server::start_with(|config| config.limits.partitions_per_topic = 5).await;

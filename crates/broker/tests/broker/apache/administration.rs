@@ -1,4 +1,4 @@
-//! Steps of the generator: topics and their settings.
+//! Request generator steps for topics and their settings.
 
 use highwater_protocol::{
     AlterConfigsRequest, AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment,
@@ -15,7 +15,7 @@ use crate::apache::clusters::NODE;
 use crate::apache::pair::Pair;
 use crate::apache::world::{World, keeps_settings};
 
-/// Settings that a topic may get, and such as it may not.
+/// Valid and invalid topic settings.
 const SETTINGS: [(&str, &str); 24] = [
     ("cleanup.policy", "compact"),
     ("cleanup.policy", "delete"),
@@ -43,15 +43,15 @@ const SETTINGS: [(&str, &str); 24] = [
     ("no.such.setting", "1"),
 ];
 
-/// Records of 1970 are to stay, and in one segment: a Fetch ends with it, and Kafka ends it by the records'
-/// times where we go by the clock.
+/// Settings that retain records with 1970 timestamps in a single segment. A Fetch stops at a
+/// segment boundary, and Kafka rolls segments by record time while Highwater uses the clock.
 const KEEP: [(&str, &str); 2] = [("retention.ms", "-1"), ("segment.ms", "9000000000000000")];
 
 pub(crate) fn create_topics(pair: &mut Pair, world: &mut World) {
     let version = world.random.version(2..=7);
     let count = world.random.one_of(&[1, 1, 1, 2]);
     let mut topics: Vec<_> = (0..count).map(|_| creatable(world)).collect();
-    // Apache Kafka makes both of two names that collide, if they come together.
+    // Apache Kafka creates both of two colliding names if they are in the same request.
     let metric = |topic: &CreatableTopic| topic.name.replace('.', "_");
     topics.dedup_by(|one, other| one.name != other.name && metric(one) == metric(other));
     let validate_only = world.random.percent(10);
@@ -146,7 +146,7 @@ pub(crate) fn delete_topics(pair: &mut Pair, world: &mut World) {
     }
 }
 
-/// The number of a topic's id, by what Metadata says.
+/// Returns the placeholder for a topic's id, from a Metadata response.
 fn id_of(pair: &mut Pair, name: &str) -> Uuid {
     let named = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
     let request = MetadataRequest {

@@ -1,4 +1,4 @@
-//! Batches to send, good and bad, and what is read back.
+//! Builders for valid and invalid record batches.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, BatchHeader, Compression, HEADER_SIZE};
@@ -13,7 +13,7 @@ pub(crate) fn plain(timestamps: &[i64]) -> Bytes {
     batch(Compression::None, timestamps)
 }
 
-/// The batch that a builder makes of records with these timestamps.
+/// Adds records with these timestamps to `builder` and builds the batch.
 pub(crate) fn filled(mut builder: BatchBuilder, timestamps: &[i64]) -> Bytes {
     for (index, timestamp) in timestamps.iter().enumerate() {
         builder.push(*timestamp, Some(b"key"), Some(format!("value-{index}").as_bytes()), &[]);
@@ -28,7 +28,7 @@ pub(crate) fn large(timestamp: i64, bytes: usize) -> Bytes {
     builder.build().unwrap()
 }
 
-/// The batch with another header, its checksum made right again.
+/// Returns the batch with a modified header and a recomputed checksum.
 pub(crate) fn with_header(batch: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
     let mut header = BatchHeader::parse(batch).unwrap();
     change(&mut header);

@@ -1,4 +1,4 @@
-//! A connection that speaks the protocol and hides nothing of it.
+//! A minimal blocking client that exposes raw protocol requests and responses.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use highwater_protocol::{Message, Request, ResponseHeader, frame};
 
-/// Longer than any answer may take.
+/// Read timeout, longer than any response should take.
 const SOON: Duration = Duration::from_secs(30);
 
 pub(crate) struct Client {
@@ -28,7 +28,7 @@ impl Client {
         self.try_call(version, request).expect("an answer, not the end of the connection")
     }
 
-    /// As [`Self::call`]; nothing where the connection ended instead, and then a new one is there.
+    /// Like [`Self::call`], but returns None and reconnects if the broker closes the connection.
     pub(crate) fn try_call<R: Request>(
         &mut self,
         version: i16,
@@ -38,7 +38,8 @@ impl Client {
         self.try_answer::<R>(version)
     }
 
-    /// The answer to what was sent last.
+    /// Reads the response to the last request. Returns None and reconnects if the connection was
+    /// closed.
     pub(crate) fn try_answer<R: Request>(&mut self, version: i16) -> Option<R::Response> {
         let answer = self.receive::<R>(version);
         if answer.is_none() {
@@ -48,12 +49,12 @@ impl Client {
         answer
     }
 
-    /// Sends a request that nobody answers.
+    /// Sends a request without waiting for a response.
     pub(crate) fn send<R: Request>(&mut self, version: i16, request: &R) {
         self.correlation_id += 1;
         let mut out = BytesMut::new();
         frame::encode_request(&mut out, version, self.correlation_id, Some("judge"), request);
-        // Where the other end is gone, reading tells.
+        // A closed connection is detected by the next read.
         let _ = self.stream.write_all(&out);
     }
 

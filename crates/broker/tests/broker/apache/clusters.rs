@@ -1,4 +1,4 @@
-//! The two that are asked the same: a node of Apache Kafka, and our broker.
+//! The two brokers under comparison: an Apache Kafka node and Highwater's broker.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -24,7 +24,8 @@ use crate::apache::client::Client;
 /// The node's id, the same on both sides.
 pub(crate) const NODE: i32 = 1;
 
-/// Settings of the node. Retention and compaction run often: rows of the table wait for them.
+/// Settings of the Kafka node. Retention and compaction run frequently, because some ListOffsets
+/// tests wait for them.
 const SETTINGS: [&str; 6] = [
     "auto.create.topics.enable=false",
     "log.retention.check.interval.ms=500",
@@ -36,23 +37,23 @@ const SETTINGS: [&str; 6] = [
 
 static CLUSTERS: LazyLock<RwLock<Clusters>> = LazyLock::new(|| RwLock::new(Clusters::start()));
 
-/// Both, running.
+/// Both running brokers.
 pub(crate) struct Clusters {
     pub(crate) apache: Apache,
     pub(crate) ours: Ours,
 }
 
-/// For tests that only ask: both stay as long as the guard.
+/// Returns shared access to both brokers. Neither is restarted while the guard is held.
 pub(crate) fn clusters() -> RwLockReadGuard<'static, Clusters> {
     CLUSTERS.read().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// For what stops them: nobody else asks in the meantime.
+/// Returns exclusive access to both brokers, for tests that restart them.
 pub(crate) fn clusters_alone() -> RwLockWriteGuard<'static, Clusters> {
     CLUSTERS.write().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Asks both the same and gives the answer, which must be one.
+/// Runs `ask` against both brokers, asserts that the results are equal, and returns the result.
 pub(crate) fn both<T: Debug + PartialEq>(ask: impl Fn(&mut Side) -> T) -> T {
     let clusters = clusters();
     let theirs = ask(&mut clusters.apache.side());
@@ -67,7 +68,7 @@ impl Clusters {
     }
 }
 
-/// The node of Apache Kafka.
+/// The Apache Kafka node.
 pub(crate) struct Apache {
     node: KafkaNode,
 }
@@ -85,7 +86,7 @@ impl Apache {
         Side::new("Apache Kafka", self.node.address)
     }
 
-    /// Stops it in order, lets its files be changed, and starts it again.
+    /// Shuts the node down cleanly, calls `change` on its data directory, and restarts it.
     pub(crate) fn restart(&self, change: impl FnOnce(&Path)) {
         self.node.control("pause");
         change(&self.node.dir.join("data"));
@@ -93,7 +94,7 @@ impl Apache {
     }
 }
 
-/// Our broker over a log in a folder of its own.
+/// Highwater's broker, with its log in a temporary directory.
 pub(crate) struct Ours {
     runtime: Runtime,
     running: Option<TestBroker>,
@@ -108,7 +109,7 @@ impl Ours {
         Self { runtime, address: running.broker.local_addr(), running: Some(running), dir }
     }
 
-    /// Where its log lies.
+    /// Returns the log directory.
     pub(crate) fn dir(&self) -> &Path {
         self.dir.path()
     }
@@ -121,7 +122,7 @@ impl Ours {
         Side::new("ours", self.address)
     }
 
-    /// Stops it in order, lets its files be changed, and starts it again.
+    /// Shuts the broker down cleanly, calls `change` on its data directory, and restarts it.
     pub(crate) fn restart(&mut self, change: impl FnOnce(&Path)) {
         self.runtime.block_on(self.running.take().unwrap().shutdown());
         change(self.dir.path());
@@ -138,7 +139,7 @@ async fn serve(dir: &Path) -> TestBroker {
     TestBroker::start(dir, settings).await
 }
 
-/// One of the two, and a connection to it.
+/// A named connection to one of the two brokers.
 pub(crate) struct Side {
     pub(crate) name: &'static str,
     pub(crate) client: Client,
@@ -149,8 +150,7 @@ impl Side {
         Self { name, client: Client::connect(address) }
     }
 
-    /// Makes a topic of one partition that keeps its records, however old they say they are, and waits
-    /// until it can be used.
+    /// Creates a single-partition topic with unlimited retention, and waits until it is usable.
     pub(crate) fn topic(&mut self, name: &str, settings: &[(&str, &str)]) {
         let setting = |(name, value): (&str, &str)| CreatableTopicConfig {
             name: name.to_owned(),
@@ -177,7 +177,7 @@ impl Side {
         self.until("the topic can be used", |side| side.list(11, name, -1).error_code.is_ok());
     }
 
-    /// Appends to partition 0 and waits until it is safe; the first offset.
+    /// Produces to partition 0 with `acks=all`, and returns the base offset.
     pub(crate) fn produce(&mut self, topic: &str, records: Bytes) -> i64 {
         let appended = self.try_produce(topic, records);
         assert!(appended.error_code.is_ok(), "{}: {}", self.name, appended.error_code);
@@ -197,7 +197,7 @@ impl Side {
         self.client.call(9, &request).responses.remove(0).partition_responses.remove(0)
     }
 
-    /// Asks for one offset of partition 0.
+    /// Sends a ListOffsets request for partition 0.
     pub(crate) fn list(
         &mut self,
         version: i16,
@@ -207,7 +207,7 @@ impl Side {
         self.list_as(version, topic, ListOffsetsPartition { timestamp, ..Default::default() }, 0)
     }
 
-    /// The same, with all that can be said.
+    /// Sends a ListOffsets request with the given partition entry and isolation level.
     pub(crate) fn list_as(
         &mut self,
         version: i16,
@@ -224,7 +224,7 @@ impl Side {
         self.client.call(version, &request).topics.remove(0).partitions.remove(0)
     }
 
-    /// Asks until it is so.
+    /// Polls until the condition holds. Panics after 30 seconds.
     pub(crate) fn until(&mut self, what: &str, mut so: impl FnMut(&mut Self) -> bool) {
         let end = Instant::now() + Duration::from_secs(30);
         while !so(self) {
@@ -234,7 +234,7 @@ impl Side {
     }
 }
 
-/// Offset, timestamp and epoch of an answer; the error where there is one.
+/// Returns a response's offset, timestamp and leader epoch, or its error.
 pub(crate) fn found(answer: &ListOffsetsPartitionResponse) -> Result<(i64, i64, i32), ErrorCode> {
     let found = (answer.offset, answer.timestamp, answer.leader_epoch);
     if answer.error_code.is_ok() {
@@ -244,7 +244,7 @@ pub(crate) fn found(answer: &ListOffsetsPartitionResponse) -> Result<(i64, i64, 
     Err(answer.error_code)
 }
 
-/// A name that no other test has.
+/// Returns a name that no other test uses.
 pub(crate) fn fresh(stem: &str) -> String {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     format!("{stem}-{}", NEXT.fetch_add(1, Ordering::Relaxed))

@@ -1,4 +1,4 @@
-//! ListOffsets over what compaction leaves: rows 23 and 24.
+//! ListOffsets after compaction: rows 23 and 24.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, Compression, DECOMPRESSED_MAX, batches};
@@ -7,8 +7,8 @@ use highwater_protocol::{FetchPartition, FetchRequest, FetchTopic};
 use crate::apache::clusters::{Side, both, fresh};
 use crate::apache::list_offsets::{LATEST, MAX_TIMESTAMP, NOTHING, ask};
 
-/// A closed segment is compacted at once. What it replaces keeps its delay before it is deleted: without one
-/// Apache Kafka closes a file that it is still sending, and with it the connection.
+/// Settings that compact a closed segment immediately. The file deletion delay is kept, because
+/// without it Apache Kafka closes a file that it is still sending, which closes the connection.
 const COMPACTED: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("min.cleanable.dirty.ratio", "0.0"),
@@ -28,14 +28,14 @@ fn nobodys(records: &[(&str, i64)]) -> Bytes {
     keyed(BatchBuilder::new(Compression::None), records)
 }
 
-/// A record that fills most of a segment of the least size.
+/// Builds a batch that fills most of a minimum-size segment.
 fn filler(key: &str) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(1, Some(key.as_bytes()), Some(&vec![b'x'; 700_000]), &[]);
     builder.build().unwrap()
 }
 
-/// The offsets of the records in a topic.
+/// Returns the offsets of all records in a topic.
 fn offsets(side: &mut Side, topic: &str) -> Vec<i64> {
     let (mut offsets, mut next) = (Vec::new(), 0);
     loop {
@@ -57,7 +57,8 @@ fn offsets(side: &mut Side, topic: &str) -> Vec<i64> {
     }
 }
 
-/// What is found once compaction has taken the record at `gone`.
+/// Waits until compaction removes the record at `gone`. Returns the remaining offsets, and the
+/// max-timestamp and latest lookups.
 fn compacted(sent: &[Bytes], gone: i64) -> (Vec<i64>, [crate::apache::list_offsets::Found; 2]) {
     both(|side| {
         let topic = fresh("row");
@@ -90,6 +91,6 @@ fn row_24_an_empty_batch_kept_for_its_producer() {
     let sent = [keyed(numbered, &[("b", 999)]), nobodys(&[("b", 200)])];
     let (left, found) = compacted(&sent, 0);
     assert_eq!(left, [1, 2, 3]);
-    // The greatest timestamp is that of a batch in which no record is left: there is no answer at all.
+    // The maximum timestamp belongs to a batch with no records left, so no offset is found.
     assert_eq!(found, [NOTHING, Ok((4, -1, 0))]);
 }

@@ -1,7 +1,8 @@
-//! Random requests to both: every answer equal, and in the end every log, record by record.
+//! Sends random requests to both brokers and compares every response. At the end it compares the
+//! logs record by record.
 //!
-//! `HW_CASES` is the number of steps of all runs together; `HW_SEED` (1) draws others; `HW_WHOLE` shows also the
-//! bytes in which answers differ.
+//! `HW_CASES` is the total number of steps across all runs. `HW_SEED` (default 1) selects the
+//! random sequence. `HW_WHOLE` also prints the bytes in which responses differ.
 
 use std::io::Write;
 use std::iter;
@@ -32,12 +33,12 @@ use crate::apache::transactions::{
 };
 use crate::apache::world::World;
 
-/// Steps of all runs in `make test`.
+/// Total number of steps across all runs in `make test`.
 const STEPS: u32 = 2_000;
 
 type Step = fn(&mut Pair, &mut World);
 
-/// Steps with their shares.
+/// Steps with their weights.
 type Menu = [(usize, Step)];
 
 const TOPICS_AND_RECORDS: &Menu = &[
@@ -109,14 +110,15 @@ fn requests_about_groups_are_answered_as_apache_kafka_answers_them() {
     run(GROUPS, 20);
 }
 
-/// Says it also where the test passes: what is printed by macros is shown of those that fail alone.
+/// Writes to stderr directly, because the test harness hides the print macros' output for passing
+/// tests.
 pub(crate) fn tell(text: &str) {
     std::io::stderr().write_all(format!("{text}\n").as_bytes()).unwrap();
 }
 
-/// Takes steps from a menu: so many in a hundred of all.
+/// Runs `percent` percent of the total steps, drawn from `menu`.
 fn run(menu: &Menu, percent: u64) {
-    // The runs share the names of their topics.
+    // The runs use the same topic names.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let clusters = clusters();
@@ -150,8 +152,8 @@ fn prepare(pair: &mut Pair) {
     pair.tally = Default::default();
 }
 
-/// The next step. They are dealt like cards, as many of each as its share says before any comes once more: no seed
-/// leaves one out.
+/// Draws the next step from a deck that holds each step as many times as its weight. The deck is
+/// refilled only when empty, so no seed omits a step.
 fn deal(menu: &Menu, deck: &mut Vec<Step>, world: &mut World) -> Step {
     if deck.is_empty() {
         deck.extend(menu.iter().flat_map(|(share, step)| iter::repeat_n(*step, *share)));

@@ -1,14 +1,14 @@
-//! Where an answer of ours may differ from Apache Kafka's, and why. The same table stands in
-//! `docs/reference/kafka-compatibility.md`; whatever is not in it is compared exactly.
+//! The intended differences from Apache Kafka's responses, with their reasons.
+//! `docs/reference/kafka-compatibility.md` has the same table. Everything else is compared exactly.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use highwater_log::TopicConfig;
 
-/// A difference that is meant.
+/// An intended difference from Apache Kafka.
 pub(crate) struct Exception {
-    /// What differs, as the documentation heads it.
+    /// The title of the difference in the documentation.
     pub(crate) what: &'static str,
     pub(crate) why: &'static str,
 }
@@ -104,10 +104,10 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     },
 ];
 
-/// Where DescribeConfigs says that a value was set for the topic.
+/// The DescribeConfigs `config_source` value of a topic-level override.
 pub(crate) const SET_FOR_TOPIC: i8 = 1;
 
-/// Whether a topic's setting is known to both.
+/// Returns true if a topic setting is compared between the two brokers.
 pub(crate) fn is_compared(setting: &str) -> bool {
     static KNOWN: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
         TopicConfig::default().entries().into_iter().map(|entry| entry.name).collect()

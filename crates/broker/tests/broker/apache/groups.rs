@@ -1,5 +1,5 @@
-//! Steps of the generator: groups, their members and their offsets. A group has one member at most, so
-//! that nobody waits for another; a second one comes and goes within one step
+//! Request generator steps for groups, members and offsets. A group has at most one member, so no
+//! request waits for another. A second member joins and leaves within a single step
 //! ([`second_members`](crate::apache::second_members)).
 
 use std::collections::HashMap;
@@ -18,12 +18,13 @@ use crate::apache::names::NOBODY;
 use crate::apache::pair::Pair;
 use crate::apache::world::World;
 
-/// The topic of which offsets are committed. It stays: when a topic goes, its offsets go some time later.
+/// The topic for which offsets are committed. It is never deleted, because a deleted topic's
+/// offsets are removed asynchronously.
 pub(crate) const TOPIC: &str = "d-offsets";
 
 pub(crate) const GROUPS: [&str; 4] = ["d-group-0", "d-group-1", "d-group-2", "d-group-3"];
 
-/// The members that were let in, by group.
+/// The current member of each group.
 #[derive(Default)]
 pub(crate) struct Members(pub(crate) HashMap<String, Member>);
 
@@ -42,7 +43,8 @@ fn group(world: &mut World) -> String {
     }
 }
 
-/// Who somebody says to be in a group: mostly who it is.
+/// Returns the member identity to send for a group. It is usually correct, and sometimes
+/// deliberately wrong.
 fn identity(world: &mut World, group: &str) -> Member {
     let nobody = Member { id: String::new(), instance: None, generation: -1 };
     let known = world.members.0.get(group).cloned();
@@ -88,7 +90,8 @@ pub(crate) fn join_group(pair: &mut Pair, world: &mut World) {
         Some(member) => {
             request.member_id = member.id;
             request.group_instance_id = member.instance.filter(|_| version >= 5);
-            // Of somebody new nothing would be taken, and only Kafka have a group then.
+            // Only for existing members: after rejecting a new member, Kafka would keep an empty
+            // group and Highwater would not.
             match world.random.below(4) {
                 0 => request.protocol_type.clear(),
                 1 => request.protocols.clear(),
@@ -106,7 +109,7 @@ pub(crate) fn join_group(pair: &mut Pair, world: &mut World) {
     }
     let mut answer = ask_to_join(pair, version, &request);
     if answer.error_code == ErrorCode::MEMBER_ID_REQUIRED {
-        // Who was given an id and does not come back would hold the group up.
+        // A member that receives an id but does not rejoin would block the rebalance.
         request.member_id = answer.member_id;
         answer = ask_to_join(pair, version, &request);
     }
@@ -199,7 +202,8 @@ pub(crate) fn offset_commit(pair: &mut Pair, world: &mut World) {
     let mut partitions: Vec<_> = partitions.collect();
     partitions.dedup_by_key(|partition| partition.partition_index);
     if metadata.is_some_and(|text| text.len() > 4096) {
-        // Something of it is taken, or only Kafka has a group then.
+        // Include one valid offset, because after a fully rejected commit only Kafka would have the
+        // group.
         partitions.truncate(1);
         let good = OffsetCommitRequestPartition {
             partition_index: 1 - partitions[0].partition_index,

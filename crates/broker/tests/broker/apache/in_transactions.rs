@@ -1,4 +1,4 @@
-//! ListOffsets over transactions: rows 15 to 19.
+//! ListOffsets with transactions: rows 15 to 19.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, Compression};
@@ -22,7 +22,7 @@ struct Open {
     producer: InitProducerIdResponse,
 }
 
-/// `[100]`, then a transaction open with a record of this timestamp.
+/// Produces one record with timestamp 100, then opens a transaction with one record at `timestamp`.
 fn open(side: &mut Side, timestamp: i64) -> Open {
     let (id, topic) = (fresh("row-transaction"), fresh("row"));
     side.topic(&topic, &[]);
@@ -80,7 +80,7 @@ impl Open {
         assert_eq!(code, ErrorCode::NONE, "{}", side.name);
     }
 
-    /// Ends it, and waits until the marker is seen.
+    /// Ends the transaction and waits until its marker is visible.
     fn end(&self, side: &mut Side, committed: bool) {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),

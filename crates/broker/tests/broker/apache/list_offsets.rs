@@ -1,7 +1,7 @@
-//! ListOffsets, row by row (KIP-734 and its repairs up to 3.8): the worked examples, asked of Apache
-//! Kafka and of us at every version. The answers are under "ListOffsets" in
-//! `docs/reference/kafka-compatibility.md`; where a row differs from what the KIP or the source lets expect,
-//! it is Apache Kafka's answer that stands here.
+//! ListOffsets cases (KIP-734 and its fixes up to Kafka 3.8), run against Apache Kafka and
+//! Highwater at every version. The expected results are under "ListOffsets" in
+//! `docs/reference/kafka-compatibility.md`. If Apache Kafka's behaviour differs from the KIP or its
+//! source code, the tests expect the observed behaviour.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, BatchHeader, Compression};
@@ -13,21 +13,22 @@ use crate::apache::clusters::{Side, both, found, fresh};
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const MAX_TIMESTAMP: i64 = -3;
-/// No error, and nothing found.
+/// A successful response that found no offset.
 pub(crate) const NOTHING: Found = Ok((-1, -1, -1));
 
 /// Offset, timestamp and leader epoch, or the error.
 pub(crate) type Found = Result<(i64, i64, i32), ErrorCode>;
 
-/// Who asks: up to the high watermark, or to the last stable offset.
+/// The isolation level: up to the high watermark, or up to the last stable offset.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Level {
     Uncommitted,
     Committed,
 }
 
-/// Asks for an offset of partition 0 at every version there is. They must agree, but for the versions
-/// that cannot ask yet, and those that have no leader epoch in the answer (row 29).
+/// Looks up an offset of partition 0 at every version and asserts that the results agree. The
+/// exceptions are versions that do not support the lookup, and versions without a leader epoch in
+/// the response (row 29).
 pub(crate) fn ask_as(side: &mut Side, topic: &str, timestamp: i64, level: Level) -> Found {
     let since = match timestamp {
         -3 => 7,
@@ -59,7 +60,7 @@ fn ask_at(side: &mut Side, version: i16, topic: &str, timestamp: i64, level: Lev
     found(&side.list_as(version, topic, asked, i8::from(level == Level::Committed)))
 }
 
-/// A topic of one row that holds these batches.
+/// Creates a topic that contains these batches, and returns its name.
 fn holding(side: &mut Side, row: &str, settings: &[(&str, &str)], batches: &[Bytes]) -> String {
     let topic = fresh(row);
     side.topic(&topic, settings);
@@ -69,7 +70,7 @@ fn holding(side: &mut Side, row: &str, settings: &[(&str, &str)], batches: &[Byt
     topic
 }
 
-/// What is found in a new topic that holds these batches.
+/// Looks up each timestamp in a new topic that contains these batches, on both brokers.
 fn found_in<const N: usize>(batches: &[Bytes], timestamps: [i64; N]) -> [Found; N] {
     found_with(&[], batches, timestamps)
 }
@@ -85,7 +86,7 @@ fn found_with<const N: usize>(
     })
 }
 
-/// One batch a timestamp.
+/// Builds one batch per timestamp.
 fn singles(timestamps: &[i64]) -> Vec<Bytes> {
     timestamps.iter().map(|timestamp| plain(&[*timestamp])).collect()
 }
@@ -139,7 +140,7 @@ fn row_8_the_first_batch_wins_a_tie() {
     assert_eq!(found_in(&singles(&[9, 9]), [MAX_TIMESTAMP]), [Ok((0, 9, 0))]);
 }
 
-/// Of a segment's least size two such batches fill one.
+/// Record size in bytes. Two such batches exceed a minimum-size segment.
 const FILLER: usize = 700_000;
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
 
@@ -153,7 +154,8 @@ fn row_9_the_first_segment_wins_a_tie() {
 
 const STAMPED: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
 
-/// Rows 10 to 12: the answer with its time in place of the number, if it is the time of an append.
+/// Looks up the maximum timestamp in a LogAppendTime topic (rows 10 to 12). Returns the result with
+/// its timestamp zeroed, and whether that timestamp was the append time of a batch in `among`.
 fn stamped(batches: &[Bytes], among: &[usize]) -> (Found, bool) {
     both(|side| {
         let topic = fresh("row");
@@ -161,7 +163,7 @@ fn stamped(batches: &[Bytes], among: &[usize]) -> (Found, bool) {
         let times: Vec<i64> = batches
             .iter()
             .map(|batch| {
-                // A later batch has a later time.
+                // Ensure that each batch gets a later append time.
                 std::thread::sleep(std::time::Duration::from_millis(2));
                 side.try_produce(&topic, batch.clone()).log_append_time_ms
             })
@@ -189,7 +191,7 @@ fn row_12_log_append_time_within_a_millisecond() {
         let topic = fresh("row");
         side.topic(&topic, &[STAMPED]);
         let mut times = Vec::new();
-        // Two in one millisecond come soon; the greatest time is then asked for at once.
+        // Produce until two batches share a millisecond, then look up the maximum timestamp.
         while times.len() < 2 || times[times.len() - 2] != times[times.len() - 1] {
             assert!(times.len() < 10_000, "{}: never two in one millisecond", side.name);
             times.push(side.try_produce(&topic, plain(&[5])).log_append_time_ms);
@@ -201,7 +203,7 @@ fn row_12_log_append_time_within_a_millisecond() {
     });
 }
 
-/// Rows 20 and 21: the records before an offset are gone, in the midst of a segment.
+/// Rows 20 and 21: the log start offset is in the middle of a segment.
 #[test]
 fn row_20_and_21_below_the_log_start() {
     let found = both(|side| {
@@ -231,7 +233,7 @@ fn row_22_retention_takes_the_segment_with_the_greatest() {
         side.until("retention has removed a segment", |side| {
             let [start, greatest] =
                 [EARLIEST, MAX_TIMESTAMP].map(|spec| side.list(11, &topic, spec));
-            // The log start moves first, then the segment goes.
+            // The log start offset advances before the segment is deleted.
             start.offset > 0 && greatest.timestamp < 999
         });
         [EARLIEST, MAX_TIMESTAMP, 100, LATEST].map(|timestamp| ask(side, &topic, timestamp))
@@ -239,7 +241,7 @@ fn row_22_retention_takes_the_segment_with_the_greatest() {
     assert_eq!(found, [Ok((3, -1, 0)), Ok((4, 7, 0)), NOTHING, Ok((5, -1, 0))]);
 }
 
-/// Beside the table: where all segments are over their time, the active one ends and goes.
+/// If all segments have expired, the active segment is rolled and deleted too.
 #[test]
 fn retention_takes_the_active_segment_once_all_are_over_their_time() {
     let found = both(|side| {
@@ -275,7 +277,7 @@ fn row_27_special_timestamps_have_a_first_version() {
         let of_topic = cases.map(|(timestamp, version)| {
             ask_at(side, version, &topic, timestamp, Level::Uncommitted)
         });
-        // The version is looked at before the topic.
+        // The version is checked before the topic.
         let unknown = ask_at(side, 6, "no-such-topic", -3, Level::Uncommitted);
         (of_topic, unknown)
     });
@@ -288,8 +290,8 @@ fn the_special_timestamps_of_tiered_storage() {
     assert_eq!(found, [Ok((0, -1, 0)), NOTHING, NOTHING]);
 }
 
-/// Row 29 is in every row: [`ask_as`] reads versions 1 to 3, whose answer has no leader epoch; had one
-/// been sent, there would be bytes behind the answer.
+/// Every row also covers row 29: [`ask_as`] decodes versions 1 to 3, whose responses have no leader
+/// epoch. An extra epoch would appear as trailing bytes.
 #[test]
 fn row_29_old_answers_have_no_leader_epoch() {
     let found = both(|side| {
@@ -344,7 +346,7 @@ fn row_32_a_partition_named_twice() {
             partitions.map(|partition| found(&partition)).collect::<Vec<_>>()
         })
     });
-    // The table has the error on both entries; Apache Kafka answers with one for the two.
+    // Apache Kafka returns one error entry for the two request entries.
     let once = vec![Err(ErrorCode::INVALID_REQUEST)];
     assert_eq!(found, [once.clone(), once.clone(), once]);
 }
@@ -363,7 +365,7 @@ fn an_unknown_topic_or_partition() {
     assert_eq!(found, (vec![unknown; 11], unknown));
 }
 
-/// The leader computes the greatest timestamp anew: what the header said is not believed.
+/// The leader recomputes the maximum timestamp instead of trusting the batch header.
 #[test]
 fn a_header_that_lies_about_the_greatest_timestamp() {
     for codec in [Compression::None, Compression::Lz4] {
@@ -375,7 +377,7 @@ fn a_header_that_lies_about_the_greatest_timestamp() {
     }
 }
 
-/// A producer's batches count like any others.
+/// Batches with a producer id are treated like any others.
 #[test]
 fn an_idempotent_producers_batches() {
     let mut builder = BatchBuilder::new(Compression::None).producer(7, 0, 0);

@@ -1,5 +1,5 @@
-//! Apache Kafka as the judge: the same requests, byte for byte, to a real node and to us, and the same
-//! answers back. All these tests share one node.
+//! Compares Highwater with Apache Kafka: both receive identical requests and must return the same
+//! responses. All these tests share one Kafka node.
 
 mod administration;
 mod batches;

@@ -1,17 +1,17 @@
-//! What each side calls by names of its own: topic ids and producer ids. In the order in which they are
-//! first seen they are the same on both.
+//! Maps broker-generated topic, producer and member ids to placeholders. Placeholders are numbered
+//! in order of first appearance, so they are the same for both brokers.
 
 use bytes::Bytes;
 use highwater_protocol::records::{Batch, DECOMPRESSED_MAX, HEADER_SIZE, TimestampType, batches};
 use uuid::Uuid;
 
-/// What the ids of members stand behind.
+/// The prefix of a member id placeholder.
 const MEMBER: &str = "member ";
 
 /// An id that no member has.
 pub(crate) const NOBODY: &str = "nobody";
 
-/// Ids of one side, in the order in which they were given.
+/// One broker's generated ids, in order of first appearance.
 #[derive(Default)]
 pub(crate) struct Names {
     topics: Vec<Uuid>,
@@ -19,7 +19,7 @@ pub(crate) struct Names {
     members: Vec<String>,
 }
 
-/// A producer: the n-th that the side gave an id, or one that a client made up.
+/// A producer id: the n-th that the broker assigned, or one that the client made up.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Producer {
     Given(usize),
@@ -27,7 +27,7 @@ pub(crate) enum Producer {
 }
 
 impl Names {
-    /// The number that stands for a topic id.
+    /// Returns the placeholder for a topic id, and registers the id if it is new.
     pub(crate) fn topic(&mut self, id: Uuid) -> Uuid {
         if id.is_nil() {
             return id;
@@ -40,13 +40,13 @@ impl Names {
         Uuid::from_u128(index as u128 + 1)
     }
 
-    /// The id for which a number stands; another id stands for itself.
+    /// Returns the topic id for a placeholder. Any other id is returned unchanged.
     pub(crate) fn topic_id(&self, number: Uuid) -> Uuid {
         let index = usize::try_from(number.as_u128()).ok().and_then(|number| number.checked_sub(1));
         index.and_then(|index| self.topics.get(index)).copied().unwrap_or(number)
     }
 
-    /// Takes in a producer id that the side gave; the number that stands for it.
+    /// Registers a producer id that the broker assigned, and returns its placeholder.
     pub(crate) fn given(&mut self, id: i64) -> i64 {
         if id < 0 {
             return id;
@@ -57,7 +57,8 @@ impl Names {
         self.producer(id)
     }
 
-    /// The number that stands for a producer id; one that was never given stands for itself.
+    /// Returns the placeholder for a producer id. An id that was never assigned is returned
+    /// unchanged.
     pub(crate) fn producer(&self, id: i64) -> i64 {
         let known = self.producers.iter().position(|known| *known == id);
         known.map_or(id, |index| index as i64)
@@ -70,7 +71,8 @@ impl Names {
         }
     }
 
-    /// What stands for a member's id, which a group gives by chance.
+    /// Returns the placeholder for a randomly generated member id, and registers the id if it is
+    /// new.
     pub(crate) fn member(&mut self, id: &str) -> String {
         if id.is_empty() || id == NOBODY {
             return id.to_owned();
@@ -83,14 +85,14 @@ impl Names {
         format!("{MEMBER}{index}")
     }
 
-    /// The id for which it stands; another id stands for itself.
+    /// Returns the member id for a placeholder. Any other id is returned unchanged.
     pub(crate) fn member_id(&self, name: &str) -> String {
         let index = name.strip_prefix(MEMBER).and_then(|index| index.parse::<usize>().ok());
         index.and_then(|index| self.members.get(index)).map_or(name, String::as_str).to_owned()
     }
 
-    /// The whole batches of an answer, with what each side calls otherwise made one: the producer's id,
-    /// times of the log's own clock, and the checksum over both, which is checked first.
+    /// Normalizes the complete batches of a response for comparison. It verifies each checksum,
+    /// then replaces the producer id, the broker-assigned timestamps and the checksum.
     pub(crate) fn records(&self, records: &Bytes, stored: Stored) -> Bytes {
         let mut all = Vec::new();
         for batch in batches(records.clone()).map(Result::unwrap) {
@@ -116,24 +118,24 @@ impl Names {
     }
 }
 
-/// The records of a batch as they are before compression.
+/// Renders a batch's decompressed records as text.
 fn unpacked(batch: &Batch) -> Bytes {
     let records = batch.records(DECOMPRESSED_MAX).unwrap().map(Result::unwrap);
     records.map(|record| format!("{record:?}")).collect::<String>().replace('"', "'").into()
 }
 
-/// How a topic stores what it is sent.
+/// The form in which a topic stores produced batches.
 #[derive(Clone, Copy)]
 pub(crate) enum Stored {
     AsSent,
-    /// Compressed anew, to as many bytes as the compressor of the side makes of it.
+    /// Recompressed, so the size depends on the broker's compressor.
     Anew,
 }
 
-/// A time of the log's own clock, which is another on either side.
+/// The placeholder for a broker-assigned timestamp, which differs between the brokers.
 pub(crate) const OF_THE_CLOCK: i64 = i64::MAX;
 
-/// [`OF_THE_CLOCK`] for a time within a day of now; another time as it is.
+/// Returns [`OF_THE_CLOCK`] for a time within a day of now, and any other time unchanged.
 pub(crate) fn clock(time: i64) -> i64 {
     if (time - now_ms()).abs() < 86_400_000 { OF_THE_CLOCK } else { time }
 }

@@ -1,5 +1,5 @@
-//! Answers in the form in which they are compared: exactly, but for what [`exceptions`](crate::apache::exceptions)
-//! names.
+//! Normalizes responses for comparison. Only the differences listed in
+//! [`exceptions`](crate::apache::exceptions) are removed.
 
 use highwater_protocol::records::batches;
 use highwater_protocol::{
@@ -14,12 +14,12 @@ use crate::apache::exceptions;
 use crate::apache::names::{Names, OF_THE_CLOCK, Stored, clock};
 use crate::apache::world::RECOMPRESSED;
 
-/// An answer that can be brought into its normal form.
+/// A response that can be normalized for comparison.
 pub(crate) trait Normal {
     fn normalise(&mut self, names: &mut Names);
 }
 
-/// Nothing in it is another on either side.
+/// Implements `Normal` for responses in which only the throttle time may differ.
 macro_rules! plain {
     ($($response:ident)*) => { $(
         impl Normal for $response {
@@ -31,7 +31,8 @@ macro_rules! plain {
 }
 pub(crate) use plain;
 
-/// Takes out what no client may lean on in an answer of this kind: the order, and words.
+/// Implements `Normal` for responses with a list of entries. It removes what clients must not rely
+/// on: entry order and error messages.
 macro_rules! entries {
     ($($response:ident $entries:ident by $key:ident;)*) => { $(
         impl Normal for $response {
@@ -50,7 +51,7 @@ entries! {
     IncrementalAlterConfigsResponse responses by resource_name;
 }
 
-/// Puts the partitions of one topic together, and all in order.
+/// Merges the entries of the same topic, and sorts topics and partitions.
 macro_rules! by_partition {
     ($topics:expr, $name:ident, $partitions:ident, $index:ident) => {
         $topics.sort_by(|a, b| a.$name.cmp(&b.$name));

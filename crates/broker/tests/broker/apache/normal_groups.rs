@@ -1,4 +1,4 @@
-//! The normal form of what groups are answered.
+//! Normalization of group responses.
 
 use highwater_protocol::{
     DeleteGroupsResponse, DescribeGroupsResponse, FindCoordinatorResponse, HeartbeatResponse,
@@ -66,7 +66,7 @@ impl Normal for DescribeGroupsResponse {
 }
 
 impl Normal for ListGroupsResponse {
-    /// Groups of other tests are none of ours.
+    /// Drops the groups that belong to other tests.
     fn normalise(&mut self, _names: &mut Names) {
         self.throttle_time_ms = 0;
         self.groups.retain(|group| {

@@ -1,4 +1,4 @@
-//! The normal form of what transactional producers are answered.
+//! Normalization of transaction responses.
 
 use highwater_protocol::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, DescribeProducersResponse,
@@ -56,7 +56,7 @@ impl Normal for DescribeTransactionsResponse {
 }
 
 impl Normal for ListTransactionsResponse {
-    /// Transactions of other tests are none of ours.
+    /// Drops the transactions that belong to other tests.
     fn normalise(&mut self, names: &mut Names) {
         self.throttle_time_ms = 0;
         self.transaction_states.retain(|one| one.transactional_id.starts_with("d-"));

@@ -1,4 +1,4 @@
-//! Both sides at once: the same request to each, and the answers compared.
+//! Sends each request to both brokers and compares the responses.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Write as _};
@@ -17,7 +17,7 @@ use crate::apache::names::Names;
 use crate::apache::normal::Normal;
 use crate::apache::transactions::AGAIN;
 
-/// So many differences are enough to see what is wrong.
+/// The number of differences after which a run stops.
 const ENOUGH: usize = 12;
 
 pub(crate) struct Pair {
@@ -26,17 +26,17 @@ pub(crate) struct Pair {
     log: Log,
     pub(crate) tally: Tally,
     step: usize,
-    /// What the next difference is to say beside the requests.
+    /// Extra context to include in the next difference report.
     pub(crate) note: String,
     differences: Vec<String>,
 }
 
 struct Judged {
     side: Side,
-    /// The connection of somebody whose answer waits for what others do.
+    /// A second connection, for a request whose response depends on other requests.
     other: Client,
     names: Names,
-    /// Asks again when it is told to.
+    /// True if requests are retried on `CONCURRENT_TRANSACTIONS`.
     is_patient: bool,
 }
 
@@ -53,7 +53,8 @@ impl Pair {
         }
     }
 
-    /// Sends a request to both, as it reads with the names of each, and gives Apache Kafka's answer.
+    /// Sends a request to both brokers, built with each broker's own ids, and compares the
+    /// responses. Returns Apache Kafka's response.
     pub(crate) fn ask<R>(
         &mut self,
         operation: &'static str,
@@ -76,14 +77,15 @@ impl Pair {
         theirs.unwrap_or_default()
     }
 
-    /// Sends a request to both over a connection of its own; [`Self::answer_beside`] has the answer.
+    /// Sends a request to both brokers over the second connection. [`Self::answer_beside`] reads
+    /// the responses.
     pub(crate) fn ask_beside<R: Request>(&mut self, version: i16, request: impl Fn(&Names) -> R) {
         for judged in [&mut self.theirs, &mut self.ours] {
             judged.other.send(version, &request(&judged.names));
         }
     }
 
-    /// As [`Self::ask`], of what was asked beside.
+    /// Reads and compares the responses on the second connection, like [`Self::ask`].
     pub(crate) fn answer_beside<R>(&mut self, operation: &'static str, version: i16) -> R::Response
     where
         R: Request,
@@ -116,8 +118,7 @@ impl Pair {
         }
     }
 
-    /// As [`Self::ask`]; where an answer says that the transaction before is still being ended, it is asked
-    /// for again.
+    /// Like [`Self::ask`], but retries while the previous transaction is still completing.
     pub(crate) fn ask_settled<R>(
         &mut self,
         operation: &'static str,
@@ -138,7 +139,7 @@ impl Pair {
         answer
     }
 
-    /// Waits until both have coordinators: they make their topics when they are first asked for.
+    /// Waits until both brokers' coordinators are ready. They create their topics on first use.
     pub(crate) fn until_coordinated(&mut self) {
         let request = InitProducerIdRequest {
             transactional_id: Some("the-first".to_owned()),
@@ -162,18 +163,19 @@ impl Pair {
                     && side.client.call(5, &of_groups).error_code.is_ok()
                     && side.client.call(1, &finding).error_code.is_ok()
                     && side.client.call(1, &request).error_code.is_ok()
-                    // A known transactional id needs no new producer id, of which Kafka may have none yet.
+                    // A known transactional id needs no new producer id, so check separately that
+                    // Kafka can allocate one.
                     && side.client.call(1, &InitProducerIdRequest::default()).error_code.is_ok()
             });
         }
     }
 
-    /// Waits until a transaction that is being ended has ended on both sides.
+    /// Waits until a completing transaction has finished on both brokers.
     pub(crate) fn until_ended(&mut self, id: &str) {
         self.until_not(id, &["PrepareCommit", "PrepareAbort", "PrepareEpochFence"]);
     }
 
-    /// Waits until a transaction that was left alone is over on both sides.
+    /// Waits until an abandoned transaction has timed out and been aborted on both brokers.
     pub(crate) fn until_over(&mut self, id: &str) {
         self.until_not(id, &["Ongoing", "PrepareAbort", "PrepareEpochFence"]);
     }
@@ -188,7 +190,7 @@ impl Pair {
         }
     }
 
-    /// Sends a request that nobody answers.
+    /// Sends a request that gets no response to both brokers.
     pub(crate) fn tell<R: Request>(
         &mut self,
         operation: &'static str,
@@ -214,12 +216,12 @@ impl Pair {
         self.step += 1;
     }
 
-    /// Fails if an answer differed.
+    /// Panics if any response differed.
     pub(crate) fn judge(&self) {
         assert!(self.differences.is_empty(), "{} differences", self.differences.len());
     }
 
-    /// Waits until a member is told that its group is rebalanced.
+    /// Waits until a member's heartbeat returns `REBALANCE_IN_PROGRESS` on both brokers.
     pub(crate) fn until_rebalanced(&mut self, request: impl Fn(&Names) -> HeartbeatRequest) {
         for Judged { side, names, .. } in [&mut self.theirs, &mut self.ours] {
             let request = request(names);
@@ -229,8 +231,9 @@ impl Pair {
         }
     }
 
-    /// Waits until what was appended is shown. Apache Kafka shows it at once; under `flush=durable` we do
-    /// behind the fsync, which an answer with acks=1 does not wait for.
+    /// Waits until appended records are visible. Apache Kafka shows them immediately. With
+    /// `flush=durable`, Highwater shows them after the fsync, which an `acks=1` response does not
+    /// wait for.
     pub(crate) fn until_shown(&mut self, topic: &str, partition: i32) {
         let Some(partition) = self.log.partition(topic, partition) else { return };
         self.ours.side.until("what was appended is shown", |_| {
@@ -239,13 +242,13 @@ impl Pair {
         });
     }
 
-    /// Where the oldest transaction that is open in a partition begins.
+    /// Returns the first offset of the oldest open transaction in a partition.
     pub(crate) fn first_open(&self, topic: &str, partition: i32) -> Option<i64> {
         let open = self.log.partition(topic, partition)?.oldest_open_transaction();
         open.map(|open| open.first_offset)
     }
 
-    /// Makes a topic on both sides.
+    /// Creates a topic on both brokers.
     pub(crate) fn make(&mut self, name: &str, partitions: i32) {
         for side in [&mut self.theirs.side, &mut self.ours.side] {
             let topic = CreatableTopic {
@@ -260,14 +263,14 @@ impl Pair {
         self.until_usable(name, partitions);
     }
 
-    /// Waits until a topic of so many partitions can be used on both sides.
+    /// Waits until all partitions of a topic are usable on both brokers.
     pub(crate) fn until_usable(&mut self, topic: &str, partitions: i32) {
         for side in [&mut self.theirs.side, &mut self.ours.side] {
             side.until("a partition can be used", |side| usable(side, topic, partitions));
         }
     }
 
-    /// Takes away the topics that an earlier run left.
+    /// Deletes the topics left by an earlier run.
     pub(crate) fn clear(&mut self) {
         for judged in [&mut self.theirs, &mut self.ours] {
             let all = judged.side.client.call(9, &MetadataRequest::default());
@@ -291,7 +294,7 @@ impl Pair {
         }
     }
 
-    /// Waits until a topic is gone on both sides.
+    /// Waits until a topic no longer exists on either broker.
     pub(crate) fn until_gone(&mut self, topic: &str) {
         for side in [&mut self.theirs.side, &mut self.ours.side] {
             side.until("a topic is gone", |side| {
@@ -301,9 +304,9 @@ impl Pair {
         }
     }
 
-    /// Waits until Apache Kafka's broker has taken in what its controller has decided. It takes in one
-    /// change behind the other: when a topic made later is there, all before it has been seen; when one
-    /// made behind that is there, all before it has been acted on.
+    /// Waits until Apache Kafka's broker has applied its controller's changes, which it does in
+    /// order. Once a first barrier topic exists, all earlier changes have been seen. Once a second
+    /// exists, they have been applied.
     pub(crate) fn until_taken_in(&mut self) {
         for name in ["barrier-1", "barrier-2"] {
             let topic = CreatableTopic {
@@ -327,7 +330,7 @@ impl Pair {
     }
 }
 
-/// Whatever ends a run, what differed until then is told.
+/// Reports the differences found so far if the run panics.
 impl Drop for Pair {
     fn drop(&mut self) {
         if std::thread::panicking() && !self.differences.is_empty() {
@@ -342,7 +345,7 @@ impl Judged {
         Self { side, other, names: Names::default(), is_patient: false }
     }
 
-    /// Nothing where the connection was closed instead.
+    /// Sends a request and returns the normalized response, or None if the connection was closed.
     fn ask<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response>
     where
         R::Response: Normal + Debug,
@@ -357,7 +360,7 @@ impl Judged {
     }
 }
 
-/// A text for people: bytes of records are left out, and what says nothing.
+/// Shortens debug output by omitting record bytes and fields with default values.
 fn without_bytes(text: &str) -> String {
     if std::env::var_os("HW_WHOLE").is_some() {
         return text.to_owned();
@@ -386,7 +389,7 @@ fn usable(side: &mut Side, topic: &str, partitions: i32) -> bool {
     })
 }
 
-/// The errors of an answer, by what its text shows of them.
+/// Returns a response's error codes, parsed from its `Debug` output.
 fn codes(answer: &impl Debug) -> Vec<i16> {
     let text = format!("{answer:?}");
     let codes = text.split("error_code: ErrorCode(").skip(1);
@@ -394,7 +397,7 @@ fn codes(answer: &impl Debug) -> Vec<i16> {
     codes.filter(|code| *code != 0).collect()
 }
 
-/// What was asked and answered so far.
+/// Statistics on the requests and errors of a run.
 #[derive(Default)]
 pub(crate) struct Tally {
     operations: BTreeMap<&'static str, Count>,
@@ -409,7 +412,7 @@ struct Count {
 }
 
 impl Tally {
-    /// Counts an answer, and the errors in it.
+    /// Counts a response and its errors.
     fn count(&mut self, operation: &'static str, answer: &impl Debug) {
         let errors = codes(answer);
         let count = self.operations.entry(operation).or_default();
@@ -418,7 +421,8 @@ impl Tally {
         errors.into_iter().for_each(|code| *self.errors.entry(code).or_default() += 1);
     }
 
-    /// Fails where an operation is too rare or errors are.
+    /// Panics if any operation is under 1 % of the steps, or if under 10 % of the responses have
+    /// errors.
     pub(crate) fn check(&self) {
         let steps: usize = self.operations.values().map(|count| count.steps).sum();
         let with_error: usize = self.operations.values().map(|count| count.with_error).sum();

@@ -1,4 +1,4 @@
-//! Steps of the generator: batches, good and bad.
+//! Request generator steps that produce valid and invalid batches.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, Compression};
@@ -20,19 +20,19 @@ const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
-/// Of a record of which two fill a segment.
+/// Record size in bytes. Two such records exceed a segment.
 const LARGE: usize = 600_000;
 
-/// What is wrong with a batch.
+/// A deliberate defect in a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Flaw {
     None,
     Checksum,
-    /// The header counts one record more than the last offset says.
+    /// The record count is one more than the last offset implies.
     Count,
-    /// The last offset is one more than the count says.
+    /// The last offset is one more than the record count implies.
     LastOffset,
-    /// Count and last offset agree, and the records are fewer, or more.
+    /// The count and last offset agree, but the batch has fewer records (or more, for `More`).
     Fewer,
     More,
     Control,
@@ -40,11 +40,11 @@ enum Flaw {
     Future,
     BaseOffset,
     NoSequence,
-    /// The greatest timestamp of the header is not that of the records.
+    /// The header's maximum timestamp does not match the records.
     MaxTimestamp,
     Twice,
     Nothing,
-    /// The length says more than there is.
+    /// The batch is shorter than its declared length.
     Cut,
 }
 
@@ -65,7 +65,7 @@ const FLAWS: [Flaw; 14] = [
     Flaw::Cut,
 ];
 
-/// Who sends a batch, and as which of its.
+/// The producer, epoch and base sequence of a batch.
 #[derive(Clone, Copy, Debug)]
 struct Sequence {
     producer: Producer,
@@ -76,7 +76,7 @@ struct Sequence {
 /// Timestamp, key and value.
 type Record = (i64, Option<&'static [u8]>, Option<Vec<u8>>);
 
-/// A batch before the names of a side are in it.
+/// A batch description without broker-specific ids.
 #[derive(Clone, Debug)]
 struct Plan {
     codec: Compression,
@@ -84,7 +84,7 @@ struct Plan {
     headers: Vec<(Bytes, Option<Bytes>)>,
     sequence: Option<Sequence>,
     flaw: Flaw,
-    /// What is added to the times of the records.
+    /// Milliseconds added to the record timestamps.
     ahead_ms: i64,
 }
 
@@ -100,7 +100,8 @@ impl Plan {
         }
         let (mut codec, mut sequence) = (random.one_of(&CODECS), sequence);
         if name == ROLLING && random.percent(50) {
-            // Apache Kafka ends a segment also for a batch that its producer should not have sent.
+            // Use no producer id, because Apache Kafka rolls a segment even for a batch that it
+            // rejects for its sequence.
             (codec, sequence) = (Compression::None, None);
             records[0].2 = Some(vec![b'x'; LARGE]);
         }
@@ -117,7 +118,7 @@ impl Plan {
             records,
             sequence,
             flaw,
-            // A time for both: one that each side is told at its own time would be another.
+            // Read the clock once, so that both brokers receive the same timestamps.
             ahead_ms: if flaw == Flaw::Future { now_ms() + 7_200_000 } else { 0 },
         }
     }
@@ -183,7 +184,8 @@ fn record(random: &mut Random, keyless: bool) -> Record {
     (timestamp, key, value)
 }
 
-/// The next sequence of a producer in a partition, mostly.
+/// Chooses a producer and its sequence for a partition. The sequence is usually the next one, and
+/// sometimes deliberately wrong.
 fn sequence(world: &mut World, name: &str, partition: i32) -> Sequence {
     let producer = match world.random.below(8) {
         0 => Producer::Invented((1 << 41) + world.random.between(0, 2)),
@@ -193,7 +195,7 @@ fn sequence(world: &mut World, name: &str, partition: i32) -> Sequence {
     let (epoch, next) = sent.map_or((0, 0), |sent| (sent.epoch, after(sent)));
     let random = &mut world.random;
     match (random.below(20), sent) {
-        // Sent again, whole.
+        // A retry of the previous batch.
         (0..4, Some(sent)) => Sequence { producer, epoch, first: sent.sequence },
         (4, _) => Sequence { producer, epoch, first: next.saturating_add(random.one_of(&[1, 7])) },
         (5, _) => Sequence { producer, epoch: epoch + 1, first: 0 },
@@ -209,7 +211,7 @@ fn after(sent: Sent) -> i32 {
     i32::try_from(next % (1 << 31)).unwrap()
 }
 
-/// Producers that take part; they are given their ids before the first step.
+/// The number of idempotent producers. They receive their ids before the first step.
 pub(crate) const PRODUCERS: usize = 4;
 
 pub(crate) fn produce(pair: &mut Pair, world: &mut World) {
@@ -244,14 +246,14 @@ pub(crate) fn produce(pair: &mut Pair, world: &mut World) {
     plans.iter().for_each(|(name, partition, _)| pair.until_shown(name, *partition));
 }
 
-/// What a batch repeats, if its sequence is that of the last one.
+/// Returns the producer's previous batch if `plan` repeats its epoch and sequence.
 fn repeated(world: &World, name: &str, partition: i32, plan: &Plan) -> Option<Sent> {
     let sequence = plan.sequence?;
     let sent = *world.sent.get(&(sequence.producer, name.to_owned(), partition))?;
     (sent.sequence == sequence.first && sent.epoch == sequence.epoch).then_some(sent)
 }
 
-/// A batch that nobody answers for; a good one, as a bad one ends the connection.
+/// Produces with `acks=0`. The batch is valid, because an invalid one would close the connection.
 pub(crate) fn produce_unanswered(pair: &mut Pair, world: &mut World) {
     let Some(name) = world.standing() else { return };
     let plan = Plan {
@@ -264,7 +266,7 @@ pub(crate) fn produce_unanswered(pair: &mut Pair, world: &mut World) {
     };
     let plans = vec![(name.clone(), 0, plan)];
     pair.tell("Produce, acks=0", world.random.version(7..=11), |names| request(0, &plans, names));
-    // Requests of a connection are done in order: the next answer is behind the append.
+    // A connection's requests are processed in order, so this response arrives after the append.
     let request = highwater_protocol::DescribeClusterRequest::default();
     pair.ask("DescribeCluster", 0, |_| request.clone());
     pair.until_shown(&name, 0);

@@ -1,4 +1,4 @@
-//! Numbers that one seed decides.
+//! A seeded random number generator.
 
 /// SplitMix64.
 pub(crate) struct Random(u64);
@@ -16,17 +16,17 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// From 0 to `end`, which it does not reach.
+    /// Returns a number in `0..end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         usize::try_from(self.bits() % end as u64).unwrap()
     }
 
-    /// From `first` to `last`, both among them.
+    /// Returns a number in `first..=last`.
     pub(crate) fn between(&mut self, first: i64, last: i64) -> i64 {
         first + i64::try_from(self.bits() % (last - first + 1).unsigned_abs()).unwrap()
     }
 
-    /// True this many times in a hundred.
+    /// Returns true with a probability of `times` percent.
     pub(crate) fn percent(&mut self, times: u64) -> bool {
         self.bits() % 100 < times
     }

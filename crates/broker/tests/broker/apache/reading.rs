@@ -1,4 +1,4 @@
-//! Steps of the generator: reading, looking up, and deleting from the front.
+//! Request generator steps that fetch records, look up offsets and delete records.
 
 use highwater_protocol::records::batches;
 use highwater_protocol::{
@@ -10,13 +10,14 @@ use highwater_protocol::{
 use crate::apache::pair::Pair;
 use crate::apache::world::{RECOMPRESSED, ROLLING, World, keeps_settings};
 
-/// More bytes than a batch has.
+/// A byte limit larger than any batch.
 const PLENTY: i32 = 1 << 20;
 
 pub(crate) fn fetch(pair: &mut Pair, world: &mut World) {
     let version = world.random.version(4..=12);
     let asked = fetchable(world);
-    // What a cut last batch takes of the room of all, the partitions behind it have on one side alone.
+    // Kafka spends part of `max_bytes` on a truncated last batch, while Highwater leaves that space
+    // to later partitions.
     let is_alone = asked.len() == 1;
     let is_resized = asked[0].0 == RECOMPRESSED;
     let topics = asked
@@ -55,8 +56,8 @@ pub(crate) fn fetch(pair: &mut Pair, world: &mut World) {
     pair.ask("Fetch", version, |_| request.clone());
 }
 
-/// Partitions to be read at once. Of a topic with segments or sizes of its own one alone: how much of it comes, and so
-/// what the others have, is not the same on both sides.
+/// Chooses the partitions for one Fetch. A topic with broker-specific segments or sizes is fetched
+/// alone, because the space that it leaves for other partitions differs between the brokers.
 fn fetchable(world: &mut World) -> Vec<(String, i32)> {
     let mut asked = world.partitions(3);
     if let Some(at) = asked.iter().position(|(topic, _)| keeps_settings(topic)) {
@@ -100,16 +101,17 @@ pub(crate) fn list_offsets(pair: &mut Pair, world: &mut World) {
 pub(crate) fn delete_records(pair: &mut Pair, world: &mut World) {
     let (name, partition_index) = world.partition();
     let mut offset = world.offset(&name, partition_index);
-    // Not so often to the end, else logs stay short.
+    // Delete up to the end only rarely, or the logs stay short.
     if world.random.percent(60) {
         offset = offset.min(3);
     }
     if let Some(open) = pair.first_open(&name, partition_index) {
-        // From within the batch in which the log then starts Apache Kafka takes that one's beginning for stable.
+        // Do not delete into an open transaction: Apache Kafka would use the start of the batch
+        // that contains the new log start as the last stable offset.
         offset = if offset == -1 { open } else { offset.min(open) };
     }
     if name == ROLLING {
-        // When a segment that lies before the start of the log goes, is chance.
+        // Segments before the log start offset are deleted at an unpredictable time.
         offset = 0;
     }
     let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
@@ -137,7 +139,7 @@ fn edge(pair: &mut Pair, topic: &str, partition_index: i32, timestamp: i64) -> i
     pair.ask("ListOffsets", 11, |_| request.clone()).topics[0].partitions[0].offset
 }
 
-/// Reads every partition from its start to its end at both isolation levels; gives the number of batches.
+/// Reads every partition from start to end at both isolation levels. Returns the number of batches.
 pub(crate) fn read_back(pair: &mut Pair, world: &World) -> usize {
     let mut read = 0;
     for (topic, partitions) in &world.topics {
@@ -154,7 +156,7 @@ pub(crate) fn read_back(pair: &mut Pair, world: &World) -> usize {
     read
 }
 
-/// Where to go on and how many batches came; nothing at the end.
+/// Fetches once. Returns the next offset and the number of batches, or None at the end of the log.
 fn read_on(
     pair: &mut Pair,
     topic: &str,

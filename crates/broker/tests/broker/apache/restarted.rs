@@ -1,5 +1,5 @@
-//! Rows of the ListOffsets table that need a restart. There is one for all of them: each row prepares
-//! its topic before it and is judged by what is answered behind it.
+//! ListOffsets cases that need a restart. They share one restart: each case prepares its topic
+//! beforehand and checks the responses afterwards.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,11 +15,11 @@ use crate::apache::batches::plain;
 use crate::apache::clusters::{Side, clusters_alone, found};
 use crate::apache::list_offsets::{Found, LATEST, MAX_TIMESTAMP, NOTHING, ask};
 
-/// A topic that stands before the restart.
+/// A topic that is created before the restart.
 struct Prepared {
     name: &'static str,
     batches: Vec<Vec<i64>>,
-    /// Where its log is cut while its node is down.
+    /// The offset at which the log is truncated while the node is down.
     cut: Option<i64>,
 }
 
@@ -42,14 +42,14 @@ fn prepared() -> Vec<Prepared> {
     ]
 }
 
-/// What one side answers, before and behind the restart.
+/// One broker's responses before and after the restart.
 #[derive(Debug, PartialEq)]
 struct Answers {
     before: BTreeMap<&'static str, [Found; 2]>,
     after: BTreeMap<&'static str, [Found; 2]>,
-    /// Of row 31: by which epoch was asked, as far from the leader's, and what came.
+    /// Row 31: the requested epoch relative to the current leader epoch, and the result.
     fenced: Vec<(i32, Found)>,
-    /// Of row 28: where epoch 0 ended.
+    /// Row 28: the OffsetForLeaderEpoch result for epoch 0.
     first_epoch: (i32, i64),
 }
 
@@ -59,7 +59,8 @@ static ANSWERS: LazyLock<Answers> = LazyLock::new(|| {
     assert_eq!(self::before(&mut clusters.ours.side()), before);
     clusters.apache.restart(|data| change_files(data, true));
     for topic in prepared() {
-        // An epoch begins where history may change; ours does not change by a mere restart.
+        // Highwater starts a new epoch only when history may change, not on a plain restart, so
+        // force one by truncating.
         let partition = clusters.ours.log().partition(topic.name, 0).unwrap();
         let at = topic.cut.unwrap_or_else(|| partition.watermarks_now().log_end);
         partition.truncate(at).unwrap();
@@ -111,7 +112,7 @@ fn after(side: &mut Side, before: BTreeMap<&'static str, [Found; 2]>) -> Answers
     }
 }
 
-/// The leader's epoch is another number on either side: 100 stands for it.
+/// Replaces the current leader epoch, which differs between the brokers, with the placeholder 100.
 fn from_current(found: Found, current: i32) -> Found {
     assert!(current > 0, "the restart has begun an epoch");
     found.map(|(offset, time, epoch)| (offset, time, if epoch == current { 100 } else { epoch }))
@@ -132,7 +133,8 @@ fn epoch_end(side: &mut Side, topic: &str, leader_epoch: i32) -> (i32, i64) {
     (answer.leader_epoch, answer.end_offset)
 }
 
-/// Takes every index away, and with `and_records` the records behind a row's cut.
+/// Deletes all index and snapshot files. With `and_records`, also truncates each log at its `cut`
+/// offset.
 fn change_files(data: &Path, and_records: bool) {
     for topic in prepared() {
         let folder = data.join(format!("{}-0", topic.name));

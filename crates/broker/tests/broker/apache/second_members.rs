@@ -1,4 +1,5 @@
-//! A step of the generator: a second member joins a group, shares its work, and one of the two leaves.
+//! A request generator step in which a second member joins a group and receives an assignment, and
+//! then one of the two leaves.
 
 use highwater_protocol::{
     DescribeGroupsRequest, ErrorCode, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol,
@@ -10,7 +11,7 @@ use crate::apache::names::Names;
 use crate::apache::pair::Pair;
 use crate::apache::world::World;
 
-/// Versions that know static members.
+/// API versions that support static membership.
 const JOIN: i16 = 7;
 const SYNC: i16 = 5;
 const LEAVE: i16 = 5;
@@ -43,7 +44,7 @@ pub(crate) fn second_member(pair: &mut Pair, world: &mut World) {
     world.members.0.insert(group.to_owned(), staying);
 }
 
-/// Both are given their work by the first.
+/// Syncs both members, with the first as the leader that assigns the work.
 fn share(pair: &mut Pair, group: &str, first: &Member, second: &Member) {
     pair.ask_beside(SYNC, |names| assignment(group, second, &[], names));
     sync(pair, group, first, &[first, second]);
@@ -55,7 +56,7 @@ fn share(pair: &mut Pair, group: &str, first: &Member, second: &Member) {
     pair.ask("DescribeGroups", 5, |_| request.clone());
 }
 
-/// True where it is a member of a new generation.
+/// Rejoins the group and updates the member's generation. Returns true on success.
 fn rejoin(pair: &mut Pair, group: &str, member: &mut Member) -> bool {
     let answer = pair.ask("JoinGroup", JOIN, |names| join(group, member, names));
     if answer.error_code.is_ok() {
@@ -78,7 +79,7 @@ fn join(group: &str, member: &Member, names: &Names) -> JoinGroupRequest {
     }
 }
 
-/// True where the leader's assignment is taken.
+/// Sends the leader's assignment. Returns true if it is accepted.
 fn sync(pair: &mut Pair, group: &str, leader: &Member, all: &[&Member]) -> bool {
     let answer = pair.ask("SyncGroup", SYNC, |names| assignment(group, leader, all, names));
     answer.error_code.is_ok()

@@ -1,5 +1,5 @@
-//! Kafka's own command-line tools, each with the same arguments against Apache Kafka and against us: exit
-//! code and output are the same. `kafka-dump-log` reads the files that we wrote.
+//! Runs Kafka's command-line tools with the same arguments against Apache Kafka and Highwater, and
+//! compares exit codes and output. `kafka-dump-log` also reads Highwater's files.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
@@ -13,7 +13,7 @@ struct Tools {
     answers: BufReader<ChildStdout>,
 }
 
-/// How a tool ended.
+/// A tool's exit code and output.
 #[derive(Debug, PartialEq)]
 struct Ended {
     code: i32,
@@ -61,7 +61,8 @@ fn from_base64(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// A tool, its arguments apart from where the cluster is, and how it ends. `@` stands for the topic.
+/// A tool, its arguments without the bootstrap server, and its expected result. `@` stands for the
+/// topic.
 struct Check {
     class: &'static str,
     arguments: &'static str,
@@ -69,14 +70,14 @@ struct Check {
     output: Output,
 }
 
-/// What of the output is the same.
+/// The way in which the two outputs are compared.
 #[derive(Clone, Copy)]
 enum Output {
-    /// All of it, but for ids and numbers of nodes.
+    /// Identical, except for ids and node numbers.
     Same,
-    /// All of it with every number taken out.
+    /// Identical after all numbers are removed.
     SameButNumbers,
-    /// A word of it, on both sides.
+    /// Both outputs contain this text.
     Says(&'static str),
 }
 
@@ -95,7 +96,7 @@ const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsComman
 
 use Output::{Same, SameButNumbers, Says};
 
-/// In this order. An argument `--bootstrap-server` with the address is added to each.
+/// The checks, in execution order. `--bootstrap-server` and the address are appended to each.
 const CHECKS: &[Check] = &[
     check(TOPICS, "--create --topic @ --partitions 2 --config retention.ms=-1", 0, Same),
     check(TOPICS, "--create --topic @", 1, Says("exists")),
@@ -198,7 +199,7 @@ fn kafkas_tools_end_the_same() {
     dump_log_reads_our_files(&mut tools, &clusters);
 }
 
-/// A file of this run.
+/// Returns a file path in this run's temporary directory.
 fn folder(name: &str) -> String {
     let dir = std::env::temp_dir().join(format!("hw-tools-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
@@ -232,15 +233,15 @@ fn is_right(check: &Check, theirs: &Ended, ours: &Ended) -> bool {
     }
 }
 
-/// The text without what each cluster calls by names of its own, its lines in order.
+/// Normalizes a tool's output by removing cluster-specific values and sorting the lines.
 fn leveled(text: &str) -> String {
     let mut lines: Vec<String> = text.lines().map(leveled_line).collect();
     lines.sort();
     lines.join("\n")
 }
 
-/// Without ids, and what the table of exceptions names: second names of defaults, and the setting that
-/// Apache Kafka shows as set where nobody set it.
+/// Removes topic ids and the documented exceptions from a line: synonyms, and
+/// `min.insync.replicas`, which Apache Kafka shows as set by default.
 fn leveled_line(line: &str) -> String {
     let line = line.split(" synonyms=").next().unwrap_or_default();
     let line = line.replace("min.insync.replicas=1,", "").replace("N/A", "");
@@ -258,7 +259,7 @@ fn without_numbers(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_ascii_digit() && *letter != '.').collect()
 }
 
-/// Every kind of file that a partition of ours has, as Kafka's own tool reads it.
+/// Checks that `kafka-dump-log` reads every kind of file in a Highwater partition.
 fn dump_log_reads_our_files(tools: &mut Tools, clusters: &Clusters) {
     clusters.ours.log().partition("tools-1", 0).unwrap().roll().unwrap();
     let folder = clusters.ours.dir().join("tools-1-0");

@@ -1,4 +1,4 @@
-//! Steps of the generator: transactions, with requests of both protocol versions mixed.
+//! Request generator steps for transactions, mixing both transaction protocol versions.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,7 @@ use crate::apache::world::World;
 const IDS: [&str; 3] = ["d-txn-0", "d-txn-1", "d-txn-2"];
 pub(crate) const GROUP: &str = "d-txn-group";
 
-/// The transactional producers, by their ids.
+/// The transactional producers, by transactional id.
 #[derive(Default)]
 pub(crate) struct Transactions(HashMap<&'static str, Transaction>);
 
@@ -29,13 +29,13 @@ struct Transaction {
     producer: Producer,
     epoch: i16,
     added: Vec<(String, i32)>,
-    /// The next sequence in each partition, and that of the batch before.
+    /// The next sequence and the previous batch's sequence, by partition.
     next: HashMap<(String, i32), (i32, i32)>,
-    /// Whether something was written since the last one ended.
+    /// True if anything was written since the last transaction ended.
     is_begun: bool,
 }
 
-/// Who speaks in a request, mostly who may.
+/// The transactional id, producer and epoch that a request carries. They are usually valid.
 struct Speaker {
     id: &'static str,
     producer: Producer,
@@ -57,7 +57,8 @@ fn speaker(world: &mut World) -> Speaker {
     }
 }
 
-/// Who writes: once something is written under its own name alone, of which Apache Kafka asks no more then.
+/// Chooses the identity for a write. A producer that has already written uses its own transactional
+/// id, because Apache Kafka verifies the id only for the first batch.
 fn writer(world: &mut World) -> Speaker {
     let Speaker { id, producer, epoch } = speaker(world);
     let begun =
@@ -80,7 +81,7 @@ pub(crate) fn init_transactions(pair: &mut Pair, world: &mut World) {
     begin(pair, world, id, version, transaction_timeout_ms, claimed);
 }
 
-/// Asks for a producer of a transactional id; true if it is given.
+/// Sends InitProducerId for a transactional id. Returns true on success.
 pub(crate) fn begin(
     pair: &mut Pair,
     world: &mut World,
@@ -280,7 +281,7 @@ fn end(pair: &mut Pair, world: &mut World, speaker: &Speaker, version: i16, comm
     }
 }
 
-/// A transaction has ended: its markers are seen.
+/// Resets the state of an ended transaction, and waits until its markers are visible.
 fn ended(pair: &mut Pair, world: &mut World, id: &str) {
     if let Some(known) = world.transactions.0.get_mut(id) {
         known.added.clear();
@@ -296,11 +297,12 @@ fn ended(pair: &mut Pair, world: &mut World, id: &str) {
     places.iter().for_each(|(name, index)| pair.until_shown(name, *index));
 }
 
-/// So long a transaction may be open that is to be over its time: longer than the requests that begin it take.
+/// Timeout of a transaction that is meant to expire. It is longer than the requests that start the
+/// transaction take.
 const SHORT_MS: i32 = 2_000;
 const LONG_MS: i32 = 600_000;
 
-/// Leaves a transaction alone until it is over its time; then its producer is fenced.
+/// Lets a transaction time out, then checks that its producer is fenced.
 pub(crate) fn time_out(pair: &mut Pair, world: &mut World) {
     let id = world.random.one_of(&IDS);
     let Some(name) = world.standing() else { return };
@@ -324,11 +326,13 @@ pub(crate) fn time_out(pair: &mut Pair, world: &mut World) {
         1 => _ = begin(pair, world, id, 4, LONG_MS, Some((speaker.producer, speaker.epoch))),
         _ => {}
     }
-    // Who guesses the next epoch would begin another short one, which each side ends at a time of its own.
+    // Restore the long timeout. Otherwise a step that guesses the next epoch would start a short
+    // transaction, which each broker would abort at a different time.
     begin(pair, world, id, 3, LONG_MS, None);
 }
 
-/// Aborts what is open: its marker would come later, into a topic that the next run has made of the same name.
+/// Aborts all open transactions. Otherwise their markers could be written later into the next run's
+/// topics of the same name.
 pub(crate) fn abort_all(pair: &mut Pair, world: &mut World) {
     for id in world.transactions.0.keys().copied().collect::<Vec<_>>() {
         assert!(begin(pair, world, id, 3, LONG_MS, None));
@@ -371,7 +375,7 @@ impl World {
         }
     }
 
-    /// A topic is gone, and with it what was sent to it.
+    /// Forgets a deleted topic's partitions and sequences in all transactions.
     pub(crate) fn forget_in_txns(&mut self, topic: &str) {
         for known in self.transactions.0.values_mut() {
             known.added.retain(|(name, _)| name != topic);
@@ -380,5 +384,5 @@ impl World {
     }
 }
 
-/// The error of an answer that says: ask again, the transaction before is still being ended.
+/// The retriable error that means the previous transaction is still completing.
 pub(crate) const AGAIN: ErrorCode = ErrorCode::CONCURRENT_TRANSACTIONS;

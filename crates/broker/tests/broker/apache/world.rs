@@ -1,5 +1,5 @@
-//! What the generator knows of the state that it has brought about, by Apache Kafka's answers. It needs no
-//! more than keeps most of its requests meaningful: whether an answer is right it does not judge.
+//! The request generator's model of the broker state, built from Apache Kafka's responses. It only
+//! keeps most requests meaningful, and is not used to check responses.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,13 +8,13 @@ use crate::apache::names::Producer;
 use crate::apache::random::Random;
 use crate::apache::transactions::Transactions;
 
-/// The topic whose segments end: some of its records are so large that two fill one.
+/// The topic whose segments roll. Some of its records are so large that two exceed a segment.
 pub(crate) const ROLLING: &str = "d-rolling";
 
-/// The topic that compresses anew what comes. What it stores is of another size on either side.
+/// The topic that recompresses produced batches. The stored size differs between the brokers.
 pub(crate) const RECOMPRESSED: &str = "d-recompressed";
 
-/// Names of topics that come and go, each with the settings that it is mostly made with.
+/// The topics that the generator creates and deletes, each with its usual settings.
 const TOPICS: [(&str, &[(&str, &str)]); 13] = [
     ("d-plain", &[]),
     ("d-compact", &[("cleanup.policy", "compact")]),
@@ -31,20 +31,22 @@ const TOPICS: [(&str, &[(&str, &str)]); 13] = [
     ("d_dot", &[]),
 ];
 
-/// Names that no topic has: such as could be, and such as may not be.
+/// Names of nonexistent topics, both valid and invalid.
 const STRANGE: [&str; 7] = ["d-missing", "", ".", "..", "a b", "ä", "d/0"];
 
 pub(crate) struct World {
     pub(crate) random: Random,
-    /// The topics that stand, with the log ends of their partitions as far as they were seen.
+    /// The existing topics, with the last known log end offset of each partition.
     pub(crate) topics: BTreeMap<String, Vec<i64>>,
-    /// What each producer sent last to each partition of a topic; forgotten with the topic.
+    /// The last batch that each producer sent to each partition. Entries are removed when the topic
+    /// is deleted.
     pub(crate) sent: HashMap<(Producer, String, i32), Sent>,
     pub(crate) members: Members,
     pub(crate) transactions: Transactions,
 }
 
-/// With others a closed segment is compacted, or what is too large is another on either side.
+/// Returns true for topics whose settings must not change. Otherwise a closed segment could be
+/// compacted, or the size limit could reject different batches on each broker.
 pub(crate) fn keeps_settings(topic: &str) -> bool {
     matches!(topic, ROLLING | RECOMPRESSED)
 }
@@ -68,7 +70,7 @@ impl World {
         }
     }
 
-    /// A topic's name, mostly of one that stands.
+    /// Returns a topic name, usually of an existing topic.
     pub(crate) fn name(&mut self) -> String {
         match self.random.below(20) {
             0 => self.random.one_of(&STRANGE).to_owned(),
@@ -77,7 +79,7 @@ impl World {
         }
     }
 
-    /// A name, and not of a topic that must keep the settings that it was made with.
+    /// Returns a topic name whose settings may be altered.
     pub(crate) fn alterable(&mut self) -> String {
         let name = self.name();
         if keeps_settings(&name) { self.strange() } else { name }
@@ -98,12 +100,12 @@ impl World {
         self.random.one_of(&STRANGE).to_owned()
     }
 
-    /// Whether a topic is mostly compacted.
+    /// Returns the settings that a topic is usually created with.
     pub(crate) fn usual_settings(name: &str) -> &'static [(&'static str, &'static str)] {
         TOPICS.iter().find(|(known, _)| *known == name).map_or(&[], |(_, settings)| settings)
     }
 
-    /// A name and a partition of it, mostly one that stands.
+    /// Returns a topic name and partition index, usually of an existing partition.
     pub(crate) fn partition(&mut self) -> (String, i32) {
         let name = self.name();
         let partition = self.index(&name);
@@ -118,7 +120,7 @@ impl World {
         i32::try_from(self.random.below(count)).unwrap()
     }
 
-    /// Some partitions, each once.
+    /// Returns up to `most` distinct partitions.
     pub(crate) fn partitions(&mut self, most: usize) -> Vec<(String, i32)> {
         let wanted = 1 + self.random.below(most);
         let mut all: Vec<_> = (0..wanted).map(|_| self.partition()).collect();
@@ -127,7 +129,7 @@ impl World {
         all
     }
 
-    /// An offset of a partition, or one that lies a little outside.
+    /// Returns an offset that is usually within the partition, and sometimes out of range.
     pub(crate) fn offset(&mut self, name: &str, partition: i32) -> i64 {
         let ends = self.topics.get(name);
         let end = ends.and_then(|ends| ends.get(usize::try_from(partition).ok()?)).copied();
@@ -141,7 +143,7 @@ impl World {
         }
     }
 
-    /// A leader's epoch as a client believes to know it.
+    /// Returns a leader epoch for a request, which may be unset, current or wrong.
     pub(crate) fn leader_epoch(&mut self) -> i32 {
         self.random.one_of(&[-1, -1, -1, -1, 0, 0, 0, 1, 7, -2])
     }

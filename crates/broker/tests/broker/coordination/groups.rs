@@ -1,4 +1,4 @@
-//! Groups, as a client of each version asks for them.
+//! Group APIs at every version.
 
 use bytes::Bytes;
 use highwater_broker::BrokerConfig;
@@ -30,7 +30,8 @@ fn join(group: &str, member_id: &str) -> JoinGroupRequest {
     }
 }
 
-/// Joins a group alone, at a version, with whatever it takes.
+/// Joins a group as its only member, and retries with the assigned member id if the version
+/// requires it.
 async fn joined(client: &mut Client, version: i16, group: &str) -> JoinGroupResponse {
     let answer = client.call(version, &join(group, "")).await;
     if answer.error_code != ErrorCode::MEMBER_ID_REQUIRED {
@@ -54,7 +55,7 @@ async fn committed(client: &mut Client, version: i16, request: &OffsetCommitRequ
     client.call(version, request).await.topics[0].partitions[0].error_code
 }
 
-/// The offset of partition 0, asked for at a version.
+/// Fetches the committed offset and metadata of partition 0 at the given version.
 async fn fetched(client: &mut Client, version: i16, group: &str) -> (i64, Option<String>) {
     let topic = OffsetFetchRequestTopic { name: "t".to_owned(), partition_indexes: vec![0] };
     let topics = Some(vec![topic]);
@@ -188,7 +189,7 @@ async fn the_broker_coordinates_every_group() {
     }
 }
 
-/// A member that is connected to one broker, and one that is to another, are in one group.
+/// Members that connect through different brokers are in the same group.
 #[tokio::test]
 async fn two_brokers_in_front_of_a_log_share_its_groups() {
     let server = Server::start().await;
@@ -259,7 +260,7 @@ async fn committed_offsets_are_there_after_a_restart_and_go_with_group_or_topic(
     assert_eq!(fetched(&mut client, 9, "c").await.0, -1, "another topic of the same name");
 }
 
-/// As in Apache Kafka, which looks for such groups from time to time.
+/// Apache Kafka also removes such groups only in a periodic check.
 #[tokio::test]
 async fn a_group_that_lost_its_last_offset_stays_until_it_is_looked_for() {
     let server = Server::start().await;

@@ -1,4 +1,4 @@
-//! Transactions, request by request.
+//! Transaction APIs, tested with raw requests.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ struct Producer {
 }
 
 impl Producer {
-    /// Takes the transactional id, and tries on while an older transaction is being aborted.
+    /// Initializes the transactional id, retrying while an older transaction is being aborted.
     async fn start(server: &Server) -> Self {
         Self::start_with(server, 60_000).await
     }
@@ -130,7 +130,7 @@ async fn init(
     client.call(version, &request).await
 }
 
-/// What a reader at read_committed is given from the start of partition 0.
+/// Fetches partition 0 from the start with `read_committed`.
 async fn committed(server: &Server, topic: &str) -> PartitionData {
     let request = FetchRequest { isolation_level: 1, ..fetch(topic, 0) };
     server.client().await.fetch(11, &request).await
@@ -173,7 +173,7 @@ async fn a_commit_shows_what_an_abort_hides() {
     assert_eq!(state(&server).await, "CompleteAbort");
 }
 
-/// What a client asks twice because the first answer was lost.
+/// A client repeats EndTxn if the first response was lost.
 #[tokio::test]
 async fn an_end_that_is_asked_again_is_answered_again() {
     let server = Server::start().await;
@@ -208,7 +208,7 @@ async fn a_second_instance_aborts_and_fences_the_first() {
     assert_eq!((old.error_code, old.producer_id), (ErrorCode::PRODUCER_FENCED, -1));
 }
 
-/// KIP-360: after an error a producer goes on under a higher epoch, and may ask twice.
+/// KIP-360: after an error a producer continues with a higher epoch. The request may be repeated.
 #[tokio::test]
 async fn a_producer_raises_its_own_epoch() {
     let server = Server::start().await;
@@ -263,7 +263,7 @@ async fn what_cannot_be_is_refused() {
     assert_eq!(server.partition("t", 0).watermarks_now().log_end, 0, "nothing was written");
 }
 
-/// What was answered stands after a kill: the transaction is as it was, and goes on.
+/// Acknowledged transaction state survives a restart, and the transaction can continue.
 #[tokio::test]
 async fn an_open_transaction_survives_a_restart() {
     let server = Server::start().await;
@@ -285,7 +285,7 @@ async fn an_open_transaction_survives_a_restart() {
     assert_eq!(committed(&server, "t").await.last_stable_offset, 3);
 }
 
-/// A topic that is deleted has nothing to end.
+/// A deleted topic needs no marker.
 #[tokio::test]
 async fn a_deleted_topic_holds_no_transaction_up() {
     let server = Server::start().await;
@@ -301,7 +301,7 @@ async fn a_deleted_topic_holds_no_transaction_up() {
     assert_eq!(committed(&server, "other").await.last_stable_offset, 2);
 }
 
-/// `transaction.timeout.ms`: what is open for longer is aborted, and its producer heard no more.
+/// A transaction that exceeds `transaction.timeout.ms` is aborted, and its producer is fenced.
 #[tokio::test]
 async fn a_transaction_that_is_open_for_too_long_is_aborted() {
     let server = Server::start().await;
@@ -339,7 +339,7 @@ async fn transactions_are_listed() {
     assert_eq!(missing.error_code, ErrorCode::TRANSACTIONAL_ID_NOT_FOUND);
 }
 
-/// `kafka-transactions abort`: a transaction whose coordinator knows nothing of it.
+/// `kafka-transactions abort` ends a transaction that its coordinator does not know.
 #[tokio::test]
 async fn a_hanging_transaction_is_ended_by_hand() {
     let server = Server::start().await;
@@ -399,7 +399,7 @@ async fn every_version_finds_the_coordinator() {
     assert_eq!(client.call(4, &odd).await.coordinators[0].error_code, ErrorCode::INVALID_REQUEST);
 }
 
-/// What Apache Kafka answers, version by version.
+/// The expected error codes are Apache Kafka's for each version.
 #[tokio::test]
 async fn offsets_are_committed_only_into_an_open_transaction() {
     let server = Server::start().await;
@@ -446,7 +446,7 @@ async fn offsets_are_committed_only_into_an_open_transaction() {
     assert_eq!(after, ErrorCode::TRANSACTION_ABORTABLE, "it is over");
 }
 
-/// What transactions take together has a bound, which gives way once they end.
+/// The total size of transaction state is limited. Ended transactions release their share.
 #[tokio::test]
 async fn transactions_take_no_more_memory_than_they_may() {
     let transactions = TransactionsConfig {

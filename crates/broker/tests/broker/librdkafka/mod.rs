@@ -1,4 +1,4 @@
-//! The broker as librdkafka uses it.
+//! Tests that use librdkafka as the client.
 
 mod rdkafka_client;
 mod rdkafka_groups;

@@ -1,4 +1,4 @@
-//! librdkafka, as the rdkafka crate brings it.
+//! Produce, consume and admin calls through the rdkafka crate.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn consumer(server: &Server) -> BaseConsumer {
         .unwrap()
 }
 
-/// Offset, timestamp and value of the first `count` records from `offset` on.
+/// Returns the offset, timestamp and value of `count` records, starting at `offset`.
 fn read(
     consumer: &BaseConsumer,
     topic: &str,
@@ -80,8 +80,8 @@ async fn an_idempotent_producer_and_a_consumer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_codec_arrives_compressed_and_whole() {
     let server = Server::start().await;
-    // zstd is not built into this client; kcat shows it. librdkafka takes a broker without
-    // FindCoordinator for one too old for lz4, and would send such batches uncompressed.
+    // This client is built without zstd, which the kcat tests cover. librdkafka treats a broker
+    // without FindCoordinator as too old for lz4, and would send those batches uncompressed.
     for (codec, attribute) in [("none", 0), ("gzip", 1), ("snappy", 2), ("lz4", 3)] {
         let partition = server.topic(codec);
         let producer: FutureProducer = config(&server)
@@ -139,7 +139,7 @@ async fn the_admin_makes_describes_and_deletes() {
     assert!(server.log.topic("t").is_none());
 }
 
-/// The same batches in the same order, whatever happens to the connection.
+/// Every record is stored exactly once, even though the connection is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idempotent_producer_across_a_restart_of_the_broker() {
     let Server { broker, log, dir, coordinator } = Server::start().await;

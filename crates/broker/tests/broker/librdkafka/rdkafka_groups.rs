@@ -1,4 +1,4 @@
-//! Groups of librdkafka's consumers.
+//! Consumer groups with librdkafka.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ use crate::support::server::Server;
 
 const PARTITIONS: i32 = 4;
 
-/// What a consumer was told of its partitions.
+/// A rebalance event, with its number of partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Told {
     Assigned(usize),
@@ -39,7 +39,7 @@ impl ConsumerContext for Diary {
     }
 }
 
-/// A consumer with what it was told and what it read.
+/// A consumer with its rebalance events and the records that it read.
 struct Reader {
     consumer: BaseConsumer<Diary>,
     diary: Diary,
@@ -47,7 +47,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// A member that is not given up before the test ends.
+    /// Starts a member whose session timeout outlasts the test.
     fn start(server: &Server, strategy: &str, instance_id: Option<&str>) -> Self {
         Self::start_at(server.broker.local_addr(), strategy, instance_id, "60000")
     }
@@ -76,7 +76,7 @@ impl Reader {
         Self { consumer, diary, read: Vec::new() }
     }
 
-    /// That a broker is away is told here, too, and is no error of ours.
+    /// Polls once. Errors are ignored, because they include the expected broker disconnects.
     fn poll(&mut self) {
         if let Some(Ok(record)) = self.consumer.poll(Duration::from_millis(20)) {
             self.read.push((record.partition(), record.offset()));
@@ -87,7 +87,8 @@ impl Reader {
         self.partitions().len()
     }
 
-    /// Plain numbers: a list of librdkafka's own keeps its consumer from being closed.
+    /// Returns the assigned partitions as plain numbers, because holding librdkafka's own list
+    /// prevents the consumer from closing.
     fn partitions(&self) -> Vec<i32> {
         let assigned = self.consumer.assignment().unwrap();
         let mut partitions: Vec<i32> =
@@ -96,7 +97,7 @@ impl Reader {
         partitions
     }
 
-    /// Whether it has read up to this offset of everything it holds.
+    /// Returns true if the position of every assigned partition is `offset`.
     fn is_at(&self, offset: i64) -> bool {
         let position = self.consumer.position().unwrap();
         position.elements().iter().all(|element| element.offset() == Offset::Offset(offset))
@@ -106,7 +107,7 @@ impl Reader {
         self.diary.0.lock().unwrap().clone()
     }
 
-    /// Commits what was read, and waits until that is safe.
+    /// Commits the current position synchronously.
     fn commit(&self) {
         let position = self.consumer.position().unwrap();
         let mut offsets = TopicPartitionList::new();
@@ -119,7 +120,7 @@ impl Reader {
     }
 }
 
-/// Polls all until it holds.
+/// Polls all readers until the condition holds.
 fn until(what: &str, readers: &mut [&mut Reader], holds: impl Fn(&[&mut Reader]) -> bool) {
     let end = Instant::now() + SOON * 6;
     while !holds(readers) {
@@ -156,7 +157,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 async fn two_share_one_dies_the_other_goes_on_where_it_was() {
     let server = server().await;
     produce(&server, 5).await;
-    // Another way in, which can be cut.
+    // A second broker, which can be stopped to disconnect one member.
     let other = server.another(BrokerConfig::local()).await.unwrap();
     let mut one = Reader::start(&server, "range", None);
     let mut two = Reader::start_at(other.local_addr(), "range", None, "2000");
@@ -168,7 +169,7 @@ async fn two_share_one_dies_the_other_goes_on_where_it_was() {
         (one, two)
     })
     .await;
-    // From now on it is not heard of.
+    // The second member can no longer send heartbeats.
     other.shutdown().await;
     let mut one = blocking(move || {
         let all = usize::try_from(PARTITIONS).unwrap();
@@ -186,7 +187,7 @@ async fn two_share_one_dies_the_other_goes_on_where_it_was() {
             [(0, 5), (1, 5), (2, 5), (3, 5)],
             "from where the other had committed"
         );
-        // To close it would be to wait for an answer.
+        // Closing the consumer would block waiting for a response.
         std::mem::forget(two.consumer);
     })
     .await;
@@ -217,7 +218,7 @@ async fn a_static_member_restarts_and_nobody_is_disturbed() {
     .await;
 }
 
-/// KIP-429: what a consumer keeps, it keeps reading.
+/// KIP-429: a consumer keeps reading the partitions that it retains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cooperative_group_moves_only_what_moves() {
     let server = server().await;

@@ -37,7 +37,7 @@ fn reader(server: &Server) -> BaseConsumer {
     config.set("auto.offset.reset", "earliest").create().unwrap()
 }
 
-/// The first `count` committed values of a topic.
+/// Returns the first `count` committed values of topic `out`.
 fn committed(server: &Server, count: usize) -> Vec<String> {
     let reader = reader(server);
     let mut list = TopicPartitionList::new();
@@ -50,7 +50,7 @@ fn committed(server: &Server, count: usize) -> Vec<String> {
     (0..count).map(value).collect()
 }
 
-/// What the group stands at in topic `in`.
+/// Returns the group's committed offset in topic `in`.
 fn position(consumer: &BaseConsumer) -> Offset {
     let mut list = TopicPartitionList::new();
     list.add_partition("in", 0);
@@ -58,7 +58,7 @@ fn position(consumer: &BaseConsumer) -> Offset {
     found.elements()[0].offset()
 }
 
-/// Offsets up to which `in` was read.
+/// Builds the offset list that commits `offset` for topic `in`.
 fn read_up_to(offset: i64) -> TopicPartitionList {
     let mut list = TopicPartitionList::new();
     list.add_partition_offset("in", 0, Offset::Offset(offset)).unwrap();
@@ -120,7 +120,8 @@ async fn a_second_instance_fences_the_first() {
     .unwrap();
 }
 
-/// The end of a transaction is answered once every partition has it, so that the next one need not wait.
+/// EndTxn responds only after every partition has its marker, so the next transaction does not have
+/// to wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_transaction_follows_the_other_without_a_pause() {
     let server = Server::start().await;

@@ -38,7 +38,7 @@ async fn an_epoch_ends_where_the_next_begins() {
     client.produce(9, "t", plain(&[4, 5])).await;
     for version in 2..=4 {
         let old = epoch_end(&mut client, version, -1, 0).await;
-        // The batch of three is cut as a whole.
+        // Truncation removes the whole three-record batch.
         assert_eq!((old.error_code, old.leader_epoch, old.end_offset), (ErrorCode::NONE, 0, 0));
         let new = epoch_end(&mut client, version, 1, 1).await;
         assert_eq!((new.leader_epoch, new.end_offset), (1, 2));

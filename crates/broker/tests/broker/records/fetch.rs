@@ -1,4 +1,4 @@
-//! Fetch: what is read, how much, and when.
+//! Fetch: returned records, size limits and long polling.
 
 use std::time::{Duration, Instant};
 
@@ -172,7 +172,8 @@ async fn there_is_enough_when_two_segments_have_it() {
     assert_eq!(found_batches(&answer).len(), 2);
 }
 
-/// More than a connection takes at once, in slices of many files, and a second answer behind it.
+/// The response exceeds the socket buffer and spans many files. A second response is queued after
+/// it.
 #[tokio::test]
 async fn an_answer_of_many_slices_arrives_whole_and_before_the_next() {
     const PARTITIONS: i32 = 6;
@@ -227,8 +228,9 @@ async fn a_poll_of_many_partitions_wakes_for_any() {
     assert_eq!(records(&response.responses[0].partitions[49]).len(), 1);
 }
 
-/// There is room for one connection: the next is served once the polling client has gone. It has
-/// sent more than may be in flight, so that the broker is not about to read when it goes.
+/// The limit is one connection, so the next client is served only after the polling client's
+/// connection is closed. That client exceeds the in-flight limit, so the broker is not reading when
+/// it disconnects.
 #[tokio::test]
 async fn a_poll_ends_when_its_client_goes_away() {
     let server = Server::start_with(|config| {

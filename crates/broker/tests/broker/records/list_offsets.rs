@@ -1,5 +1,5 @@
-//! ListOffsets over the wire: Kafka's worked examples (KIP-734 and its repairs up to 3.8), with
-//! the versions, epochs and errors around them.
+//! ListOffsets over the wire: Kafka's reference cases (KIP-734 and its fixes up to 3.8), plus
+//! versions, leader epochs and errors.
 
 use highwater_log::AppendOptions;
 use highwater_protocol::records::Compression;
@@ -16,7 +16,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const NOTHING: (i64, i64, i32) = (-1, -1, -1);
 
-/// A topic `t` that holds these batches, and a client.
+/// Starts a server whose topic `t` contains these batches, and connects a client.
 async fn holding(batches: &[&[i64]]) -> (Server, Client) {
     let server = Server::start().await;
     server.topic("t");
@@ -101,7 +101,8 @@ async fn row_9_the_first_segment_wins_a_tie() {
     assert_eq!(client.found("t", MAX_TIMESTAMP).await, (4, 9, 0));
 }
 
-/// Rows 10 to 12: batches of records taken in by the log at these times.
+/// Starts a server with a LogAppendTime topic whose batches were appended at the given times (rows
+/// 10 to 12).
 async fn taken_in(batches: &[(i64, &[i64])]) -> (Server, Client) {
     let server = Server::start().await;
     let stamped = ("message.timestamp.type", "LogAppendTime");

@@ -57,7 +57,7 @@ async fn what_was_acknowledged_can_be_read() {
 async fn acks_0_has_no_answer() {
     let (_server, mut client) = start().await;
     client.send(9, &produce("t", 0, plain(&[1]))).await;
-    // The next answer is that of the next request.
+    // The first response belongs to the second request.
     let second = only(client.call(9, &produce("t", -1, plain(&[2]))).await);
     assert_eq!(second.base_offset, 1);
 }
@@ -172,7 +172,7 @@ async fn zstd_needs_version_7() {
     }
 }
 
-/// Versions 0 to 2 are advertised and refused, each in its own form.
+/// Versions 0 to 2 are advertised but rejected, each in its own response format.
 #[tokio::test]
 async fn versions_of_old_are_refused() {
     let (_server, mut client) = start().await;
@@ -210,7 +210,7 @@ async fn versions_of_old_are_refused() {
     }
 }
 
-/// Rule L1: before the fsync, acks=1 is answered, acks=all is not, and nothing is seen.
+/// Rule L1: before the fsync, `acks=1` is acknowledged, `acks=all` is not, and readers see nothing.
 #[tokio::test]
 async fn acks_all_waits_for_the_disk_and_so_does_visibility() {
     let server = Server::without_flush().await;

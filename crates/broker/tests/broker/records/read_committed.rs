@@ -1,4 +1,4 @@
-//! What Fetch and ListOffsets tell a reader at read_committed.
+//! Fetch and ListOffsets at the `read_committed` isolation level.
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::support::client::{Client, SOON, fetch, found_batches, list_offsets, plain};
 use crate::support::server::Server;
 
-/// One batch of a producer's transaction.
+/// Builds one transactional batch.
 fn part(producer_id: i64, sequence: i32, timestamp: i64) -> Bytes {
     let builder = BatchBuilder::new(Compression::None).producer(producer_id, 0, sequence);
     let mut builder = builder.transactional();
@@ -24,7 +24,7 @@ fn now_ms() -> i64 {
     i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap()
 }
 
-/// Appends what a coordinator has verified.
+/// Appends a batch directly to the log, without verification by the coordinator.
 async fn put(partition: &Arc<Partition>, batch: Bytes) {
     let options = highwater_log::AppendOptions::client(now_ms());
     let appended = partition.append(batch, options).unwrap();
@@ -94,7 +94,7 @@ async fn aborted_transactions_are_told_once() {
     put(&partition, part(7, 1, 1)).await;
     end(&partition, 7, MarkerKind::Abort).await;
     end(&partition, 8, MarkerKind::Commit).await;
-    // Both segments are read for one answer, and the transaction reaches over both.
+    // One response covers both segments, and the transaction spans both.
     let all = FetchRequest { min_bytes: 100_000, ..committed(0) };
     let seen = client.fetch(11, &all).await;
     assert_eq!((bases(&seen), aborted(&seen)), (vec![0, 1, 2, 3, 4], vec![(7, 0)]));

@@ -1,4 +1,4 @@
-//! Who may do what, over the wire: Kafka's operations and Kafka's errors.
+//! Authorization over the wire, with Kafka's operations and error codes.
 
 use highwater_access::Access;
 use highwater_protocol::{
@@ -19,7 +19,7 @@ const NONE: ErrorCode = ErrorCode::NONE;
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const CLUSTER: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 
-/// What somebody is told who tries everything on a topic.
+/// The error code of each operation on a topic.
 #[derive(PartialEq, Eq, Debug)]
 struct Told {
     produce: ErrorCode,
@@ -167,7 +167,7 @@ async fn an_administrator_may_do_everything() {
     assert_eq!(told.delete, NONE);
 }
 
-/// One partition is no reason to refuse another.
+/// A denied topic does not affect the other topics of the request.
 #[tokio::test]
 async fn what_is_allowed_is_done_beside_what_is_not() {
     let server = TestUsers::new().with("ann", &["all topic mine"]).server().await;
@@ -202,7 +202,7 @@ async fn what_is_allowed_is_done_beside_what_is_not() {
     assert_eq!(names, ["mine"]);
 }
 
-/// acks=0 has no answer: its sender learns of a refusal by the end of the connection.
+/// With `acks=0` there is no response, so closing the connection reports the error.
 #[tokio::test]
 async fn a_refusal_without_an_answer_ends_the_connection() {
     let server = TestUsers::new().with("ann", &[]).server().await;
@@ -231,7 +231,7 @@ async fn topics_are_made_by_the_right_to_make_any_or_this_one() {
     }
 }
 
-/// Who asks by id does not learn that there is something that it may not see.
+/// A request by topic id does not reveal that a hidden topic exists.
 #[tokio::test]
 async fn an_id_says_no_more_than_a_name() {
     let server = TestUsers::new().with("ann", &[]).server().await;
@@ -268,7 +268,7 @@ async fn a_producer_id_is_for_who_may_write_somewhere() {
     }
 }
 
-/// KIP-430: what one may do is said where it is asked for.
+/// KIP-430: authorized operations are returned on request.
 #[tokio::test]
 async fn the_operations_that_are_shown_are_those_that_are_allowed() {
     let server = TestUsers::new().with("ann", &["read topic shop"]).server().await;
@@ -290,7 +290,7 @@ async fn the_operations_that_are_shown_are_those_that_are_allowed() {
     assert_eq!(alter_configs(&mut client, 4, "0").await, CLUSTER);
 }
 
-/// Rule A4: where nobody logs in, what is the server's own stays the server's own.
+/// Rule A4: the server's internal topics are protected even without authentication.
 #[tokio::test]
 async fn an_open_listener_keeps_the_servers_own_topics() {
     let server = Server::start_with(|config| {
@@ -314,7 +314,7 @@ async fn an_open_listener_keeps_the_servers_own_topics() {
     assert_eq!(create(&mut client, "shop2").await, NONE);
 }
 
-/// Rule R2: a trail has one writer, and who that is only an administrator changes.
+/// Rule R2: a trail has one writer, and only an administrator can change its owner.
 #[tokio::test]
 async fn a_topic_with_an_owner_is_written_by_nobody_else() {
     let grants = ["all topic *"];

@@ -1,4 +1,5 @@
-//! Somebody else's client over TLS, with each kind of login. In the clear they are all tried by `make compat`.
+//! A third-party client over TLS, with each authentication method. `make compat` tests them all
+//! without TLS.
 
 use std::process::Command;
 
@@ -34,7 +35,7 @@ async fn confluent_kafka_python_over_tls() {
     let mut command = Command::new(compat);
     command.args(["confluent-kafka-python", "secure_confluent_kafka.py"]);
     command.arg(server.broker.local_addr().to_string()).arg(folder.ca().parent().unwrap());
-    // cargo points the loader at the librdkafka that it has built; a client brings its own.
+    // Cargo points the loader at the librdkafka that it built, but this client bundles its own.
     command.env_remove("LD_LIBRARY_PATH");
     let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -1,5 +1,5 @@
-//! What strangers send: garbage, half frames, lengths that lie, nothing at all. The worst that
-//! happens is that this one connection is closed.
+//! Hostile input: garbage, partial frames, false lengths and silence. At worst, the offending
+//! connection is closed.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::support::client::{Client, NEVER, SOON, fetch, large};
 use crate::support::server::Server;
 
-/// The beginning of a frame that says it has `length` bytes.
+/// Builds the start of a frame with a declared length of `length` bytes.
 fn head(length: i32, key: i16, version: i16) -> BytesMut {
     let mut bytes = BytesMut::new();
     bytes.put_i32(length);
@@ -110,7 +110,8 @@ async fn bodies_of_noise_never_do_more_than_close_their_connection() {
         for version in api.advertised() {
             for _ in 0..4 {
                 let length = usize::try_from(next() % 200).unwrap();
-                // Small numbers are likely lengths; noise alone would be refused at the first.
+                // Prefer small values, which are plausible lengths. Pure noise would be rejected at
+                // the first field.
                 let body = (0..length)
                     .map(|_| if next() % 3 == 0 { next() as u8 } else { (next() % 3) as u8 });
                 let mut request = head(8 + i32::try_from(length).unwrap(), *api as i16, version);
@@ -118,7 +119,7 @@ async fn bodies_of_noise_never_do_more_than_close_their_connection() {
                 let mut client = server.client().await;
                 client.stream.write_all(&request).await.unwrap();
                 client.stream.shutdown().await.unwrap();
-                // An answer or the end, and soon.
+                // Expect a prompt response or a closed connection.
                 let _ = client.frame().await;
             }
         }
@@ -154,7 +155,7 @@ async fn more_clients_than_may_be_are_turned_away() {
     first.call(9, &MetadataRequest::default()).await;
 }
 
-/// Who only connects, or sends half a request, makes room for who asks something.
+/// Connections that send nothing or a partial request are evicted in favour of new ones.
 #[tokio::test]
 async fn who_asks_nothing_makes_room() {
     let server = Server::start_with(|config| config.limits.connections = 4).await;
@@ -171,7 +172,7 @@ async fn who_asks_nothing_makes_room() {
     assert_eq!(slow[0].frame().await, None, "the oldest one is closed");
 }
 
-/// However slowly a response is taken, its memory comes back.
+/// A slow reader cannot hold a response's memory indefinitely.
 #[tokio::test]
 async fn who_sips_at_an_answer_is_cut_off() {
     let server = Server::start_with(|config| {
@@ -193,8 +194,8 @@ async fn who_sips_at_an_answer_is_cut_off() {
     }
 }
 
-/// Who does not read its answers is cut off, and its part of the memory comes back: afterwards
-/// another one gets an answer as large.
+/// A client that does not read its responses is disconnected and its memory is released. Another
+/// client can then get an equally large response.
 #[tokio::test]
 async fn who_takes_no_answer_is_cut_off() {
     let server = Server::start_with(|config| {
@@ -227,7 +228,7 @@ async fn who_takes_no_answer_is_cut_off() {
     }
 }
 
-/// An answer as long as a topic's partitions, a thousand times in one request.
+/// Without deduplication, one request could repeat a topic's whole partition list a thousand times.
 #[tokio::test]
 async fn what_is_named_a_thousand_times_is_answered_once() {
     const TIMES: usize = 1000;
@@ -267,8 +268,8 @@ async fn what_is_named_a_thousand_times_is_answered_once() {
     assert_eq!(answer.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>(), 2);
 }
 
-/// A name of more than 16 bits' length would be cut in the coordinators' topics, and be another one after a
-/// restart: what was answered would be lost, or be somebody else's.
+/// The coordinators' topics store names with a 16-bit length. A longer name would be truncated, so
+/// after a restart its acknowledged state would be lost or belong to another name.
 #[tokio::test]
 async fn a_name_that_cannot_be_stored_is_refused() {
     let server = Server::start().await;
@@ -319,7 +320,7 @@ fn protocol(name: &str) -> JoinGroupRequestProtocol {
     JoinGroupRequestProtocol { name: name.to_owned(), ..Default::default() }
 }
 
-/// One request must not make all groups wait while long lists are compared.
+/// One request with long lists must not block all groups.
 #[tokio::test]
 async fn long_lists_take_no_long_time() {
     let server = Server::start().await;

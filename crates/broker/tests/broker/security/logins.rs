@@ -1,4 +1,4 @@
-//! Logins by SASL: what is answered, what ends the connection, what strangers send.
+//! SASL authentication: responses, disconnects and hostile input.
 
 use std::time::{Duration, Instant};
 
@@ -95,7 +95,7 @@ async fn whatever_else_comes_before_the_login_ends_the_connection() {
     is_closed(client).await;
 }
 
-/// Clients before Kafka 1.0 send bare messages (KIP-152).
+/// Clients before Kafka 1.0 send SASL messages without request headers (KIP-152).
 #[tokio::test]
 async fn messages_without_headers() {
     let server = TestUsers::new().with("ann", &[]).server().await;
@@ -154,7 +154,7 @@ async fn who_fails_too_often_is_put_off() {
         put_off |= client.frame().await.is_none();
     }
     assert!(put_off);
-    // The right password counts again after a while: nobody is locked out.
+    // The correct password works again after a while, so there is no permanent lockout.
     let began = Instant::now();
     loop {
         let mut client = server.client().await;
@@ -169,7 +169,7 @@ async fn who_fails_too_often_is_put_off() {
     }
 }
 
-/// Passwords that come all at once are no more than those that come one by one.
+/// Concurrent guesses get no more attempts than sequential ones.
 #[tokio::test]
 async fn who_guesses_over_many_connections_at_once_is_put_off_as_soon() {
     let users = TestUsers::new().with("ann", &[]);
@@ -189,12 +189,12 @@ async fn who_guesses_over_many_connections_at_once_is_put_off_as_soon() {
     for client in &mut clients {
         told += u64::from(client.frame().await.is_some());
     }
-    // A burst of 20, one each second, and those that are hashed at once.
+    // Allow the burst of 20, one more per second, and the attempts that are hashed concurrently.
     let most = 20 + began.elapsed().as_secs() + 1 + 16;
     assert!((20..=most).contains(&told), "{told} of 120 were told that the password is wrong");
 }
 
-/// Nothing is taken from a stranger that is larger than a login.
+/// An unauthenticated client may not send frames larger than a login needs.
 #[tokio::test]
 async fn a_large_frame_before_the_login_ends_the_connection() {
     let server = TestUsers::new().with("ann", &[]).server().await;
@@ -245,7 +245,7 @@ async fn noise_in_a_login_never_does_more_than_end_its_connection() {
     assert_eq!(code, 0, "strangers are still let in");
 }
 
-/// Who does not log in makes room, and does not stay for ever.
+/// Unauthenticated connections are evicted for new ones, and time out.
 #[tokio::test]
 async fn who_does_not_log_in_keeps_no_place() {
     let users = TestUsers::new().with("ann", &[]);
@@ -289,7 +289,7 @@ async fn one_address_takes_no_more_than_its_places() {
     is_served(&mut first).await;
 }
 
-/// A user that is taken out may do nothing more; connections that are open end.
+/// A removed user loses all access, and that user's open connections are closed.
 #[tokio::test]
 async fn a_user_that_is_removed_is_out_at_once() {
     let users = TestUsers::new().with("ann", &["describe topic *"]);

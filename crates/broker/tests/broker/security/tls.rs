@@ -1,4 +1,4 @@
-//! TLS: with which certificates one gets in, and how they are replaced.
+//! TLS: accepted and rejected certificates, and certificate reloading.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -31,11 +31,11 @@ async fn client(server: &Server, connector: &TlsConnector) -> Client<TlsStream<T
     Client::over(secured(server, connector).await.unwrap())
 }
 
-/// Whether a request is answered over a connection that may be refused.
+/// Returns true if a request over a new TLS connection gets a response.
 async fn is_answered(server: &Server, connector: &TlsConnector) -> bool {
     let Ok(stream) = secured(server, connector).await else { return false };
     let mut client = Client::over(stream);
-    // With TLS 1.3 a client hears of the refusal of its certificate after the handshake.
+    // In TLS 1.3 a client learns only after the handshake that its certificate was rejected.
     client.try_send(9, &MetadataRequest::default()).await;
     client.frame().await.is_some()
 }
@@ -71,7 +71,7 @@ async fn without_tls_on_a_port_with_it_and_the_other_way_round_the_connection_en
     let mut plaintext = server.client().await;
     plaintext.try_send(9, &MetadataRequest::default()).await;
     let mut rest = Vec::new();
-    // An alert of TLS, or nothing.
+    // Expect a TLS alert or nothing.
     let _ = timeout(SOON, plaintext.stream.read_to_end(&mut rest)).await.expect("it ends soon");
     assert!(rest.len() < 64, "{rest:?}");
 
@@ -91,7 +91,7 @@ async fn a_handshake_that_does_not_come_is_given_up() {
     let mut strangers = Vec::new();
     for number in 0..200_usize {
         let mut stranger = TcpStream::connect(server.broker.local_addr()).await.unwrap();
-        // A ClientHello that promises more than comes, or noise.
+        // Send a truncated ClientHello or noise.
         let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
         let sent = if number % 3 == 0 { &[0xa5; 11] } else { &hello };
         let _ = stranger.write_all(&sent[..number % 12]).await;
@@ -106,7 +106,7 @@ async fn a_handshake_that_does_not_come_is_given_up() {
     assert!(began.elapsed() < SOON);
 }
 
-/// A client certificate is a login, through the rules.
+/// A client certificate authenticates the user that the subject rules map it to.
 #[tokio::test]
 async fn a_client_certificate_names_its_user() {
     let authority = Authority::new("ca");
@@ -123,11 +123,12 @@ async fn a_client_certificate_names_its_user() {
         let pair = authority.client(name);
         let mut client = client(&server, &connector(&folder.ca(), Some(&pair), false)).await;
         assert_eq!(client.produce(9, "t", plain(&[1])).await.error_code, code, "{name}");
-        // And may still log in as somebody else.
+        // The client can still log in as another user.
         client.log_in("ann").await;
         assert!(client.produce(9, "t", plain(&[1])).await.error_code.is_ok());
     }
-    // Who has none logs in; whose subject no rule takes does not get in.
+    // A client without a certificate uses SASL. A certificate whose subject matches no rule is
+    // rejected.
     let mut without = client(&server, &connector(&folder.ca(), None, false)).await;
     without.log_in("ann").await;
     let pair = authority.client("4711");
@@ -153,7 +154,7 @@ async fn without_a_good_certificate_nobody_gets_in_where_one_is_required() {
     }
 }
 
-/// What the server shows.
+/// Returns the certificate that the server presents.
 async fn shown(server: &Server, folder: &Folder) -> Vec<u8> {
     let stream = secured(server, &connector(&folder.ca(), None, false)).await.unwrap();
     stream.get_ref().1.peer_certificates().unwrap()[0].to_vec()
@@ -192,7 +193,7 @@ async fn a_certificate_is_replaced_under_load_and_a_bad_one_is_not_taken() {
     let second = shown(&server, &folder).await;
     assert_ne!(first, second);
 
-    // A certificate of another key, then nonsense, then nothing.
+    // Try a certificate for another key, then an invalid key file, then a missing one.
     let ends = tls.ends();
     folder.write("cert.pem", &authority.server(HOSTS).cert);
     assert_eq!(tls.refresh(), Ok(false));

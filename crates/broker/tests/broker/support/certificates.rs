@@ -20,7 +20,7 @@ use crate::support::server::Server;
 /// The hosts in a server's certificate.
 pub(crate) const HOSTS: &[&str] = &["127.0.0.1"];
 
-/// Files of a listener's TLS in a folder of their own.
+/// A listener's TLS files in a temporary directory.
 pub(crate) struct Folder {
     dir: tempfile::TempDir,
 }
@@ -37,7 +37,7 @@ impl Folder {
         self.dir.path().join(name)
     }
 
-    /// Puts a file in place whole, with a time of its own.
+    /// Replaces a file atomically and gives it a fresh modification time.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let fresh = self.path("fresh");
         std::fs::write(&fresh, text).unwrap();
@@ -64,7 +64,7 @@ impl Folder {
     }
 }
 
-/// A client that trusts the authority of `ca`, with a certificate or without.
+/// Returns a TLS connector that trusts the CA in `ca`, with an optional client certificate.
 pub(crate) fn connector(ca: &Path, pair: Option<&Certificate>, only_12: bool) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca).unwrap()).unwrap();
@@ -80,7 +80,7 @@ pub(crate) fn connector(ca: &Path, pair: Option<&Certificate>, only_12: bool) ->
     TlsConnector::from(Arc::new(config))
 }
 
-/// Connects and shakes hands.
+/// Connects and completes the TLS handshake.
 pub(crate) async fn secured(
     server: &Server,
     connector: &TlsConnector,

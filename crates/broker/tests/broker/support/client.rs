@@ -1,4 +1,4 @@
-//! A client that speaks the protocol and hides nothing of it.
+//! A minimal client that exposes raw protocol requests and responses.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::support::server::Server;
 
-/// Longer than anything here may take.
+/// Timeout for any operation in these tests.
 pub(crate) const SOON: Duration = Duration::from_secs(20);
 /// A timeout that no test reaches. If the broker waits for it, the test fails after [`SOON`].
 pub(crate) const NEVER: Duration = Duration::from_secs(3600);
@@ -37,7 +37,7 @@ impl Client {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
-    /// Over a stream that is connected.
+    /// Creates a client over a connected stream.
     pub(crate) fn over(stream: S) -> Self {
         Self { stream, received: BytesMut::new(), correlation_id: 0 }
     }
@@ -47,7 +47,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         self.receive(version, correlation_id).await
     }
 
-    /// Sends a request and says by which number its answer is known.
+    /// Sends a request and returns its correlation id.
     pub(crate) async fn send<R: Request>(&mut self, version: i16, request: &R) -> i32 {
         self.correlation_id += 1;
         let mut out = BytesMut::new();
@@ -56,15 +56,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         self.correlation_id
     }
 
-    /// As [`Self::send`], to a broker that may have ended the connection.
+    /// Like [`Self::send`], but ignores errors, because the broker may have closed the connection.
     pub(crate) async fn try_send<R: Request>(&mut self, version: i16, request: &R) {
         let mut out = BytesMut::new();
         frame::encode_request(&mut out, version, 1, Some("test"), request);
         let _ = self.stream.write_all(&out).await;
     }
 
-    /// Waits until the broker has begun what was sent: requests are begun in order, so a record
-    /// sent after them tells.
+    /// Waits until the broker has started all requests sent so far. Requests start in order, so it
+    /// sends one more record and waits for it to appear.
     pub(crate) async fn begun(&mut self, server: &Server) {
         let mut witness = server.topic("witness").watermarks();
         self.send(9, &produce("witness", 0, plain(&[1]))).await;
@@ -78,7 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         M::decode_body(body, version).unwrap()
     }
 
-    /// The next frame; nothing when the broker ended the connection.
+    /// Reads the next frame. Returns None if the broker closed the connection.
     pub(crate) async fn frame(&mut self) -> Option<Bytes> {
         loop {
             if let Some(frame) = frame::split(&mut self.received, frame::DEFAULT_MAX).unwrap() {
@@ -109,7 +109,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         response.responses.remove(0).partitions.remove(0)
     }
 
-    /// Asks for an offset of partition 0.
+    /// Sends a ListOffsets request for partition 0.
     pub(crate) async fn list_offset(
         &mut self,
         version: i16,
@@ -120,7 +120,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         response.topics.remove(0).partitions.remove(0)
     }
 
-    /// The same, at the newest version; offset, timestamp and epoch of an answer without an error.
+    /// Looks up an offset at the newest version and asserts success. Returns the offset, timestamp
+    /// and leader epoch.
     pub(crate) async fn found(&mut self, topic: &str, timestamp: i64) -> (i64, i64, i32) {
         let found = self.list_offset(11, topic, timestamp).await;
         assert!(found.error_code.is_ok(), "{}", found.error_code);
@@ -189,7 +190,7 @@ pub(crate) fn list_offsets(topic: &str, timestamp: i64) -> ListOffsetsRequest {
     }
 }
 
-/// The batches of an answer, their checksums checked.
+/// Returns the batches of a response after verifying their checksums.
 pub(crate) fn found_batches(answer: &PartitionData) -> Vec<Batch> {
     let found: Vec<_> =
         batches(answer.records.clone().unwrap().into_bytes()).map(Result::unwrap).collect();
@@ -197,7 +198,7 @@ pub(crate) fn found_batches(answer: &PartitionData) -> Vec<Batch> {
     found
 }
 
-/// Offset, timestamp and value of every record of an answer.
+/// Returns the offset, timestamp and value of every record in a response.
 pub(crate) fn records(answer: &PartitionData) -> Vec<(i64, i64, String)> {
     let records = found_batches(answer).into_iter();
     let records = records.flat_map(|batch| batch.records(DECOMPRESSED_MAX).unwrap());

@@ -1,4 +1,4 @@
-//! A broker over a log in a folder of its own.
+//! A test broker with its log in a temporary directory.
 
 use std::sync::Arc;
 
@@ -34,13 +34,13 @@ impl Server {
         Self::with_coordinators(CoordinatorConfig { groups, ..CoordinatorConfig::default() }).await
     }
 
-    /// With other bounds of both coordinators.
+    /// Starts with the given coordinator settings.
     pub(crate) async fn with_coordinators(coordinator: CoordinatorConfig) -> Self {
         let settings = BrokerSettings { coordinator, ..BrokerSettings::default() };
         Self::start_in(tempfile::tempdir().unwrap(), settings).await
     }
 
-    /// A log that syncs only when it is told to.
+    /// Starts with a log that syncs only on an explicit flush.
     pub(crate) async fn without_flush() -> Self {
         let log = LogConfig { flush_threads: 0, housekeeping: None, ..LogConfig::default() };
         let settings = BrokerSettings { log, ..BrokerSettings::default() };
@@ -66,7 +66,7 @@ impl Server {
         Self::start_in(dir, BrokerSettings::default()).await
     }
 
-    /// One more broker in front of the same log.
+    /// Starts another broker in front of the same log.
     pub(crate) async fn another(&self, config: BrokerConfig) -> Result<Broker, BrokerError> {
         Broker::start(config, self.log.clone(), self.coordinator.clone()).await
     }
@@ -75,12 +75,12 @@ impl Server {
         Client::connect(self.broker.local_addr()).await
     }
 
-    /// A topic of one partition.
+    /// Creates a single-partition topic and returns its partition.
     pub(crate) fn topic(&self, name: &str) -> Arc<Partition> {
         self.topic_with(name, 1, &[])
     }
 
-    /// A topic; its first partition.
+    /// Creates a topic and returns its first partition.
     pub(crate) fn topic_with(
         &self,
         name: &str,

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::support::client::Client;
 use crate::support::server::Server;
 
-/// A users file in a folder of its own.
+/// A users file in a temporary directory.
 pub(crate) struct TestUsers {
     _dir: TempDir,
     pub(crate) file: UsersFile,
@@ -30,7 +30,7 @@ impl TestUsers {
         Self { _dir: dir, file }
     }
 
-    /// The same with a user who has these grants.
+    /// Adds a user with these grants.
     pub(crate) fn with(self, name: &str, grants: &[&str]) -> Self {
         self.put(name, grants);
         self
@@ -70,7 +70,7 @@ impl TestUsers {
     }
 }
 
-/// The message of PLAIN.
+/// Builds a SASL PLAIN message.
 pub(crate) fn plain(name: &str, password: &str) -> Bytes {
     Bytes::from(format!("\0{name}\0{password}"))
 }
@@ -94,7 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     }
 }
 
-/// A connection of a user.
+/// Connects and logs in as the given user.
 pub(crate) async fn client_of(server: &Server, name: &str) -> Client {
     let mut client = server.client().await;
     client.log_in(name).await;

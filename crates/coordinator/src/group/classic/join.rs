@@ -1,4 +1,4 @@
-//! Members join, and a generation begins once all are there.
+//! JoinGroup handling. A new generation starts once all members have joined.
 
 use highwater_protocol::{ErrorCode, JoinGroupRequest};
 
@@ -6,20 +6,21 @@ use super::member::{Caller, Member, Ticket};
 use super::{Group, GroupState, Purpose, Step, Store};
 use crate::group::settings::GroupSettings;
 
-/// How long a new member may wait for its first generation: its client may be gone (KAFKA-7610).
+/// Maximum time that a new member waits for its first generation, because its client may be gone
+/// (KAFKA-7610).
 const NEW_MEMBER_PATIENCE_MS: i64 = 300_000;
 
-/// A request to join, with what its version can do.
+/// A JoinGroup request, with the capabilities of its version.
 #[derive(Debug)]
 pub(crate) struct Join {
     pub(crate) request: JoinGroupRequest,
     pub(crate) caller: Caller,
     pub(crate) ticket: Ticket,
-    /// The id for a member that has none yet.
+    /// The member id to assign if the request has none.
     pub(crate) fresh_id: String,
-    /// Whether a new member has to come again with the id it is given (KIP-394).
+    /// Whether a new member must rejoin with its assigned id (KIP-394).
     pub(crate) returns_with_id: bool,
-    /// Whether a leader can be told not to assign (KIP-814).
+    /// Whether the leader can be told to skip the assignment (KIP-814).
     pub(crate) skips_assignment: bool,
 }
 
@@ -48,8 +49,8 @@ impl Group {
         self.end_join(step);
     }
 
-    /// Those that wait for a rebalance count, not those that have yet to join again: so the last to do so
-    /// are turned away where the limit was lowered.
+    /// Returns true if the group's size limit admits this member. During a rebalance only members
+    /// that have rejoined count, so after a lowered limit the last to rejoin are rejected.
     fn has_room(&self, member_id: &str, settings: &GroupSettings) -> bool {
         let member = self.members.get(member_id);
         match self.state {
@@ -66,7 +67,7 @@ impl Group {
         }
     }
 
-    /// Ids given out count for who would be given another.
+    /// Returns the number of pending member ids if the request needs a new id, and otherwise 0.
     fn fresh_pending(&self, member_id: &str) -> usize {
         if member_id.is_empty() { self.pending.len() } else { 0 }
     }
@@ -108,12 +109,12 @@ impl Group {
         let same = self.members.get(&member_id).map(|member| &member.protocols)
             == Some(&join.request.protocols);
         match self.state {
-            // It may not have got the answer.
+            // The member may have missed the earlier response.
             GroupState::CompletingRebalance if same => {
                 step.effects.joined.push((join.ticket, self.joined(&member_id)));
             }
-            // A follower that changes nothing may ask for its assignment; a leader has seen something,
-            // such as more partitions, and wants to assign.
+            // An unchanged follower can fetch its current assignment. A rejoining leader has seen a
+            // change, such as more partitions, and wants a rebalance.
             GroupState::Stable if same && !self.is_leader(&member_id) => {
                 step.effects.joined.push((join.ticket, self.joined(&member_id)));
             }
@@ -152,7 +153,7 @@ impl Group {
         self.rebalance_or_complete(step);
     }
 
-    /// A static member comes back without the id it had: it takes its place (KIP-345).
+    /// Replaces a static member that rejoins without its previous member id (KIP-345).
     fn replace_static(&mut self, former_id: &str, join: Join, step: &mut Step<'_>) {
         let former_leader = self.leader.clone();
         let id = join.fresh_id.clone();
@@ -166,13 +167,13 @@ impl Group {
                 self.subscribed = self.subscriptions();
                 step.effects.stores.push(Store { value: self.to_stored(None), purpose });
             }
-            // In CompletingRebalance the leader may know the former id already, so its assignment would
-            // not reach the member.
+            // In `CompletingRebalance` the leader may already have the old id, so its assignment
+            // would not reach the member.
             _ => self.rebalance_or_complete(step),
         }
     }
 
-    /// Whoever still waits under the former id is fenced at once.
+    /// Changes a member's id, and fences any request that still waits under the old id.
     fn rename(&mut self, former_id: &str, id: &str, step: &mut Step<'_>) {
         let Some(mut member) = self.members.remove(former_id) else { return };
         if let Some(ticket) = member.joining.take() {
@@ -198,7 +199,7 @@ impl Group {
         }
     }
 
-    /// Every member has to join again.
+    /// Starts a rebalance, in which every member must rejoin.
     pub(super) fn prepare_rebalance(&mut self, step: &mut Step<'_>) {
         if self.state == GroupState::CompletingRebalance {
             self.hand_out_error(ErrorCode::REBALANCE_IN_PROGRESS, step);
@@ -230,8 +231,8 @@ impl Group {
         }
     }
 
-    /// Time is up, or all are there: the generation begins. Dynamic members that did not join are gone;
-    /// static ones may still come back.
+    /// Ends the join phase after all members have joined or the deadline has passed. Removes
+    /// dynamic members that did not rejoin. Static members may still return.
     pub(super) fn complete_join(&mut self, step: &mut Step<'_>) {
         self.join_deadline = None;
         self.initial_delay_left_ms = None;
@@ -244,7 +245,8 @@ impl Group {
             return self.become_empty(step);
         }
         if !self.elect_joined_leader() {
-            // Only static members are left and none is back: their sessions decide.
+            // Only static members remain and none has rejoined, so wait for them or for their
+            // sessions to expire.
             self.join_deadline = Some(step.now.tick_ms + self.patience_ms().max(1));
             return;
         }
@@ -282,7 +284,7 @@ impl Group {
         step.effects.stores.push(Store { value: self.to_stored(None), purpose: Purpose::Emptied });
     }
 
-    /// The leader is one that joined.
+    /// Ensures that the leader is a member that has rejoined. Returns false if none has.
     fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |member: &Member| member.joining.is_some();
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
@@ -296,7 +298,7 @@ impl Group {
         true
     }
 
-    /// Whoever waits for a member that goes is told so.
+    /// Removes a member and fails its waiting requests with `UNKNOWN_MEMBER_ID`.
     pub(super) fn remove_member(&mut self, member_id: &str, step: &mut Step<'_>) {
         if let Some(member) = self.members.get_mut(member_id) {
             if let Some(ticket) = member.joining.take() {
@@ -310,7 +312,7 @@ impl Group {
     }
 }
 
-/// Generations stay positive: after the greatest comes the first again.
+/// Returns the next generation id, wrapping from `i32::MAX` to 1.
 fn next_generation(generation: i32) -> i32 {
     generation.checked_add(1).unwrap_or(1)
 }

@@ -1,11 +1,11 @@
-//! Members go.
+//! LeaveGroup handling.
 
 use highwater_protocol::{ErrorCode, MemberIdentity, MemberResponse};
 
 use super::{Group, GroupState, Step};
 
 impl Group {
-    /// Each of the members leaves, or is told why not.
+    /// Removes the listed members and returns an error code for each.
     pub(crate) fn leave(
         &mut self,
         members: Vec<MemberIdentity>,
@@ -31,7 +31,7 @@ impl Group {
     fn leave_one(&mut self, member: &MemberIdentity, step: &mut Step<'_>) -> ErrorCode {
         let instance_id = member.group_instance_id.as_deref();
         if member.member_id.is_empty() {
-            // An administrator removes a static member by its name.
+            // An administrator can remove a static member by its instance id alone.
             let named = instance_id.and_then(|instance_id| self.static_member(instance_id));
             let Some(member_id) = named.map(|member| member.id.clone()) else {
                 return ErrorCode::UNKNOWN_MEMBER_ID;
@@ -46,7 +46,7 @@ impl Group {
         ErrorCode::NONE
     }
 
-    /// What the group does once members are gone.
+    /// Starts or completes a rebalance after members were removed.
     pub(super) fn members_left(&mut self, step: &mut Step<'_>) {
         if !matches!(self.state, GroupState::Empty | GroupState::Dead) {
             self.rebalance_or_complete(step);

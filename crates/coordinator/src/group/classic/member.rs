@@ -1,39 +1,40 @@
-//! A member of a group.
+//! The state of one group member.
 
 use bytes::Bytes;
 use highwater_protocol::stored::MemberMetadata;
 use highwater_protocol::{JoinGroupRequest, JoinGroupRequestProtocol};
 
-/// Stands for a request that waits for its answer.
+/// The id of a request that awaits its response.
 pub(crate) type Ticket = u64;
 
-/// Who sent a request.
+/// The client that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// The client's name for itself.
+    /// The client's `client.id`.
     pub client_id: String,
-    /// From where it is connected, in Java's form: `/127.0.0.1`.
+    /// The client's address in Java's format, such as `/127.0.0.1`.
     pub client_host: String,
 }
 
-/// A member of a group.
+/// A group member's identity, timeouts, protocols and assignment.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) id: String,
-    /// The name of a static member (KIP-345).
+    /// `group.instance.id` of a static member (KIP-345).
     pub(crate) instance_id: Option<String>,
     pub(crate) caller: Caller,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
     pub(crate) protocols: Vec<JoinGroupRequestProtocol>,
     pub(crate) assignment: Bytes,
-    /// The JoinGroup that waits.
+    /// The member's waiting JoinGroup request.
     pub(crate) joining: Option<Ticket>,
-    /// The SyncGroup that waits.
+    /// The member's waiting SyncGroup request.
     pub(crate) syncing: Option<Ticket>,
-    /// True until the first generation that it is part of.
+    /// True until the member's first generation starts.
     pub(crate) is_new: bool,
-    /// The tick at which it counts as dead; None where that came and a waiting request spoke for it.
+    /// Tick at which the session expires. `None` if that tick passed while a waiting request kept
+    /// the member alive.
     pub(crate) expires_at: Option<i64>,
 }
 
@@ -56,10 +57,10 @@ impl Member {
         member
     }
 
-    /// Takes over what a request to join says.
+    /// Updates the timeouts and protocols from a JoinGroup request.
     pub(super) fn update(&mut self, request: &JoinGroupRequest) {
         self.session_timeout_ms = request.session_timeout_ms;
-        // Version 0 has no time-out of its own for rebalances.
+        // Version 0 has no rebalance timeout.
         self.rebalance_timeout_ms = match request.rebalance_timeout_ms {
             -1 => request.session_timeout_ms,
             given => given,
@@ -67,7 +68,7 @@ impl Member {
         self.protocols.clone_from(&request.protocols);
     }
 
-    /// As it was stored under the protocol that its group had chosen.
+    /// Restores a member from its stored metadata and the group's chosen protocol.
     pub(crate) fn restored(stored: MemberMetadata, protocol: &str) -> Self {
         let MemberMetadata { client_id, client_host, .. } = stored;
         Self {
@@ -108,19 +109,20 @@ impl Member {
         self.protocols.iter().any(|known| known.name == protocol)
     }
 
-    /// Its metadata under a protocol; empty if it does not know it.
+    /// Returns the member's metadata for a protocol; empty if the protocol is unsupported.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let known = self.protocols.iter().find(|known| known.name == protocol);
         known.map_or_else(Bytes::new, |known| known.metadata.clone())
     }
 
-    /// A waiting request is a sign of life, save that of a member that never was in a generation: its
-    /// client may be gone, and nobody would know (KAFKA-7610).
+    /// Returns true if a waiting request keeps the member alive. This excludes new members, whose
+    /// client may be gone unnoticed (KAFKA-7610).
     pub(super) fn is_heard_of(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// What it takes in memory, roughly: its id stands there twice, as a key too.
+    /// Returns the approximate memory use in bytes. The id counts twice, because it is also a map
+    /// key.
     pub(crate) fn memory(&self) -> usize {
         let Caller { client_id, client_host } = &self.caller;
         let names = 2 * self.id.len() + client_id.len() + client_host.len();
@@ -129,13 +131,13 @@ impl Member {
         size_of::<Self>() + self.size() + names + protocols + instance_id
     }
 
-    /// Bytes that it brings to its group.
+    /// Returns the bytes of protocol metadata and assignment that count toward the group's limit.
     pub(crate) fn size(&self) -> usize {
         protocols_size(&self.protocols) + self.assignment.len()
     }
 }
 
-/// Bytes of protocols with their metadata.
+/// Returns the total bytes of the protocols' names and metadata.
 pub(crate) fn protocols_size(protocols: &[JoinGroupRequestProtocol]) -> usize {
     protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
 }

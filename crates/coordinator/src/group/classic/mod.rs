@@ -21,52 +21,54 @@ use super::settings::GroupSettings;
 use crate::clock::Now;
 use member::{Member, Ticket, protocols_size};
 
-/// What an id takes besides its text, roughly.
+/// Approximate memory use of a pending member id in bytes, excluding its text.
 const PENDING_BYTES: usize = 64;
 
-/// The kind of group that consumers form.
+/// The protocol type of consumer groups.
 const CONSUMER: &str = "consumer";
 
-/// Where a group stands. The names are Kafka's.
+/// The state of a group, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
-    /// It has no members; it may have offsets.
+    /// The group has no members, but may have offsets.
     Empty,
-    /// It waits for all members to join.
+    /// The group is waiting for all members to join.
     PreparingRebalance,
-    /// It waits for the leader's assignment.
+    /// The group is waiting for the leader's assignment.
     CompletingRebalance,
     /// Every member has its assignment.
     Stable,
-    /// It is being deleted, or does not exist.
+    /// The group is being deleted or does not exist.
     Dead,
 }
 
-/// A group.
+/// The membership state of one group.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) state: GroupState,
-    /// Since when, in milliseconds since 1970; None for one that was stored without.
+    /// Time of the last state change in milliseconds since the Unix epoch; `None` if the stored
+    /// record had none.
     pub(crate) since_ms: Option<i64>,
     pub(crate) generation: i32,
-    /// None for a group that only has offsets.
+    /// Protocol type, such as `consumer`; `None` for a group that only stores offsets.
     pub(crate) protocol_type: Option<String>,
     pub(crate) protocol: Option<String>,
     pub(crate) leader: Option<String>,
     pub(crate) members: BTreeMap<String, Member>,
-    /// Member ids that were given out and not used yet, and the tick until which that may happen.
+    /// Member ids that were issued but not yet used, with their expiry ticks.
     pub(crate) pending: BTreeMap<String, i64>,
-    /// Members of the generation that have not asked for their assignment yet.
+    /// Members of this generation that have not yet sent SyncGroup.
     pub(crate) unsynced: BTreeSet<String>,
-    /// What consumers are subscribed to; None where that is not known.
+    /// Topics to which the consumers subscribe; `None` if unknown.
     pub(crate) subscribed: Option<BTreeSet<String>>,
-    /// The tick at which those that have not joined are left behind.
+    /// Tick at which the join phase ends without the members that have not rejoined.
     pub(crate) join_deadline: Option<i64>,
-    /// The tick at which those that have not asked for their assignment are removed.
+    /// Tick at which members that have not sent SyncGroup are removed.
     pub(crate) sync_deadline: Option<i64>,
-    /// While the first members of an empty group wait for others: for how long more they may.
+    /// Remaining extension of the initial rebalance delay, in milliseconds; `None` outside that
+    /// delay.
     pub(crate) initial_delay_left_ms: Option<i32>,
-    /// Whether somebody joined during that wait.
+    /// Whether a member joined during the current period of the initial rebalance delay.
     pub(crate) joined_meanwhile: bool,
 }
 
@@ -77,36 +79,36 @@ pub(crate) struct Step<'a> {
     pub(crate) effects: Effects,
 }
 
-/// What comes of a step.
+/// The responses and writes that a step produces.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) joined: Vec<(Ticket, JoinGroupResponse)>,
     pub(crate) synced: Vec<(Ticket, SyncGroupResponse)>,
     pub(crate) stores: Vec<Store>,
-    /// How many generations began.
+    /// Number of generations that started.
     pub(crate) generations: u64,
 }
 
-/// The group is to be stored; [`Group::stored`] is to hear how that went.
+/// A request to write the group's metadata. The result must be passed to [`Group::stored`].
 #[derive(Debug)]
 pub(crate) struct Store {
     pub(crate) value: GroupMetadataValue,
     pub(crate) purpose: Purpose,
 }
 
-/// Why a group is stored.
+/// The reason that a group's metadata is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The leader assigned; the assignments are handed out once they are safe.
+    /// The leader sent the assignments, which are distributed once they are durable.
     Assignment { generation: i32, assignments: BTreeMap<String, Bytes> },
-    /// The last member went.
+    /// The last member left.
     Emptied,
-    /// A static member came back under another id while nothing else changed.
+    /// A static member rejoined with a new member id, and nothing else changed.
     Replaced { member_id: String, former_leader: Option<String>, skips_assignment: bool },
 }
 
 impl GroupState {
-    /// Kafka's name.
+    /// Returns Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -138,7 +140,7 @@ impl Group {
         }
     }
 
-    /// As it was stored; its members have their whole session before them.
+    /// Restores a group from its stored metadata. Each member starts with a full session timeout.
     pub(crate) fn restored(stored: GroupMetadataValue, now: Now) -> Self {
         let mut group = Self::new(now);
         group.since_ms =
@@ -161,7 +163,7 @@ impl Group {
         group
     }
 
-    /// What is to be stored of it, with these assignments.
+    /// Returns the metadata to store, with `assignments` in place of the current ones if given.
     pub(crate) fn to_stored(
         &self,
         assignments: Option<&BTreeMap<String, Bytes>>,
@@ -185,7 +187,7 @@ impl Group {
         }
     }
 
-    /// Whether nothing would be lost if it were forgotten, as far as its members go.
+    /// Returns true if the group is empty and has no pending member ids.
     pub(crate) fn is_unused(&self) -> bool {
         self.state == GroupState::Empty && self.members.is_empty() && self.pending.is_empty()
     }
@@ -198,7 +200,8 @@ impl Group {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Whether consumers of the group are subscribed to a topic, as far as is known.
+    /// Returns true if a consumer subscribes to `topic`, or if a consumer group's subscriptions are
+    /// unknown.
     pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -215,14 +218,14 @@ impl Group {
         self.members.values().map(Member::size).sum()
     }
 
-    /// What the group takes in memory, roughly: the ids given out and not used yet, too.
+    /// Returns the approximate memory use in bytes, including pending member ids.
     pub(crate) fn memory(&self) -> usize {
         let pending = self.pending.keys().map(|id| PENDING_BYTES + id.len());
         let members = self.members.values().map(Member::memory);
         pending.chain(members).sum()
     }
 
-    /// Refuses who is no member, or no more.
+    /// Rejects an unknown or fenced member.
     fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_member(instance_id) {
@@ -240,7 +243,7 @@ impl Group {
         }
     }
 
-    /// As [`Group::check_member`], for requests that name a generation.
+    /// Like [`Group::check_member`], and also checks the generation.
     fn check_generation(
         &self,
         generation: i32,
@@ -251,14 +254,14 @@ impl Group {
         if generation == self.generation { Ok(()) } else { Err(ErrorCode::ILLEGAL_GENERATION) }
     }
 
-    /// The member lives: its session begins anew.
+    /// Restarts a member's session timeout.
     pub(crate) fn renew(&mut self, member_id: &str, now: Now) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.expires_at = Some(now.tick_ms + i64::from(member.session_timeout_ms));
         }
     }
 
-    /// A sign of life.
+    /// Handles a heartbeat and returns its error code.
     pub(crate) fn heartbeat(
         &mut self,
         generation: i32,
@@ -279,8 +282,8 @@ impl Group {
         }
     }
 
-    /// Whether a member, or somebody without a generation, may commit offsets now. In a transaction what
-    /// was read decides, not the state of the group.
+    /// Checks whether a member, or a client outside the group, may commit offsets now. A
+    /// transactional commit is not blocked by a rebalance in progress.
     pub(crate) fn check_commit(
         &self,
         generation: i32,
@@ -310,7 +313,7 @@ impl Group {
         self.since_ms = Some(now.wall_ms);
     }
 
-    /// Takes a member out, whatever becomes of the group then.
+    /// Removes a member and replaces the leader if necessary. Does not start a rebalance.
     pub(crate) fn remove(&mut self, member_id: &str) {
         self.members.remove(member_id);
         self.pending.remove(member_id);
@@ -328,7 +331,8 @@ impl Group {
         }
     }
 
-    /// What consumers are subscribed to, from their metadata.
+    /// Decodes the consumers' subscribed topics from their metadata. Returns `None` if they are
+    /// unknown.
     fn subscriptions(&self) -> Option<BTreeSet<String>> {
         if !self.uses_consumer_protocol() {
             return None;
@@ -346,12 +350,12 @@ impl Group {
         Some(topics)
     }
 
-    /// How long a rebalance waits: as long as the most patient member asks.
+    /// Returns the group's rebalance timeout, which is the longest of its members'.
     fn patience_ms(&self) -> i64 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).into()
     }
 
-    /// The members as their leader sees them.
+    /// Returns the member list for the leader's JoinGroup response.
     fn for_leader(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let shown = |member: &Member| JoinGroupResponseMember {
@@ -362,7 +366,7 @@ impl Group {
         self.members.values().map(shown).collect()
     }
 
-    /// The answer to a member that is part of the generation.
+    /// Builds the JoinGroup response for a member of the current generation.
     pub(crate) fn joined(&self, member_id: &str) -> JoinGroupResponse {
         JoinGroupResponse {
             generation_id: self.generation,
@@ -375,12 +379,13 @@ impl Group {
         }
     }
 
-    /// Whether a group with these members besides can agree on a protocol.
+    /// Returns true if the request matches the group's protocol type and offers a protocol that all
+    /// members support.
     fn can_agree(&self, request: &highwater_protocol::JoinGroupRequest) -> bool {
         if request.protocol_type.is_empty() || request.protocols.is_empty() {
             return false;
         }
-        // The first member of an empty group decides what kind it is.
+        // The first member of an empty group sets the protocol type.
         if self.state == GroupState::Empty {
             return true;
         }
@@ -392,7 +397,8 @@ impl Group {
         self.members.values().all(|member| member.supports(protocol))
     }
 
-    /// The protocol that all know and most prefer; among equals the first by name.
+    /// Selects the protocol that all members support and most prefer. Ties go to the first name in
+    /// sort order.
     fn choose_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -404,7 +410,7 @@ impl Group {
         votes.iter().find(|(_, count)| *count == most).map(|(name, _)| (*name).to_owned())
     }
 
-    /// Whether a member with these protocols, in place of the one of this id, would be too much.
+    /// Returns true if the request's protocol metadata would push the group over `max_group_bytes`.
     fn is_too_large_with(
         &self,
         request: &highwater_protocol::JoinGroupRequest,
@@ -415,7 +421,7 @@ impl Group {
         after > settings.max_group_bytes
     }
 
-    /// A lower bound of the tick at which something is due.
+    /// Returns the earliest tick at which a timeout may expire.
     pub(crate) fn next_deadline(&self) -> Option<i64> {
         let sessions = self.members.values().filter_map(|member| member.expires_at);
         let pending = self.pending.values().copied();
@@ -424,7 +430,7 @@ impl Group {
 }
 
 impl Effects {
-    /// Answers a request to join with an error.
+    /// Queues an error response to a JoinGroup request.
     fn refuse_join(&mut self, ticket: Ticket, error_code: ErrorCode, member_id: &str) {
         let member_id = member_id.to_owned();
         let protocol_name = None;
@@ -433,7 +439,7 @@ impl Effects {
         self.joined.push((ticket, refusal));
     }
 
-    /// Answers a request for an assignment with an error.
+    /// Queues an error response to a SyncGroup request.
     fn refuse_sync(&mut self, ticket: Ticket, error_code: ErrorCode) {
         self.synced.push((ticket, SyncGroupResponse { error_code, ..Default::default() }));
     }

@@ -1,4 +1,4 @@
-//! Members get their assignments, once the leader's are safe.
+//! SyncGroup handling. Members receive their assignments once these are durable.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ impl Group {
         let metadata: usize =
             self.members.values().map(|member| protocols_size(&member.protocols)).sum();
         if assigned + metadata > step.settings.max_group_bytes {
-            // What cannot be stored is not handed out.
+            // Assignments that are too large to store must not be distributed.
             self.hand_out_error(ErrorCode::UNKNOWN_SERVER_ERROR, step);
             return self.prepare_rebalance(step);
         }
@@ -93,7 +93,7 @@ impl Group {
         }
     }
 
-    /// A [`Store`] was made safe, or not. The group may have moved on meanwhile.
+    /// Applies the result of a [`Store`]. The group's state may have changed since the write began.
     pub(crate) fn stored(
         &mut self,
         purpose: Purpose,
@@ -117,8 +117,8 @@ impl Group {
             Purpose::Replaced { member_id, former_leader, skips_assignment } => {
                 self.answer_replaced(&member_id, former_leader, skips_assignment, stored, step);
             }
-            // Without members nobody waits. A restart finds the generation before, whose members are
-            // then missed.
+            // No request waits for this write. If it failed, a restart loads the previous
+            // generation, whose members then time out.
             Purpose::Emptied => {}
         }
     }
@@ -149,7 +149,8 @@ impl Group {
         members.filter_map(|member| Some((member.id.clone(), member.syncing.take()?))).collect()
     }
 
-    /// A static member that came back gets the generation it was in, if nothing happened meanwhile.
+    /// Answers a replaced static member with the current generation, unless a rebalance has started
+    /// meanwhile.
     fn answer_replaced(
         &mut self,
         member_id: &str,
@@ -166,15 +167,15 @@ impl Group {
             return;
         };
         if let Err(error) = stored {
-            // The member asks again, without an id, and is replaced once more.
+            // The member retries without an id and is replaced again.
             return step.effects.refuse_join(ticket, error, "");
         }
         let mut answer = self.joined(member_id);
         if skips_assignment {
             answer.skip_assignment = self.is_leader(member_id);
         } else {
-            // Under its new id it would take itself for the leader and assign: under the former one it
-            // does not (KIP-345).
+            // Report the old leader id, so that the member does not see itself as leader and assign
+            // (KIP-345).
             answer.leader = former_leader.unwrap_or_default();
             answer.members = Vec::new();
         }

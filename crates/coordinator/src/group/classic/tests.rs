@@ -1,4 +1,5 @@
-//! The state machine of a group: what Kafka does on each occasion, and what holds whatever happens.
+//! Tests of the group state machine: Kafka's behaviour in specific scenarios, and invariants under
+//! random events.
 
 mod chaos;
 mod occasions;
@@ -19,16 +20,16 @@ use crate::group::settings::GroupSettings;
 pub(crate) const SESSION_MS: i32 = 10_000;
 pub(crate) const REBALANCE_MS: i32 = 60_000;
 
-/// A group with a clock, whose stores wait for the test.
+/// A test harness with a group, a manual clock, and writes that the test completes.
 pub(crate) struct Stage {
     pub(crate) group: Group,
     pub(crate) settings: GroupSettings,
     pub(crate) now: Now,
     pub(crate) joined: Vec<(Ticket, JoinGroupResponse)>,
     pub(crate) synced: Vec<(Ticket, SyncGroupResponse)>,
-    /// Handed in and not yet written, oldest first.
+    /// Writes that are submitted but not completed, oldest first.
     pub(crate) storing: Vec<(GroupMetadataValue, Purpose)>,
-    /// The last one written.
+    /// The last successfully written metadata.
     pub(crate) stored: Option<GroupMetadataValue>,
     pub(crate) tickets: Ticket,
 }
@@ -71,7 +72,7 @@ impl Stage {
         self.tickets
     }
 
-    /// Begins to join at a version.
+    /// Submits a JoinGroup request at `version`.
     pub(crate) fn join_at(&mut self, version: i16, request: JoinGroupRequest) -> Ticket {
         let ticket = self.ticket();
         let join = Join {
@@ -110,7 +111,7 @@ impl Stage {
         self.step(|group, step| group.leave(members, step)).unwrap_or_default()
     }
 
-    /// The next store is written, or fails.
+    /// Completes the oldest pending write with `outcome`.
     pub(crate) fn write(&mut self, outcome: Result<(), ErrorCode>) {
         if self.storing.is_empty() {
             return;
@@ -128,7 +129,7 @@ impl Stage {
         }
     }
 
-    /// Lets time pass, and what is due in it happen when it is due.
+    /// Advances the clock by `ms`, firing each timeout at its deadline.
     pub(crate) fn pass(&mut self, ms: i64) {
         let until = self.now.tick_ms + ms;
         while let Some(due) = self.group.next_deadline().filter(|due| *due <= until) {
@@ -143,7 +144,7 @@ impl Stage {
         self.now.tick_ms = tick_ms;
     }
 
-    /// As after a kill: what was written last is there, and nobody waits.
+    /// Simulates a crash: restores the last written metadata and drops pending writes.
     pub(crate) fn restart(&mut self) {
         self.storing.clear();
         self.group = match self.stored.clone() {
@@ -152,26 +153,26 @@ impl Stage {
         };
     }
 
-    /// The answer to a request to join, once.
+    /// Removes and returns the response to a JoinGroup request.
     pub(crate) fn answer(&mut self, ticket: Ticket) -> Option<JoinGroupResponse> {
         let at = self.joined.iter().position(|(answered, _)| *answered == ticket)?;
         Some(self.joined.remove(at).1)
     }
 
-    /// The answer to a request for an assignment, once.
+    /// Removes and returns the response to a SyncGroup request.
     pub(crate) fn assignment(&mut self, ticket: Ticket) -> Option<SyncGroupResponse> {
         let at = self.synced.iter().position(|(answered, _)| *answered == ticket)?;
         Some(self.synced.remove(at).1)
     }
 }
 
-/// A consumer's metadata.
+/// Encodes a consumer's subscription metadata.
 pub(crate) fn subscription(topics: &[&str]) -> Bytes {
     let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
     ConsumerSubscription { topics, user_data: None }.to_metadata()
 }
 
-/// A consumer wants to join, with the assignors that it knows.
+/// Builds a consumer's JoinGroup request with the given assignors.
 pub(crate) fn consumer(member_id: &str, assignors: &[&str]) -> JoinGroupRequest {
     let protocol = |name: &&str| JoinGroupRequestProtocol {
         name: (*name).to_owned(),
@@ -188,7 +189,7 @@ pub(crate) fn consumer(member_id: &str, assignors: &[&str]) -> JoinGroupRequest 
     }
 }
 
-/// The same, of a static member.
+/// Builds a static consumer's JoinGroup request.
 pub(crate) fn static_consumer(member_id: &str, instance_id: &str) -> JoinGroupRequest {
     JoinGroupRequest {
         group_instance_id: Some(instance_id.to_owned()),
@@ -196,7 +197,7 @@ pub(crate) fn static_consumer(member_id: &str, instance_id: &str) -> JoinGroupRe
     }
 }
 
-/// A member asks for its assignment; a leader says what everybody gets.
+/// Builds a SyncGroup request. A leader passes all members' assignments in `assigned`.
 pub(crate) fn sync(
     generation: i32,
     member_id: &str,

@@ -1,10 +1,10 @@
-//! What happens when time is up.
+//! Timeout handling.
 
 use super::member::Member;
 use super::{Group, GroupState, Step};
 
 impl Group {
-    /// Does everything that is due.
+    /// Processes all expired timeouts.
     pub(crate) fn pass(&mut self, step: &mut Step<'_>) {
         self.end_pending(step);
         self.end_sessions(step);
@@ -12,7 +12,7 @@ impl Group {
         self.end_sync(step);
     }
 
-    /// Ids that were given out and not used in time.
+    /// Drops pending member ids that were not used in time.
     fn end_pending(&mut self, step: &mut Step<'_>) {
         let before = self.pending.len();
         self.pending.retain(|_, until| *until > step.now.tick_ms);
@@ -21,7 +21,7 @@ impl Group {
         }
     }
 
-    /// Members that were silent for too long.
+    /// Removes members whose sessions have expired.
     fn end_sessions(&mut self, step: &mut Step<'_>) {
         let over = |member: &&mut Member| {
             member.expires_at.is_some_and(|expires_at| expires_at <= step.now.tick_ms)
@@ -29,7 +29,7 @@ impl Group {
         let mut dead = Vec::new();
         for member in self.members.values_mut().filter(over) {
             if member.is_heard_of() {
-                // The session begins anew with the answer.
+                // The session restarts when the waiting request is answered.
                 member.expires_at = None;
             } else {
                 dead.push(member.id.clone());
@@ -43,7 +43,7 @@ impl Group {
         }
     }
 
-    /// Members have had their time to join.
+    /// Ends the join phase at its deadline, or extends the initial rebalance delay.
     pub(super) fn end_join(&mut self, step: &mut Step<'_>) {
         if self.join_deadline.is_none_or(|deadline| deadline > step.now.tick_ms) {
             return;
@@ -59,7 +59,7 @@ impl Group {
         }
     }
 
-    /// Members have had their time to ask for their assignment.
+    /// Removes members that missed the SyncGroup deadline, and starts a rebalance.
     fn end_sync(&mut self, step: &mut Step<'_>) {
         if self.sync_deadline.is_none_or(|deadline| deadline > step.now.tick_ms) {
             return;

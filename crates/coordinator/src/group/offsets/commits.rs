@@ -1,4 +1,4 @@
-//! Committed offsets: taken, given, deleted.
+//! Commits and fetches offsets, including transactional commits.
 
 use std::sync::Arc;
 
@@ -19,37 +19,38 @@ use crate::state_topic::writer::{NotWritten, Write};
 use crate::state_topic::{StateRecord, Transaction};
 use crate::{CoordinatorError, Now};
 
-/// The first version that is told that a group does not exist.
+/// First OffsetCommit version that returns `GROUP_ID_NOT_FOUND`.
 const KNOWS_MISSING_GROUPS: i16 = 9;
 
-/// Says whether the transaction is open still: when the commit comes, and right before the append.
+/// A check that the transaction is still open. It runs when the commit arrives and again just
+/// before the append.
 pub type StillOpen = Box<dyn Fn() -> Result<(), ErrorCode> + Send>;
 
-/// Offsets that a producer commits with its transaction.
+/// Offsets that a producer commits as part of its transaction.
 #[derive(Clone, Debug)]
 pub struct TransactionalCommit {
-    /// The group.
+    /// Id of the group that owns the offsets.
     pub group_id: String,
-    /// Its generation; -1 from who is no member.
+    /// The member's generation; -1 for a client outside the group.
     pub generation: i32,
-    /// The member id, empty from who is no member.
+    /// The member id; empty for a client outside the group.
     pub member_id: String,
-    /// The name of a static member.
+    /// `group.instance.id` of a static member.
     pub group_instance_id: Option<String>,
-    /// The producer.
+    /// The producer whose transaction contains the commit.
     pub transaction: Transaction,
-    /// The offsets.
+    /// The offsets to commit, by topic.
     pub topics: Vec<OffsetCommitRequestTopic>,
 }
 
-/// Offsets to be committed, each with the answer it gets if all goes well.
+/// Validated offsets to write, and the response to send if the write succeeds.
 struct Commit {
     offsets: Vec<(String, i32, CommittedOffset)>,
     answers: Vec<OffsetCommitResponseTopic>,
 }
 
 impl GroupRegistry {
-    /// Commits offsets. Answered once they are safe.
+    /// Commits offsets. Responds once they are durable.
     pub fn commit(
         self: &Arc<Self>,
         version: i16,
@@ -91,7 +92,7 @@ impl GroupRegistry {
                 slot.group.check_commit(generation, &request.member_id, instance_id, false)?;
                 slot.group.renew(&request.member_id, self.clock.now());
             }
-            // Offsets without members make a group of their own.
+            // A commit from outside any generation creates a group without members.
             None if generation < 0 => self.check_new_group(state, &request.group_id)?,
             None if version >= KNOWS_MISSING_GROUPS => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => return Err(ErrorCode::ILLEGAL_GENERATION),
@@ -109,8 +110,8 @@ impl GroupRegistry {
         Ok(())
     }
 
-    /// Commits offsets with a producer's transaction: they count once it is committed. `still_open` is
-    /// asked in the order of the topic, so that no marker comes between.
+    /// Commits offsets in a producer's transaction. They take effect when it commits. `still_open`
+    /// is checked in write order, so no marker can come between the check and the append.
     pub fn commit_in_transaction(
         self: &Arc<Self>,
         commit: TransactionalCommit,
@@ -119,7 +120,7 @@ impl GroupRegistry {
         if !self.has_any(&commit.topics) {
             return Pending::ready(self.refused(commit.topics, ErrorCode::NONE));
         }
-        // Apache Kafka looks at the producer before it looks at the group.
+        // Apache Kafka checks the producer before the group.
         let open = if commit.group_id.is_empty() { Ok(()) } else { still_open() };
         let state = self.state.lock();
         let checked = state.check_ready().and(open);
@@ -154,7 +155,7 @@ impl GroupRegistry {
         self.check_space(state)
     }
 
-    /// Whether any of the partitions is there: else the group is not even asked.
+    /// Returns true if any of the partitions exists. If none does, the group is not checked.
     fn has_any(&self, topics: &[OffsetCommitRequestTopic]) -> bool {
         let exists = |topic: &OffsetCommitRequestTopic,
                       partition: &OffsetCommitRequestPartition| {
@@ -163,7 +164,8 @@ impl GroupRegistry {
         topics.iter().any(|topic| topic.partitions.iter().any(|partition| exists(topic, partition)))
     }
 
-    /// The same error for every partition that is there.
+    /// Builds a response with `error` for every existing partition, and
+    /// `UNKNOWN_TOPIC_OR_PARTITION` for the others.
     fn refused(
         &self,
         topics: Vec<OffsetCommitRequestTopic>,
@@ -182,7 +184,7 @@ impl GroupRegistry {
         topics.into_iter().map(topic).collect()
     }
 
-    /// What is to be written, and what is refused at once.
+    /// Validates each offset, and returns those to write together with the response.
     fn prepare(
         &self,
         state: &State,
@@ -266,7 +268,7 @@ impl GroupRegistry {
         self.write_queue.submit(write, Box::new(done));
     }
 
-    /// The offsets are safe, the first of them at this place of the topic.
+    /// Applies durable offsets to memory. `first` is the log offset of their first record.
     fn committed(
         &self,
         group_id: &str,
@@ -293,12 +295,11 @@ impl GroupRegistry {
         self.settle(&mut state, group_id);
     }
 
-    /// Ends a producer's transaction in the topic of the offsets: writes its marker, and once that is safe
-    /// the offsets of the transaction count, or are gone. May be called again after an error, and also
-    /// where the end is known already.
+    /// Writes a transaction marker to the offsets topic. Once it is durable, the transaction's
+    /// offsets are applied or discarded. Safe to repeat, both after an error and after success.
     ///
     /// # Errors
-    /// Of the log, and while the state is being read back.
+    /// Fails if the write fails or the state is not loaded yet.
     pub async fn end_transaction(
         self: &Arc<Self>,
         marker: EndMarker,
@@ -334,8 +335,8 @@ impl GroupRegistry {
         }
     }
 
-    /// The committed offsets of a group. With `require_stable` one that an open transaction may change is
-    /// withheld (KIP-447).
+    /// Returns a group's committed offsets. With `require_stable`, an offset that an open
+    /// transaction may change is withheld (KIP-447).
     pub fn fetch(
         &self,
         asked: OffsetFetchRequestGroup,
@@ -353,7 +354,7 @@ impl GroupRegistry {
     }
 }
 
-/// Every partition with an offset.
+/// Lists every partition that has a committed offset.
 fn all(slot: &Slot) -> Vec<OffsetFetchRequestTopic> {
     let topics = slot.offsets.topics();
     let topics = topics.map(|(topic, partitions)| OffsetFetchRequestTopic {
@@ -413,7 +414,7 @@ fn response(topics: Vec<OffsetCommitResponseTopic>) -> OffsetCommitResponse {
     OffsetCommitResponse { topics, ..Default::default() }
 }
 
-/// What was to be written was not.
+/// Sets `error` on every partition that would have succeeded.
 fn fail(answers: &mut [OffsetCommitResponseTopic], error: ErrorCode) {
     for partition in answers.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if partition.error_code.is_ok() {

@@ -1,18 +1,18 @@
-//! Which offsets of a group may go (KIP-211). Pure.
+//! Decides which of a group's offsets have expired (KIP-211). Performs no I/O.
 
 use super::{CommittedOffset, Offsets};
 use crate::clock::Now;
 use crate::group::classic::{Group, GroupState};
 
-/// From when the time counts after which an offset goes.
+/// The start of an offset's retention period.
 enum Since {
-    /// From when the group lost its last member.
+    /// The time at which the group became empty.
     Moment(i64),
-    /// From the offset's own commit.
+    /// The time of the offset's commit.
     Commit,
 }
 
-/// The offsets that are over their time.
+/// Returns the topic and partition of each expired offset.
 pub(crate) fn expired(
     group: &Group,
     offsets: &Offsets,
@@ -32,10 +32,11 @@ pub(crate) fn expired(
     expired
 }
 
-/// None where no offset may go: members read, and what they are subscribed to is not known.
+/// Returns the start of retention, or `None` if nothing may expire because the group is rebalancing
+/// or its subscriptions are unknown.
 fn since(group: &Group) -> Option<Since> {
     match group.state {
-        // Nobody ever joined: offsets are all there is.
+        // No member has ever joined, so the group only stores offsets.
         _ if group.protocol_type.is_none() => Some(Since::Commit),
         GroupState::Empty => Some(group.since_ms.map_or(Since::Commit, Since::Moment)),
         GroupState::Stable if group.subscribed.is_some() => Some(Since::Commit),
@@ -77,7 +78,7 @@ mod tests {
         offsets
     }
 
-    /// The first time at which the offset goes.
+    /// Returns the earliest time at which the offset expires.
     fn goes_at(group: &Group, offsets: &Offsets) -> Option<i64> {
         (0..400).find(|wall_ms| !expired(group, offsets, RETENTION, at(*wall_ms)).is_empty())
     }

@@ -8,33 +8,33 @@ use std::collections::BTreeMap;
 
 use highwater_protocol::stored::OffsetCommitValue;
 
-/// What an offset takes in memory besides its texts, roughly.
+/// Approximate memory use of an offset in bytes, excluding its strings.
 const ENTRY_BYTES: usize = 128;
 
-/// A committed offset.
+/// A committed offset and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
     /// The leader epoch of the last record read, or -1.
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: String,
-    /// When it was committed, in milliseconds since 1970.
+    /// Commit time in milliseconds since the Unix epoch.
     pub(crate) commit_ms: i64,
-    /// When it may go, where its client said so (OffsetCommit up to version 4).
+    /// Expiry time, if the client set one (OffsetCommit up to version 4).
     pub(crate) expire_ms: Option<i64>,
-    /// Where the record lies that says so. Of several commits the last one written counts, also when
-    /// it belongs to a transaction that ends after the others.
+    /// Log offset of this commit's record. The commit written last wins, regardless of the order in
+    /// which transactions end.
     pub(crate) record_offset: i64,
 }
 
-/// Partitions of topics.
+/// Offsets by topic and partition.
 type ByPartition = BTreeMap<String, BTreeMap<i32, CommittedOffset>>;
 
-/// The offsets of a group.
+/// A group's committed and pending offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offsets {
     committed: ByPartition,
-    /// By the id of the producer whose transaction is open.
+    /// Offsets of open transactions, by producer id.
     pending: BTreeMap<i64, ByPartition>,
     count: usize,
     bytes: usize,
@@ -64,7 +64,7 @@ impl CommittedOffset {
 }
 
 impl Offsets {
-    /// Those that count, not those of open transactions.
+    /// Returns the number of committed offsets, excluding pending ones.
     pub(crate) fn len(&self) -> usize {
         self.count
     }
@@ -73,7 +73,7 @@ impl Offsets {
         self.count == 0 && self.pending.is_empty()
     }
 
-    /// What they take in memory, roughly.
+    /// Returns the approximate memory use in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -82,14 +82,14 @@ impl Offsets {
         self.committed.get(topic)?.get(&partition)
     }
 
-    /// All that count, by topic.
+    /// Iterates over the committed offsets by topic.
     pub(crate) fn topics(
         &self,
     ) -> impl Iterator<Item = (&String, &BTreeMap<i32, CommittedOffset>)> {
         self.committed.iter()
     }
 
-    /// Whether an open transaction would change the offset.
+    /// Returns true if an open transaction has an offset for this partition.
     pub(crate) fn has_pending(&self, topic: &str, partition: i32) -> bool {
         let of = |topics: &ByPartition| {
             topics.get(topic).is_some_and(|partitions| partitions.contains_key(&partition))
@@ -97,7 +97,7 @@ impl Offsets {
         self.pending.values().any(of)
     }
 
-    /// Whether there are offsets of a topic, also ones that do not count yet.
+    /// Returns true if the topic has a committed or pending offset.
     pub(crate) fn has_topic(&self, topic: &str) -> bool {
         self.pending.values().chain([&self.committed]).any(|topics| topics.contains_key(topic))
     }
@@ -106,7 +106,7 @@ impl Offsets {
         !self.pending.is_empty()
     }
 
-    /// Topic and partition of all, also of those that do not count yet.
+    /// Returns the topic and partition of every committed or pending offset.
     pub(crate) fn keys(&self) -> Vec<(String, i32)> {
         let all = self.pending.values().chain([&self.committed]);
         let keys = all.flatten().flat_map(|(topic, partitions)| {
@@ -129,7 +129,7 @@ impl Offsets {
         }
     }
 
-    /// Keeps an offset that counts once the producer's transaction is committed.
+    /// Stores a pending offset, which takes effect when the producer's transaction commits.
     pub(crate) fn put_pending(
         &mut self,
         producer_id: i64,
@@ -146,7 +146,7 @@ impl Offsets {
         }
     }
 
-    /// Forgets an offset, also where it does not count yet.
+    /// Removes a partition's committed and pending offsets.
     pub(crate) fn remove(&mut self, topic: &str, partition: i32) {
         if let Some(removed) = remove(&mut self.committed, topic, partition) {
             self.count -= 1;
@@ -159,7 +159,7 @@ impl Offsets {
         }
     }
 
-    /// The producer's transaction has ended: its offsets count, or are gone.
+    /// Applies or discards a producer's pending offsets when its transaction ends.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, committed: bool) {
         for (topic, partitions) in self.pending.remove(&producer_id).unwrap_or_default() {
             for (partition, offset) in partitions {

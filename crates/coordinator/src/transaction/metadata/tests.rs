@@ -1,4 +1,5 @@
-//! Any history of producers, lost writes, time-outs and crashes, and what must hold in each.
+//! Checks the transaction invariants under random histories of producers, lost writes, timeouts and
+//! crashes.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ const EXPIRATION: i64 = 1000;
 enum Op {
     /// A new instance takes the transactional id.
     Init,
-    /// The newest instance does a whole transaction, up to the answer to its EndTxn.
+    /// The newest instance runs a whole transaction, up to the EndTxn response.
     Transact(BTreeSet<i32>, TransactionResult),
     /// An instance asks for its epoch to be raised.
     Resume(usize),
@@ -30,13 +31,13 @@ enum Op {
     EndAndBump(usize, TransactionResult),
     /// A delayed copy of such a request that was already answered.
     Replay(usize),
-    /// What is being written is safe on disk, or not at all.
+    /// The pending write becomes durable (`true`) or is lost.
     Settle(bool),
     Mark(i32),
     Complete,
     Wait(i64),
     Sweep,
-    /// `true`: what was being written had reached the disk.
+    /// The coordinator crashes. `true` means that the pending write had reached the disk.
     Crash(bool),
 }
 
@@ -66,26 +67,27 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// What lies in a partition.
+/// An entry in a model partition.
 #[derive(Clone, Debug, PartialEq)]
 enum Entry {
     Data { producer: Producer, transaction: u64 },
     Marker { producer: Producer, result: TransactionResult },
 }
 
-/// What is being written, and what its answer will be.
+/// The pending state write and the response that follows it.
 struct Writing {
     next: TransactionMetadata,
     answer: Answer,
 }
 
 enum Answer {
-    /// To an InitProducerId.
+    /// The response to InitProducerId.
     Init,
-    /// To an AddPartitionsToTxn.
+    /// The response to AddPartitionsToTxn.
     Added(Producer, u64),
     Ended(Producer, u64, TransactionResult),
-    /// To an EndTxn of protocol version 2, with the transaction if one was open, and the next producer.
+    /// The response to a version 2 EndTxn, with the transaction if one was open, and the next
+    /// producer.
     Bumped(Producer, Option<u64>, TransactionResult, Producer),
     None,
 }
@@ -99,14 +101,15 @@ struct World {
     instances: Vec<Producer>,
     next_id: i64,
     now: i64,
-    /// Counts transactions; each time one begins.
+    /// Number of the latest transaction.
     transaction: u64,
-    /// How transactions were said to end.
+    /// Transaction outcomes as reported to producers.
     answered: Vec<(u64, TransactionResult)>,
-    /// How their markers say that they ended.
+    /// Transaction outcomes as written in markers.
     marked: Vec<(u64, TransactionResult)>,
     commits: usize,
-    /// Which transaction each instance takes its own to be, from its first partition to its end.
+    /// The transaction that each instance believes it is in, from its first partition until its
+    /// end.
     believed: Vec<(Producer, u64)>,
     /// The answered EndTxn requests of protocol version 2, and their answers.
     bumps: Vec<(Producer, TransactionResult, Producer)>,
@@ -177,7 +180,8 @@ impl World {
         }
     }
 
-    /// An instance that was not told of an end is in the transaction in which it began.
+    /// Asserts that an instance that received no end response is still in the transaction that it
+    /// started.
     fn believe(&mut self, producer: Producer, transaction: u64) {
         match self.believed.iter().find(|(one, _)| *one == producer) {
             Some((_, believed)) => assert_eq!(*believed, transaction, "it ended unnoticed"),
@@ -185,7 +189,7 @@ impl World {
         }
     }
 
-    /// As a partition takes a batch: verified, and of no older epoch than it knows.
+    /// Appends a batch as a partition would: only if it is verified and its epoch is not stale.
     fn produce(&mut self, who: usize, at: i32) {
         let Some(producer) = self.instance(who) else { return };
         let log = &mut self.partitions[at as usize];
@@ -204,7 +208,7 @@ impl World {
                 let answer = Answer::Ended(producer, self.transaction, result);
                 self.writing = Some(Writing { next, answer });
             }
-            // Asked again: it must have ended so.
+            // A retry: the transaction must have ended with this result.
             Ok(None) => {
                 assert!(
                     self.marked.iter().all(|(one, how)| *one != self.transaction || *how == result)
@@ -226,7 +230,7 @@ impl World {
                 let answer = Answer::Bumped(producer, transaction, result, successor);
                 self.writing = Some(Writing { next, answer });
             }
-            // Taken for a retry: the producer's transaction must have ended that way.
+            // Treated as a retry: the producer's transaction must have ended with this result.
             Ok((successor, None)) => {
                 assert!(successor.epoch < i16::MAX, "the last epoch is reserved for fencing");
                 let believed = self.believed.iter().filter(|(one, _)| *one == producer);
@@ -291,13 +295,13 @@ impl World {
         self.id.marked(&partition(at));
     }
 
-    /// The note that a transaction is complete is not waited for.
+    /// Completes the transaction without waiting for the record to be durable.
     fn complete(&mut self) {
         if self.ending().is_some() && self.id.stands().unwrap().partitions.is_empty() {
             let next = self.id.complete(self.now).unwrap();
             self.id.written();
-            // Which record of the two is the last on disk after a crash is not known; that of the complete
-            // transaction is the harder one only for what follows, and that is written behind it.
+            // A crash may or may not keep the completion record, so test both. Later changes follow
+            // it in the log.
             if self.now % 2 == 0 {
                 self.disk = Some(next);
             }
@@ -329,7 +333,7 @@ impl World {
     }
 
     fn check(&self) {
-        // One transaction at a time: what is open in any partition is of the newest one.
+        // Only the newest transaction may be open in any partition.
         for log in &self.partitions {
             if let Some(transaction) = open(log) {
                 assert_eq!(transaction, self.transaction, "an older transaction is still open");
@@ -343,7 +347,7 @@ impl World {
         }
     }
 
-    /// Everything that was begun comes to its end.
+    /// Completes all pending work and checks the final state.
     fn finish(&mut self) {
         self.settle(true);
         for at in 0..PARTITIONS {
@@ -366,7 +370,7 @@ fn known_epoch(log: &[Entry], id: i64) -> i16 {
     log.iter().rev().find_map(epoch).unwrap_or(NO_EPOCH)
 }
 
-/// The transaction of the data that has no marker behind it.
+/// Returns the transaction of any data that no marker follows.
 fn open(log: &[Entry]) -> Option<u64> {
     match log.last()? {
         Entry::Data { transaction, .. } => Some(*transaction),
@@ -409,7 +413,7 @@ fn no_id() -> Result<i64, ErrorCode> {
     panic!("no id is needed")
 }
 
-/// A transactional id whose producer has this epoch, at rest.
+/// Returns an idle transactional id whose producer has this epoch.
 fn at_epoch(epoch: i16) -> TransactionMetadata {
     let first = TransactionMetadata::first(7, init(None));
     TransactionMetadata { producer: Producer { id: 7, epoch }, ..first }
@@ -453,7 +457,7 @@ fn used_up_epochs_bring_a_new_producer_id() {
     assert_eq!(resumed.producer, Producer { id: 8, epoch: 0 });
     let again = resumed.init(init(Some(last.producer)), no_id).unwrap();
     assert_eq!(again.producer, resumed.producer, "the first answer was lost");
-    // The fence of an open transaction takes the very last epoch.
+    // Fencing an open transaction uses the reserved last epoch.
     let ongoing = last.add([partition(0)].into(), 1).unwrap().unwrap();
     let fenced = ongoing.init(init(None), no_id).unwrap();
     assert_eq!((fenced.producer.epoch, fenced.state), (i16::MAX, TransactionState::PrepareAbort));
@@ -461,7 +465,8 @@ fn used_up_epochs_bring_a_new_producer_id() {
     assert_eq!(complete.init(init(None), || Ok(8)).unwrap().producer, Producer { id: 8, epoch: 0 });
 }
 
-/// State by state: what EndTxn, AddPartitionsToTxn and InitProducerId are answered (Kafka's table).
+/// The responses to EndTxn, AddPartitionsToTxn and InitProducerId in each state, from Kafka's
+/// table.
 #[test]
 fn each_state_answers_as_kafka_does() {
     use TransactionResult::{Abort, Commit};

@@ -1,4 +1,4 @@
-//! What a crash leaves of a transaction, and what the next start makes of it.
+//! Tests of transaction recovery after a crash.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ async fn open(dir: &Path) -> Log {
     for _ in 0..500 {
         match Log::open(Arc::new(RealFileSystem), dir, LogConfig::default()) {
             Ok(log) => return log,
-            // What is being synced holds it for a moment after a crash.
+            // A sync in progress can hold the log's lock briefly after the simulated crash.
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
@@ -86,7 +86,7 @@ async fn what_was_decided_is_carried_out_after_a_crash() {
             let aborted = log.partition(topic, 0).unwrap().aborted(0, 2).unwrap().len();
             assert_eq!(aborted, usize::from(result == TransactionResult::Abort));
         }
-        // A client that asks meanwhile is told to ask again.
+        // A request during completion gets a retriable error.
         let ask = || coordinator.transactions().end(ID, producer, result);
         while ask().await == Err(ErrorCode::CONCURRENT_TRANSACTIONS) {
             tokio::task::yield_now().await;
@@ -178,7 +178,7 @@ async fn an_answer_stands_after_a_crash_at_any_time() {
     coordinator.shutdown().await;
 }
 
-/// An id that nobody used for long is forgotten, on disk too; one with a transaction open is not.
+/// An idle id expires, also on disk. An id with an open transaction does not.
 #[tokio::test]
 async fn an_idle_id_is_forgotten_for_good() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Errors of archive, backup and restore; with stable codes.
+//! Errors of archiving, backup and restore, and their stable codes.
 
 use std::path::{Path, PathBuf};
 
@@ -7,21 +7,21 @@ use uuid::Uuid;
 
 use crate::LogError;
 
-/// What went wrong with copies of a log. [`CopyError::code`] is stable; the text is for people.
+/// An error of archiving, backup or restore. [`CopyError::code`] is stable, but the message is not.
 #[derive(Clone, Debug, Error)]
 pub enum CopyError {
-    /// Of the log or of the disk.
+    /// An error of the log or the disk.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// A file of a backup or archive is not what was written.
+    /// A file of a backup or archive is missing or corrupt.
     #[error("{} is damaged: {reason}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the damage.
         reason: String,
     },
-    /// The folder has a backup that was never finished.
+    /// The folder contains an incomplete backup.
     #[error("{} contains an incomplete backup", path.display())]
     Unfinished {
         /// The folder.
@@ -33,12 +33,12 @@ pub enum CopyError {
         /// The folder.
         path: PathBuf,
     },
-    /// The folder holds something else.
+    /// The folder has unrelated content.
     #[error("{} is not empty and does not contain a Highwater {wanted}", path.display())]
     Foreign {
         /// The folder.
         path: PathBuf,
-        /// What it would have to be.
+        /// The expected content: `backup` or `archive`.
         wanted: &'static str,
     },
     /// The folder holds copies of another cluster.
@@ -46,67 +46,67 @@ pub enum CopyError {
     OtherCluster {
         /// The folder.
         path: PathBuf,
-        /// Whose it is.
+        /// The cluster id found in the folder.
         found: String,
-        /// Who we are.
+        /// This log's cluster id.
         ours: String,
     },
-    /// The archive was there and is not any more.
+    /// A previously initialized archive no longer exists.
     #[error("the archive at {} is unavailable: {} no longer exists; check that the volume is mounted", path.display(), file.display())]
     ArchiveGone {
-        /// Its folder.
+        /// The archive's folder.
         path: PathBuf,
-        /// What was looked for.
+        /// The missing file.
         file: PathBuf,
     },
-    /// Another process writes there.
+    /// Another backup has locked the folder.
     #[error("{} is in use by another backup", path.display())]
     Busy {
         /// The folder.
         path: PathBuf,
     },
-    /// The folder to restore into holds something.
+    /// The restore's target folder is not empty.
     #[error("{} is not empty", path.display())]
     TargetNotEmpty {
         /// The folder.
         path: PathBuf,
     },
-    /// The copies have no such topic.
+    /// The backup or archive does not contain the topic.
     #[error("{} does not contain topic {topic}", path.display())]
     TopicMissing {
         /// The folder.
         path: PathBuf,
-        /// Name or id asked for.
+        /// The requested name or id.
         topic: String,
     },
-    /// Several topics of one name, made one after the other, were archived.
+    /// The archive contains several topics with this name, because the topic was recreated.
     #[error("{} contains several topics named {topic}: {}", path.display(), listed(ids))]
     TopicAmbiguous {
         /// The folder.
         path: PathBuf,
-        /// The name asked for.
+        /// The requested name.
         topic: String,
-        /// Their ids.
+        /// The ids of the matching topics.
         ids: Vec<Uuid>,
     },
-    /// One of the server's own topics: under another name anybody could read what is in it, and under its own
-    /// a server that runs would not look at it.
+    /// An internal topic cannot be restored individually. Under another name anyone could read it,
+    /// and under its own name a running server would ignore it.
     #[error(
         "topic {topic} cannot be restored as {name}: internal topics can be restored only by a full restore"
     )]
     TopicInternal {
-        /// Its name.
+        /// The topic's original name.
         topic: String,
-        /// What it was to be.
+        /// The requested target name.
         name: String,
     },
-    /// It was told to stop.
+    /// The operation was cancelled.
     #[error("the operation was stopped before it completed")]
     Stopped,
 }
 
 impl CopyError {
-    /// The stable code.
+    /// Returns the stable error code.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Log(error) => error.code(),

@@ -1,9 +1,9 @@
-//! What a folder holds of a topic: the one format of archive and backup.
+//! The manifest format that archives and backups share.
 //!
-//! `TOPIC-ID/PARTITION/COPY/` has the files of a segment under Kafka's names, so that Kafka's own tools read
-//! them. `COPY` is named by what is in it, so that a segment that changed (the active one has grown, a closed
-//! one was compacted) is another copy, and what an older manifest names is never written over. Files and
-//! folders are found by numbers alone: nothing in a manifest is taken for a path.
+//! `TOPIC-ID/PARTITION/COPY/` contains a segment's files under Kafka's names, so that Kafka's tools
+//! can read them. The name `COPY` is derived from the content. A segment that has grown or was
+//! compacted therefore gets a new folder, and files listed in an older manifest are never
+//! overwritten. Paths are built only from numbers and ids, never from strings in a manifest.
 
 use std::path::{Path, PathBuf};
 
@@ -23,69 +23,70 @@ use crate::{LogError, Overrides, check_name};
 /// The format that this program writes.
 const FORMAT: u32 = 1;
 
-/// A topic.
+/// The manifest of one topic.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct TopicManifest {
     pub(crate) cluster_id: String,
     pub(crate) topic: String,
     pub(crate) topic_id: Uuid,
     pub(crate) config: Overrides,
-    /// In order, from 0 on.
+    /// The partitions, in index order.
     pub(crate) partitions: Vec<PartitionManifest>,
 }
 
-/// A partition of it.
+/// The manifest of one partition.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct PartitionManifest {
     pub(crate) log_start: i64,
-    /// Behind the last record.
+    /// The offset after the last record.
     pub(crate) next_offset: i64,
-    /// Below it, holes between batches are no damage: compaction left them.
+    /// The compaction point. Gaps between batches below it are not damage.
     pub(crate) compacted_to: i64,
-    /// Leader epochs and where they began.
+    /// Leader epochs and their start offsets.
     pub(crate) epochs: Vec<(i32, i64)>,
-    /// Rising.
+    /// The segments, in offset order.
     pub(crate) segments: Vec<SegmentManifest>,
 }
 
-/// A segment of it, or what there was of the active one.
+/// The manifest of a closed segment, or of the copied part of an active one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct SegmentManifest {
     pub(crate) base_offset: i64,
     pub(crate) next_offset: i64,
-    /// Tells apart what differs in content alone: made of the last batch's header and the size.
+    /// Fingerprint that distinguishes copies of the same offset range. It is computed from the last
+    /// batch's header and the size.
     pub(crate) mark: u32,
     pub(crate) files: Vec<FileManifest>,
 }
 
-/// A file of it.
+/// The manifest entry of one segment file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct FileManifest {
-    /// How the name ends, such as `log`.
+    /// The file extension, such as `log`.
     pub(crate) ending: String,
     pub(crate) bytes: u64,
-    /// In hexadecimal digits.
+    /// SHA-256 of the content, in hexadecimal.
     pub(crate) sha256: String,
 }
 
 impl TopicManifest {
-    /// The folder of the topic.
+    /// Returns the topic's folder below `dir`.
     pub(crate) fn folder(dir: &Path, topic_id: Uuid) -> PathBuf {
         dir.join(topic_id.to_string())
     }
 
-    /// The folder of a partition.
+    /// Returns a partition's folder below `dir`.
     pub(crate) fn partition_folder(&self, dir: &Path, index: usize) -> PathBuf {
         Self::folder(dir, self.topic_id).join(index.to_string())
     }
 
-    /// Bytes of all its files.
+    /// Returns the total size of the topic's files, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let segments = self.partitions.iter().flat_map(|partition| &partition.segments);
         segments.flat_map(|segment| &segment.files).map(|file| file.bytes).sum()
     }
 
-    /// Refuses what no log has written.
+    /// Validates the topic name, the partition count and each partition's manifest.
     pub(crate) fn check(&self, path: &Path) -> Result<(), CopyError> {
         let refuse = |reason: String| Err(CopyError::damaged(path, reason));
         check_name(&self.topic)?;
@@ -123,7 +124,7 @@ impl PartitionManifest {
         Ok(())
     }
 
-    /// Where the first gap ends, behind which the newest segments follow one another.
+    /// Returns the contiguous segments after the last gap.
     pub(crate) fn newest_run(&self) -> &[SegmentManifest] {
         let joins = |pair: &[SegmentManifest]| match pair {
             [before, after] => before.next_offset == after.base_offset,
@@ -135,12 +136,13 @@ impl PartitionManifest {
 }
 
 impl SegmentManifest {
-    /// The name of its folder in that of the partition.
+    /// Returns the name of the copy's folder within the partition's folder.
     pub(crate) fn folder(&self) -> String {
         format!("{:020}-{:020}-{:08x}", self.base_offset, self.next_offset, self.mark)
     }
 
-    /// Its files in `dir`, the folder of the copy or of a partition.
+    /// Returns the segment's files with their paths in `dir`, which is the folder of a copy or of a
+    /// partition.
     pub(crate) fn paths<'a>(
         &'a self,
         dir: &'a Path,
@@ -150,22 +152,23 @@ impl SegmentManifest {
         known.filter_map(move |file| Some((file, path(file_name::of_segment(&file.ending)?))))
     }
 
-    /// Bytes of its data.
+    /// Returns the size of the data file, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.files.iter().filter(|file| file.ending == "log").map(|file| file.bytes).sum()
     }
 }
 
-/// Content with its format and its own checksum, so that a flipped bit is told from another value.
+/// An envelope that adds a format version and a checksum to a manifest, so that corruption is
+/// detected.
 #[derive(Serialize, Deserialize)]
 struct Sealed<T> {
     format: u32,
-    /// Of `content` as JSON without blanks.
+    /// SHA-256 of `content` as compact JSON.
     sha256: String,
     content: T,
 }
 
-/// Writes content; it replaces what stood there as a whole.
+/// Atomically writes a manifest with its checksum.
 pub(crate) fn write<T: Serialize>(
     fs: &dyn FileSystem,
     path: &Path,
@@ -178,7 +181,7 @@ pub(crate) fn write<T: Serialize>(
     Ok(atomic_file::replace(fs, path, &bytes)?)
 }
 
-/// Reads content; None if there is no such file.
+/// Reads and verifies a manifest. Returns `None` if the file does not exist.
 pub(crate) fn read<T: Serialize + DeserializeOwned>(
     fs: &dyn FileSystem,
     path: &Path,

@@ -1,7 +1,8 @@
-//! The archive: closed segments are copied away before retention or DeleteRecords remove them.
+//! The archive, which receives copies of closed segments before retention or DeleteRecords removes
+//! them.
 //!
-//! A folder a topic id, with a manifest that is replaced as a whole behind each copy. A segment is copied soon
-//! after it was closed; what is to be removed and is not copied yet waits.
+//! Each topic id has a folder with a manifest, which is replaced atomically after each copy. A
+//! segment is copied soon after it is closed, and is not deleted until then.
 
 pub(crate) mod error;
 pub(crate) mod manifest;
@@ -26,25 +27,26 @@ use error::CopyError;
 use manifest::{PartitionManifest, TopicManifest};
 use segment_copy::{CopyProgress, Extract, make_folder};
 
-/// Says whose archive a folder is.
+/// Name of the file that records which cluster owns the archive.
 pub(crate) const FILE: &str = "archive.json";
 
-/// The manifest of a topic, in its folder.
+/// Name of the manifest file in a topic's folder.
 pub(crate) const MANIFEST: &str = "manifest.json";
 
-/// In the data directory: the archive that was begun, so that one that is gone is not begun again.
+/// Name of the file in the data directory that records the archive's path. It prevents a missing
+/// archive from being silently recreated.
 const BEGUN: &str = "archive-begun";
 
-/// Where segments are kept, and of which topics.
+/// Settings of the archive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ArchiveConfig {
-    /// The folder; made when missing.
+    /// The archive's folder, which is created if necessary.
     pub dir: PathBuf,
-    /// Whether topics that say nothing themselves are archived.
+    /// Whether topics that do not set `highwater.archive` are archived.
     pub by_default: bool,
 }
 
-/// Whose archive it is.
+/// The cluster that owns an archive.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Owner {
     pub(crate) cluster_id: String,
@@ -57,7 +59,7 @@ pub(crate) struct Archive {
     config: ArchiveConfig,
     cluster_id: String,
     data_dir: PathBuf,
-    /// Held while a segment is copied, so that one is copied at a time and once.
+    /// Held during a segment copy, so that copies run one at a time and are not repeated.
     copying: Mutex<()>,
     pub(crate) progress: CopyProgress,
     state: Mutex<State>,
@@ -65,7 +67,7 @@ pub(crate) struct Archive {
 
 #[derive(Debug, Default)]
 struct State {
-    /// True once the folder was seen to be ours.
+    /// True once the folder's ownership has been verified.
     opened: bool,
     topics: HashMap<Uuid, TopicManifest>,
     fault: Option<CopyError>,
@@ -83,18 +85,17 @@ impl Archive {
         Self { fs, config, cluster_id, data_dir, copying, progress, state }
     }
 
-    /// Whether a topic is to be archived. What compaction takes is not.
+    /// Returns true if a topic with these settings is archived. Compacted topics never are.
     pub(crate) fn keeps(&self, config: &TopicConfig) -> bool {
         !config.cleanup.compact && config.archive.unwrap_or(self.config.by_default)
     }
 
-    /// Why it does not work now.
+    /// Returns the error of the last attempt, if it failed.
     pub(crate) fn fault(&self) -> Option<CopyError> {
         self.state.lock().fault.clone()
     }
 
-    /// Behind the last offset of a partition that is in the archive; None if nothing is, or if that is not
-    /// known.
+    /// Returns the offset after a partition's last archived record, or `None` if none is known.
     fn archived_to(&self, topic_id: Uuid, index: i32) -> Option<i64> {
         let state = self.state.lock();
         let partitions = &state.topics.get(&topic_id)?.partitions;
@@ -102,7 +103,7 @@ impl Archive {
         partition.segments.last().map(|segment| segment.next_offset)
     }
 
-    /// Names of archived topics in which records are missing between others.
+    /// Returns the names of the topics whose archived segments have gaps.
     pub(crate) fn gaps(&self) -> Vec<String> {
         let state = self.state.lock();
         let gap =
@@ -111,11 +112,12 @@ impl Archive {
         with_gap.map(|topic| topic.topic.clone()).collect()
     }
 
-    /// Copies the closed segments of a partition that end at or below `end` and are not there yet; answers
-    /// how many. Blocks on the disk.
+    /// Archives a partition's unarchived closed segments that end at or below `end`, and returns
+    /// their number. Blocks on disk I/O.
     ///
     /// # Errors
-    /// Of the disk, or where the folder is not ours; [`Archive::fault`] says it until it works again.
+    /// An I/O error, or the folder is not this cluster's archive. [`Archive::fault`] returns the
+    /// error until an attempt succeeds.
     pub(crate) fn take(&self, partition: &Partition, end: i64) -> Result<usize, CopyError> {
         let taken = self.open(partition.place.topic_id).and_then(|()| {
             let mut taken = 0;
@@ -132,7 +134,7 @@ impl Archive {
         taken
     }
 
-    /// Says once that it does not work.
+    /// Counts a failure, and logs it unless it repeats the previous one.
     fn tell(&self, error: &CopyError) {
         counters::archive_failed();
         let before = self.state.lock().fault.as_ref().map(ToString::to_string);
@@ -142,7 +144,7 @@ impl Archive {
         }
     }
 
-    /// Copies the first segment that is due; false if none is.
+    /// Archives the next eligible segment. Returns false if there is none.
     fn take_next(&self, partition: &Partition, end: i64) -> Result<bool, CopyError> {
         let _copying = self.copying.lock();
         let place = &partition.place;
@@ -187,7 +189,7 @@ impl Archive {
         manifest
     }
 
-    /// Sees that the folder is ours, and reads what it has of a topic.
+    /// Verifies the archive's ownership and loads the topic's manifest.
     fn open(&self, topic_id: Uuid) -> Result<(), CopyError> {
         let opened = self.state.lock().opened;
         if !opened {
@@ -227,14 +229,14 @@ impl Archive {
     }
 }
 
-/// Refuses a folder that holds something else.
+/// Rejects a folder that has unrelated content.
 pub(crate) fn check_empty(
     fs: &dyn FileSystem,
     dir: &Path,
     wanted: &'static str,
 ) -> Result<(), CopyError> {
     let entries = fs.list(dir).map_err(LogError::io("list", dir))?;
-    // What a volume has at its root, and what we leave half written.
+    // Ignore a volume's `lost+found`, and Highwater's lock and temporary files.
     let ours = |name: &str| name == "lost+found" || name == ".lock" || name.ends_with(".tmp");
     if entries.iter().all(|entry| ours(&entry.name)) {
         return Ok(());
@@ -242,7 +244,7 @@ pub(crate) fn check_empty(
     Err(CopyError::Foreign { path: dir.to_owned(), wanted })
 }
 
-/// The first closed segment that begins at or above `from` and ends at or below `end`.
+/// Returns the first closed segment that begins at or above `from` and ends at or below `end`.
 fn first_due(partition: &Partition, from: i64, end: i64) -> Option<Arc<Segment>> {
     let segments = partition.segments.read();
     let closed = segments.split_last()?.1;
@@ -252,7 +254,8 @@ fn first_due(partition: &Partition, from: i64, end: i64) -> Option<Arc<Segment>>
     closed.iter().find(due).cloned()
 }
 
-/// The epochs that were known and those that are: the log forgets where old ones began.
+/// Merges the archived leader epochs with the current ones, because the log drops the start offsets
+/// of old epochs.
 fn merged(kept: &[(i32, i64)], now: &[(i32, i64)]) -> Vec<(i32, i64)> {
     let mut epochs: BTreeMap<i32, i64> = now.iter().copied().collect();
     for (epoch, start) in kept {
@@ -260,7 +263,7 @@ fn merged(kept: &[(i32, i64)], now: &[(i32, i64)]) -> Vec<(i32, i64)> {
     }
     let mut rising: Vec<(i32, i64)> = Vec::new();
     for (epoch, start) in epochs {
-        // One that ended before it had a record gives way to the next.
+        // An epoch without records is replaced by the next one.
         while rising.last().is_some_and(|(_, before)| *before >= start) {
             rising.pop();
         }
@@ -270,10 +273,11 @@ fn merged(kept: &[(i32, i64)], now: &[(i32, i64)]) -> Vec<(i32, i64)> {
 }
 
 impl Partition {
-    /// Where the archive holds removal back: nothing at or above that offset goes. None if it does not.
+    /// Returns the first offset that must not be deleted because it is not yet archived. `None` if
+    /// the topic is not archived.
     pub(crate) fn archive_bound(&self, config: &TopicConfig) -> Option<i64> {
         let Some(archive) = &self.archive else {
-            // The topic is to be archived, and there is no archive.
+            // A topic that requires archiving keeps all records while no archive is configured.
             let wanted = config.archive == Some(true) && !config.cleanup.compact;
             return wanted.then_some(0);
         };
@@ -281,7 +285,7 @@ impl Partition {
         archive.keeps(config).then(to)
     }
 
-    /// Copies what a removal below `offset` would take, before it is taken.
+    /// Archives the segments that a deletion below `offset` would remove.
     pub(crate) fn archive_below(&self, offset: i64) -> Result<(), LogError> {
         let config = self.config();
         let Some(bound) = self.archive_bound(&config) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! Copying a segment out of the log and back into one, and seeing that a copy is whole.
+//! Copying segments out of and into a log, and verifying the copies.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::segment::Segment;
 /// Bytes copied at a time.
 const PIECE: usize = 1 << 20;
 
-/// How far a copy has come, for those who wait for it, and the word to stop.
+/// Progress counters and the cancellation flag of a backup, restore or archive copy.
 #[derive(Debug, Default)]
 pub struct CopyProgress {
     done: AtomicU64,
@@ -27,17 +27,17 @@ pub struct CopyProgress {
 }
 
 impl CopyProgress {
-    /// Bytes that were read so far.
+    /// Returns the number of bytes processed so far.
     pub fn done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Bytes that are to be read in all; 0 until that is known.
+    /// Returns the total number of bytes to process, or 0 until that is known.
     pub fn total(&self) -> u64 {
         self.total.load(Ordering::Relaxed)
     }
 
-    /// Ends it soon, with [`CopyError::Stopped`].
+    /// Requests cancellation. The operation then fails with [`CopyError::Stopped`].
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
@@ -46,33 +46,34 @@ impl CopyProgress {
         self.total.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// What needs no copying counts as done.
+    /// Counts `bytes` as done, whether copied or skipped. Fails if the operation was cancelled.
     pub(crate) fn pass(&self, bytes: u64) -> Result<(), CopyError> {
         self.done.fetch_add(bytes, Ordering::Relaxed);
         if self.stopped.load(Ordering::Relaxed) { Err(CopyError::Stopped) } else { Ok(()) }
     }
 }
 
-/// What is copied of a segment.
+/// The part of a segment to copy.
 #[derive(Debug)]
 pub(crate) struct Extract {
     segment: Arc<Segment>,
-    /// Bytes of its data.
+    /// Number of data bytes to copy.
     pub(crate) bytes: u64,
     pub(crate) next_offset: i64,
     mark: u32,
-    /// Closed segments are copied with their indexes; those of the active one are made again.
+    /// True for a closed segment, whose indexes are also copied. An active segment's indexes are
+    /// rebuilt after a restore.
     is_closed: bool,
 }
 
 impl Extract {
-    /// A closed segment, whole; None if it is empty.
+    /// Selects all of a closed segment. Returns `None` if it is empty.
     pub(crate) fn whole(segment: &Arc<Segment>) -> Result<Option<Self>, LogError> {
         let indexed = segment.offset_index.last()?.map_or(0, |(_, position)| position);
         Self::of(segment, indexed, segment.segment_end().size, true)
     }
 
-    /// What lies below an offset, of the active segment; None if nothing does.
+    /// Selects the active segment's batches below offset `end`. Returns `None` if there are none.
     pub(crate) fn below(segment: &Arc<Segment>, end: i64) -> Result<Option<Self>, LogError> {
         let segment_end = segment.segment_end();
         let bytes = match segment.find(end)? {
@@ -83,7 +84,8 @@ impl Extract {
         Self::of(segment, indexed, bytes, false)
     }
 
-    /// `from` is where a batch begins below `bytes`, best the last one.
+    /// Selects the first `bytes` bytes of a segment. `from` is the position of a batch in that
+    /// range, ideally the last one.
     fn of(
         segment: &Arc<Segment>,
         from: u64,
@@ -109,13 +111,13 @@ impl Extract {
         self.segment.base_offset
     }
 
-    /// Whether a copy is of this content.
+    /// Returns true if `copy` has the same offsets, fingerprint and size.
     pub(crate) fn is(&self, copy: &SegmentManifest) -> bool {
         let ours = (self.base_offset(), self.next_offset, self.mark, self.bytes);
         ours == (copy.base_offset, copy.next_offset, copy.mark, copy.bytes())
     }
 
-    /// Copies it below `into`, the folder of its partition; safe on disk when this returns. `from` is the
+    /// Durably copies the selected part into the partition folder `into`. `from` is the partition's
     /// folder in the log.
     pub(crate) fn copy(
         &self,
@@ -154,8 +156,8 @@ impl Extract {
         Ok(copy)
     }
 
-    /// The files beside the data, as far as they are there. The indexes are read through the open segment:
-    /// under its name a newer one may stand.
+    /// Reads the segment's indexes and snapshot, where they exist. Indexes are read through the
+    /// open segment, because compaction may have replaced the files at those paths.
     fn small_files(
         &self,
         fs: &dyn FileSystem,
@@ -177,7 +179,7 @@ impl Extract {
     }
 }
 
-/// The header of the last batch that ends at or below a position.
+/// Returns the header of the last batch that ends at or before the byte position `end`.
 fn last_below(
     segment: &Segment,
     mut position: u64,
@@ -194,7 +196,7 @@ fn last_below(
     Ok(last)
 }
 
-/// Sees that every file of a copy is there and is what was written.
+/// Verifies the size and checksum of every file of a copy.
 pub(crate) fn verify(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
@@ -214,7 +216,7 @@ pub(crate) fn verify(
     Ok(())
 }
 
-/// Whether every file of a copy is there with its length; what is in it is not read.
+/// Returns true if every file of a copy exists with the expected size. The content is not read.
 pub(crate) fn is_there(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
@@ -231,8 +233,8 @@ pub(crate) fn is_there(
     Ok(true)
 }
 
-/// Puts a copy back as a segment in `into`, the folder of a partition, and sees once more that it is whole.
-/// The names are safe once the folder was synced.
+/// Restores a copy into the partition folder `into` and verifies its checksums again. The file
+/// names are durable after the folder is synced.
 pub(crate) fn put_back(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
@@ -273,7 +275,7 @@ fn check_sum(path: &Path, file: &FileManifest, found: &str) -> Result<(), CopyEr
     Err(CopyError::damaged(path, "checksum mismatch".to_owned()))
 }
 
-/// Copies `bytes` of a file and syncs them; answers their SHA-256.
+/// Copies the first `bytes` bytes of a file, syncs the copy and returns its SHA-256.
 fn copy_file(
     fs: &dyn FileSystem,
     path: &Path,
@@ -292,7 +294,7 @@ fn copy_file(
     Ok(hex(&sum.finalize()))
 }
 
-/// Shows the first `bytes` of a file, piece by piece.
+/// Passes the first `bytes` bytes of a file to `show`, in chunks.
 fn each_piece(
     path: &Path,
     file: &dyn File,
@@ -319,7 +321,7 @@ fn each_piece(
     Ok(())
 }
 
-/// Makes a folder, unless it stands.
+/// Creates a folder if it does not exist.
 pub(crate) fn make_folder(fs: &dyn FileSystem, folder: &Path) -> Result<(), LogError> {
     if fs.exists(folder).map_err(LogError::io("open", folder))? {
         return Ok(());

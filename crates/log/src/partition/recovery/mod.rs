@@ -1,9 +1,11 @@
-//! Opening a stored partition: what a crash left is completed or cut, never guessed.
+//! Crash recovery of a partition. Interrupted operations are completed, and a torn tail is
+//! truncated.
 //!
-//! Every segment but the last was synced with its indexes before the next one was made, so it is opened
-//! by its indexes; where they are missing it is read whole, and a broken batch in it is an error. The
-//! last one is read whole after a crash and cut behind its last whole batch, but not below the recovery
-//! point: what was synced is not torn. When this returns, everything found is on stable storage.
+//! Every closed segment was synced with its indexes before the next one was created, so recovery
+//! trusts those indexes. If they are missing, the segment is scanned, and a corrupt batch is an
+//! error. After a crash, the last segment is scanned and truncated after its last valid batch. It
+//! is never truncated below the recovery point, because synced data cannot be torn. All recovered
+//! data is durable when recovery returns.
 //!
 //! Uses `disk`, `segment` and `producer` to rebuild the partition's state.
 
@@ -25,35 +27,35 @@ use crate::segment::Segment;
 use crate::segment::end::LogPosition;
 use segment::{Rebuilt, Tail, open_indexed, rebuild};
 
-/// How the log ended last time.
+/// The way in which the partition was last stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ended {
-    /// Closed, at this log end.
+    /// A clean shutdown at this log end offset.
     Cleanly { log_end: i64 },
-    /// Killed, or the power went.
+    /// A crash or power loss.
     Uncleanly,
-    /// What lies behind the mark is to go.
+    /// A pending truncation to this position.
     Cut(LogPosition),
 }
 
-/// A partition as it was found.
+/// A partition's state after recovery.
 #[derive(Debug)]
 pub(crate) struct Recovered {
-    /// Oldest first; the last one is the active one.
+    /// The segments, oldest first. The last one is active.
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) log_start: i64,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) producers: ProducerStateManager,
     pub(crate) unstable: UnstableTransactions,
-    /// How far it was compacted, as far as that is known.
+    /// The offset up to which the partition is compacted, if known.
     pub(crate) cleaned_to: Option<i64>,
-    /// False if the last segment had to be read whole.
+    /// True if the partition was closed cleanly.
     pub(crate) clean: bool,
-    /// True if whole batches stood behind the place where the last segment was cut.
+    /// True if truncating the last segment also removed valid batches.
     pub(crate) batches_cut: bool,
 }
 
-/// Opens the partition. `interval` is `index.interval.bytes`.
+/// Recovers a partition from its files. `interval` is `index.interval.bytes`.
 pub(crate) fn recover(
     place: &Place,
     interval: u64,
@@ -61,7 +63,7 @@ pub(crate) fn recover(
     now_ms: i64,
 ) -> Result<Recovered, LogError> {
     place.check_metadata()?;
-    // First of all, so that there is one answer to what the segments are.
+    // Complete swaps first, so that the set of segments is unambiguous.
     place.end_swaps()?;
     let mut epochs = place.read_epochs()?;
     let ended = match ended {
@@ -70,8 +72,8 @@ pub(crate) fn recover(
     };
     let log_start = place.read_log_start()?;
     if let Ended::Cut(at) = ended {
-        // Before anything else: what lies behind the mark does not count, not even as a segment that
-        // makes the one before it obsolete.
+        // Truncate before `clear`: a segment after the truncation point must not make its
+        // predecessor look obsolete.
         place.cut(&bases(&list(place)?), at)?;
     }
     let bases = clear(place, log_start)?;
@@ -105,14 +107,15 @@ pub(crate) fn recover(
     })
 }
 
-/// Removes what was never finished and what lies below the log start; answers the bases left.
+/// Removes unfinished files and segments below the log start. Returns the remaining base offsets.
 fn clear(place: &Place, log_start: i64) -> Result<Vec<i64>, LogError> {
     let files = list(place)?;
     let mut bases = bases(&files);
-    // A segment goes when the next one begins at or below the log start, as retention removes it.
+    // As in retention, a segment is obsolete if the next one begins at or below the log start.
     let gone = bases.iter().skip(1).take_while(|base| **base <= log_start).count();
     if gone > 0 {
-        // The log start may have come from the page cache, and must be safe before anything goes.
+        // The log start may exist only in the page cache. It must be durable before segments are
+        // removed.
         site!("found_start.folder", place.sync_dir())?;
     }
     bases.drain(..gone);
@@ -137,7 +140,7 @@ fn clear(place: &Place, log_start: i64) -> Result<Vec<i64>, LogError> {
     Ok(bases)
 }
 
-/// The first offsets of the segments, rising.
+/// Returns the segments' base offsets in ascending order.
 fn bases(files: &[(i64, FileKind)]) -> Vec<i64> {
     let logs = files.iter().filter(|(_, kind)| *kind == FileKind::Log);
     let mut bases: Vec<i64> = logs.map(|(base, _)| *base).collect();
@@ -145,7 +148,7 @@ fn bases(files: &[(i64, FileKind)]) -> Vec<i64> {
     bases
 }
 
-/// The files with an offset for a name; unfinished ones are removed.
+/// Lists the files that are named after an offset, and removes temporary files.
 pub(crate) fn list(place: &Place) -> Result<Vec<(i64, FileKind)>, LogError> {
     let entries = place.fs.list(&place.dir).map_err(LogError::io("list", &place.dir))?;
     for entry in entries.iter().filter(|entry| entry.name.ends_with(UNFINISHED)) {
@@ -154,12 +157,12 @@ pub(crate) fn list(place: &Place) -> Result<Vec<(i64, FileKind)>, LogError> {
     Ok(entries.iter().filter_map(|entry| file_name::parse(&entry.name)).collect())
 }
 
-/// How a segment is read that has to be read whole.
+/// Parameters for a full scan of a segment.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     /// `index.interval.bytes`.
     interval: u64,
-    /// Compaction has left holes below this offset only.
+    /// The compaction point. Gaps between batches are allowed only below it.
     holes_below: i64,
 }
 
@@ -220,7 +223,7 @@ fn read(place: &Place, base: i64, reading: Reading, tail: Tail) -> Result<Rebuil
     rebuild(place.fs.as_ref(), &place.dir, base, interval, holes_below, tail)
 }
 
-/// The last segment, and whether it was found as it had been closed.
+/// Opens the last segment. The flag is true if it was closed cleanly.
 fn open_active(
     place: &Place,
     base: i64,
@@ -235,7 +238,7 @@ fn open_active(
         return Ok((Rebuilt { segment, batches_cut: false }, true));
     }
     let tail = match ended {
-        // All of it was synced: whatever is missing now was not lost with the power.
+        // A clean shutdown synced everything, so missing data cannot be a torn tail.
         Ended::Cleanly { .. } => Tail::Refuse,
         Ended::Uncleanly => Tail::CutFrom(place.read_recovery_point()?),
         Ended::Cut(at) => Tail::CutFrom(at.offset),

@@ -1,5 +1,5 @@
-//! What the producers of a stored partition sent last: the newest whole snapshot, and the batches behind
-//! it. On the way the transaction indexes that were lost are made again.
+//! Recovery of producer state from the newest valid snapshot and the batches after it. Lost
+//! transaction indexes are rebuilt in the same scan.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::segment::end::LogPosition;
 use crate::segment::scan::Step;
 use crate::segment::transaction_index::Entry;
 
-/// The producers at the log end. A segment whose snapshot or transaction index was lost gets it again: once
-/// those before it are gone, nothing else tells.
+/// Returns the producer state at the log end. Also recreates lost snapshots and transaction
+/// indexes, which cannot be rebuilt once the earlier segments are deleted.
 pub(crate) fn load(
     place: &Place,
     segments: &[Arc<Segment>],
@@ -31,7 +31,7 @@ pub(crate) fn load(
     let unindexed = without_transaction_index(segments)?;
     let mut later = segments.iter().skip(1).map(|segment| segment.base_offset);
     let lost = later.find(|base| !snapshots.contains(base));
-    // What is to be made again is made from what was before it.
+    // Start from a snapshot that precedes everything that must be rebuilt.
     let reach = unindexed.first().map_or(log_end, |base| *base);
     let reach = lost.map_or(reach, |base| reach.min(base - 1));
     let first = segments.first().map_or(0, |segment| segment.base_offset);
@@ -52,7 +52,7 @@ pub(crate) fn load(
     Ok(producers)
 }
 
-/// The first offsets of the segments whose transaction index is not to be believed.
+/// Returns the base offsets of the segments whose transaction index is missing or invalid.
 fn without_transaction_index(segments: &[Arc<Segment>]) -> Result<Vec<i64>, LogError> {
     let mut found = Vec::new();
     for segment in segments {
@@ -64,7 +64,8 @@ fn without_transaction_index(segments: &[Arc<Segment>]) -> Result<Vec<i64>, LogE
     Ok(found)
 }
 
-/// A closed segment gets the file also where it is empty; without it it would be read at every start.
+/// Writes a rebuilt transaction index. A closed segment gets the file even if it is empty, or it
+/// would be scanned at every start.
 fn put_transaction_index(
     place: &Place,
     segment: &Segment,
@@ -77,8 +78,8 @@ fn put_transaction_index(
     segment.transactions.rewrite(place.fs.as_ref(), aborted)
 }
 
-/// Takes what stands from `from` on into the state of the producers; the answer is what belongs into the
-/// segment's transaction index.
+/// Applies a segment's batches from offset `from` to the producer state. Returns the entries for
+/// its transaction index.
 fn replay(
     segment: &Segment,
     from: i64,
@@ -112,8 +113,8 @@ fn replay(
     }
 }
 
-/// The snapshots that are whole, by offset. Those that belong to no segment or lie above the log end are
-/// removed.
+/// Returns the offsets of the valid snapshots. Removes snapshots that match neither a segment's
+/// base offset nor the log end.
 fn whole_snapshots(
     place: &Place,
     segments: &[Arc<Segment>],
@@ -141,8 +142,8 @@ fn read_snapshot(place: &Place, offset: i64) -> Result<Option<ProducerStateManag
     Ok(content.as_deref().and_then(snapshot::decode))
 }
 
-/// Where the open transactions of a partition begin. All that was found is shown, so those that have ended
-/// are settled.
+/// Locates the start of each open transaction. All recovered records are visible, so transactions
+/// that have ended are stable.
 pub(crate) fn open_transactions(
     segments: &[Arc<Segment>],
     producers: &ProducerStateManager,
@@ -158,8 +159,8 @@ pub(crate) fn open_transactions(
     Ok(unstable)
 }
 
-/// Where the first batch at or behind `offset` lies, and when it came as far as its time tells; `seen_ms`
-/// where it is gone or bears none.
+/// Returns the position and estimated append time of the first batch at or after `offset`. The time
+/// is `seen_ms` if the batch was deleted or has no timestamp.
 fn begin(
     segments: &[Arc<Segment>],
     offset: i64,

@@ -1,12 +1,11 @@
-//! How far the opening of a data directory has come, for those who wait for it and those who ask later
-//! how the log was left.
+//! Progress and results of recovery at startup.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// Counts while [`Log::open_observed`](crate::Log::open_observed) runs, and what it found once it is
-/// done.
+/// Counters that [`Log::open_observed`](crate::Log::open_observed) updates during recovery.
+/// Afterwards they hold its results.
 #[derive(Debug, Default)]
 pub struct RecoveryProgress {
     partitions: AtomicUsize,
@@ -16,40 +15,42 @@ pub struct RecoveryProgress {
     cut: Mutex<Vec<String>>,
 }
 
-/// What a start found of a partition.
+/// The outcome of recovering one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
-    /// All of it, but for a torn end.
+    /// The partition is intact, apart from a possible torn tail.
     Whole,
-    /// It was cut, and whole batches stood behind the cut.
+    /// The partition was truncated, and valid batches after the corruption were removed.
     Cut,
-    /// It could not be opened.
+    /// The partition could not be opened.
     Offline,
 }
 
 impl RecoveryProgress {
-    /// Partitions that the data directory names; 0 until that is known.
+    /// Returns the number of partitions in the data directory, or 0 until that is known.
     pub fn partitions(&self) -> usize {
         self.partitions.load(Ordering::Relaxed)
     }
 
-    /// Partitions that were opened so far, also those found to be offline.
+    /// Returns the number of partitions processed so far, including offline ones.
     pub fn opened(&self) -> usize {
         self.opened.load(Ordering::Relaxed)
     }
 
-    /// Of those, the ones that the last stop did not close: a kill, a power loss, a fault of the disk.
+    /// Returns the number of processed partitions that were not closed cleanly, because of a crash,
+    /// power loss or disk error.
     pub fn unclean(&self) -> usize {
         self.unclean.load(Ordering::Relaxed)
     }
 
-    /// Of those, the ones that could not be opened.
+    /// Returns the number of partitions that could not be opened.
     pub fn offline(&self) -> usize {
         self.offline.load(Ordering::Relaxed)
     }
 
-    /// The partitions, by name, that were cut where whole batches stood behind the broken one. No sync of
-    /// those is known; they were kept aside, in a file of the partition's folder that ends with `.cut`.
+    /// Returns the names of the partitions whose truncation removed valid batches after a corrupt
+    /// one. Those batches are not known to have been synced. They were saved to a `.cut` file in
+    /// the partition's folder.
     pub fn cut(&self) -> Vec<String> {
         self.cut.lock().clone()
     }

@@ -1,9 +1,10 @@
-//! How far a partition is known to be synced, in a file beside its segments: recovery cuts nothing below
-//! it (rules L1, L2).
+//! The recovery point: the offset up to which a partition is known to be synced. Recovery never
+//! truncates below it (rules L1, L2).
 //!
-//! Kafka keeps such a point in order to read less at start; here it tells damage from a torn end. It is
-//! written behind a sync and says no more than that sync, so it needs none of its own: one that is lost
-//! or torn is no point, an older one a lower point. Only a cut can make it wrong, and takes it away first.
+//! Kafka uses its recovery point to read less at startup. Here it distinguishes corruption from a
+//! torn tail. The file is written after a sync and claims no more than that sync, so it needs no
+//! fsync of its own. A lost, torn or stale file only lowers the point. Only truncation can
+//! invalidate the point, so truncation removes the file first.
 
 use crate::LogError;
 use crate::disk::atomic_file;
@@ -16,24 +17,24 @@ const FILE: &str = "recovery-point";
 /// Digits of the offset in the file.
 const DIGITS: usize = 20;
 
-/// How often it is written at most.
+/// Minimum interval between writes of the file, in milliseconds.
 const EVERY_MS: u64 = 1000;
 
-/// What was written last, and when.
+/// The last recovery point written, and the time of the write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Written {
     offset: i64,
     at_ms: i64,
 }
 
-/// The content of the file; of one length, so that it is written over in one piece.
+/// Formats the file's content. The length is fixed, so that one write overwrites it completely.
 pub(crate) fn to_text(offset: i64) -> String {
     let digits = format!("{offset:0DIGITS$}");
     let sum = crc_fast::crc32_iscsi(digits.as_bytes());
     format!("{digits} {sum:08x}\n")
 }
 
-/// Reads the content; None if it is not whole.
+/// Parses the file's content. Returns `None` if it is torn or corrupt.
 pub(crate) fn parse(content: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(content).ok()?;
     let offset = text.get(..DIGITS)?.parse().ok()?;
@@ -41,7 +42,7 @@ pub(crate) fn parse(content: &[u8]) -> Option<i64> {
 }
 
 impl Place {
-    /// The offset below which everything was synced; 0 where that is not known.
+    /// Returns the offset below which all records were synced, or 0 if unknown.
     pub(crate) fn read_recovery_point(&self) -> Result<i64, LogError> {
         let path = self.dir.join(FILE);
         let Some(content) = atomic_file::read(self.fs.as_ref(), &path)? else { return Ok(0) };
@@ -60,16 +61,16 @@ impl Place {
         file.write_at(to_text(offset).as_bytes(), 0).map_err(LogError::io("write", &path))
     }
 
-    /// Takes the point away; gone for good once the folder was synced.
+    /// Removes the recovery point. The removal is durable after the folder is synced.
     pub(crate) fn forget_recovery_point(&self) -> Result<(), LogError> {
         atomic_file::remove_if_there(self.fs.as_ref(), &self.dir.join(FILE))
     }
 }
 
 impl Partition {
-    /// Writes the recovery point if it has moved and was not written a moment ago.
+    /// Writes the recovery point if it has moved, at most once a second.
     pub(crate) fn keep_recovery_point(&self, now_ms: i64) {
-        // Nothing is cut while the writer is held.
+        // The writer lock prevents concurrent truncation.
         let mut writer = self.writer.lock();
         let due =
             writer.recovery_point.is_none_or(|written| now_ms.abs_diff(written.at_ms) >= EVERY_MS);
@@ -85,7 +86,7 @@ impl Partition {
         }
         match self.place.put_recovery_point(offset) {
             Ok(()) => writer.recovery_point = Some(Written { offset, at_ms: now_ms }),
-            // It stays lower than it could be; the next attempt comes by itself.
+            // A stale recovery point is safe, and housekeeping retries the write.
             Err(error) => {
                 tracing::debug!(partition = self.place.name(), %error, "the recovery point could not be written");
             }

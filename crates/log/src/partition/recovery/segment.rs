@@ -1,4 +1,4 @@
-//! Opening a stored segment: by its indexes if they can be trusted, else by reading it whole.
+//! Opening a stored segment from its indexes, or by a full scan if they cannot be trusted.
 
 use std::path::Path;
 
@@ -15,26 +15,26 @@ use crate::segment::end::{IndexPoint, SegmentEnd};
 use crate::segment::scan::{Depth, Scan, Step};
 use crate::segment::{offset_index, time_index};
 
-/// What to do with bytes that are no whole batch.
+/// The handling of an invalid batch during a segment scan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tail {
-    /// Cut there, at this offset or above: the segment was written to when the power went. What lies
-    /// below was synced, so something else broke it.
+    /// Truncate at the invalid batch if it is at or above this offset, because a power loss may
+    /// have torn it. Earlier data was synced, so an invalid batch there is corruption.
     CutFrom(i64),
-    /// Refuse: the segment was synced as a whole, so something else broke it.
+    /// Report corruption, because the whole segment was synced.
     Refuse,
 }
 
-/// A segment that was read whole.
+/// A segment that was scanned and reindexed.
 #[derive(Debug)]
 pub(crate) struct Rebuilt {
     pub(crate) segment: Segment,
-    /// True if whole batches stood behind the place where it was cut.
+    /// True if truncation also removed valid batches.
     pub(crate) batches_cut: bool,
 }
 
-/// Opens a segment that was finished, reading only the headers behind the last index entry. None if
-/// the indexes are missing or do not fit the data.
+/// Opens a finished segment, reading only the headers after the last index entry. Returns `None` if
+/// the indexes are missing or do not match the data.
 pub(crate) fn open_indexed(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -57,12 +57,13 @@ pub(crate) fn open_indexed(
     }))
 }
 
-/// The end according to the indexes and the headers after their last entry; None if they contradict each other.
+/// Computes the segment's end from the indexes and the headers after their last entry. Returns
+/// `None` if they are inconsistent.
 fn indexed_tip(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
     let len = segment.file().len().map_err(LogError::io("read", segment.path()))?;
     let mut segment_end = SegmentEnd::new(segment.base_offset);
     if let Some((last_offset, position)) = segment.offset_index.last()? {
-        // An entry never points to the first batch; zeros are what a lost sector leaves.
+        // No valid entry points to the first batch, so position 0 indicates a zeroed sector.
         if position == 0 || !ends_at(segment, position, len, last_offset) {
             return Ok(None);
         }
@@ -71,7 +72,7 @@ fn indexed_tip(segment: &Segment) -> Result<Option<SegmentEnd>, LogError> {
     }
     match segment.time_index.last()? {
         Some(greatest) => segment_end.greatest = greatest,
-        // Lost, or no record bears a time: only the data tells.
+        // Either the index was lost or no record has a timestamp. Only a scan can decide.
         None if segment_end.size > 0 => return Ok(None),
         None => {}
     }
@@ -94,8 +95,8 @@ fn ends_at(segment: &Segment, position: u64, len: u64, last_offset: i64) -> bool
         && segment.header_at(position).is_ok_and(|header| header.last_offset() == last_offset)
 }
 
-/// Reads a segment whole, checks every batch and writes its indexes anew. Data and indexes are synced;
-/// their names once the folder was. Batches may be missing below `holes_below`.
+/// Scans a segment, verifies every batch and rewrites its indexes. Data and indexes are synced, but
+/// their names are durable only after the folder is synced. Gaps are allowed below `holes_below`.
 pub(crate) fn rebuild(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -127,12 +128,13 @@ pub(crate) fn rebuild(
     write_indexes(fs, dir, base_offset, &found)?;
     let segment = Segment::indexed(fs, dir, base_offset, found.segment_end)?
         .ok_or_else(|| LogError::damaged(&path, "the segment indexes could not be rebuilt"))?;
-    // What it says may be of batches that were cut.
+    // The transaction index may refer to truncated batches.
     segment.transactions.forget();
     Ok(Rebuilt { segment, batches_cut })
 }
 
-/// Copies what is to be cut, safely before it is cut. An older copy of the same segment gives way.
+/// Durably saves the tail that is about to be truncated. Replaces any earlier copy for this
+/// segment.
 fn keep_aside(
     fs: &dyn FileSystem,
     path: &Path,
@@ -151,7 +153,7 @@ struct Found {
 }
 
 impl Found {
-    /// Refuses a segment that ends, or is broken, below what was synced of it.
+    /// Rejects a segment that ends or is corrupt below its synced offset.
     fn check(&self, path: &Path, tail: Tail) -> Result<(), LogError> {
         let end = self.segment_end.next_offset;
         let reason = match (&self.broken, tail) {
@@ -199,7 +201,8 @@ fn read_whole(
     }
 }
 
-/// Whether a batch may stand there: it is the next one, or compaction took what lay between.
+/// Returns true if the batch has the expected offset, or follows a gap that compaction may have
+/// left.
 fn follows(header: &BatchHeader, segment_end: &SegmentEnd, holes_below: i64) -> bool {
     let due = segment_end.next_offset;
     header.base_offset == due || (due < header.base_offset && header.base_offset < holes_below)
@@ -218,7 +221,8 @@ fn write_indexes(
     for point in points {
         offsets.extend(offset_index::encode(base_offset, point.last_offset, point.position));
     }
-    // As a finished segment ends: a power loss may bring the next one back, whose removal was not safe.
+    // Write the final entry as for a finished segment. A power loss may restore the next segment,
+    // whose removal is not yet durable.
     let end = std::iter::once(found.segment_end.greatest);
     for greatest in points.iter().map(|point| point.greatest).chain(end) {
         if greatest.timestamp > newest {

@@ -1,4 +1,4 @@
-//! A topic catalog that is large enough to have change files.
+//! Tests of a topic catalog that is large enough to have change files.
 
 use std::collections::BTreeMap;
 use std::path::Path;

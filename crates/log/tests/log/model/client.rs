@@ -1,5 +1,5 @@
-//! An idempotent producer: numbers its batches, keeps up to five on the way, sends again what was not
-//! acknowledged. One of two kinds writes in transactions.
+//! A model of an idempotent producer. It numbers its batches, keeps up to five in flight, and
+//! resends unacknowledged ones. It can also be transactional.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,7 @@ pub struct Sent {
     pub records: Vec<(i64, Bytes)>,
     pub kind: Kind,
     pub answered: bool,
-    /// The offset behind it, if it is in the log.
+    /// The offset after the batch, if the batch is in the log.
     pub next: Option<i64>,
 }
 
@@ -25,7 +25,7 @@ pub struct Client {
     pub epoch: i16,
     pub sequence: i32,
     pub transactional: bool,
-    /// A marker of which nobody knows whether it is in the log: it is sent until it is.
+    /// A marker whose append has an unknown outcome. It is resent until it succeeds.
     pub marker: Option<EndMarker>,
     pub unacknowledged: VecDeque<Sent>,
 }
@@ -36,7 +36,7 @@ impl Client {
         Self { id, epoch: 0, sequence: 0, transactional, marker: None, unacknowledged }
     }
 
-    /// Takes the answers to what is visible now.
+    /// Acknowledges the answered batches below the high watermark `shown`.
     pub fn acknowledge(&mut self, shown: i64) {
         while let Some(sent) = self.unacknowledged.front() {
             if !sent.answered || sent.next.is_none_or(|next| next > shown) {
@@ -46,24 +46,24 @@ impl Client {
         }
     }
 
-    /// After a crash or a cut: which of its batches are in the log?
+    /// Determines which unacknowledged batches are in the log after a crash or truncation.
     pub fn look_up(&mut self, stored: &[Stored], log_start: i64) {
         for sent in &mut self.unacknowledged {
             let tag = &sent.records[0].1;
             let found = stored.iter().find(|stored| stored.tag() == *tag).map(Stored::next);
-            // One that is not there may be gone below the log start; else another took its place, or none.
+            // A missing batch may have been deleted below the log start. Otherwise it was lost.
             sent.next = found.or(sent.next.filter(|next| *next <= log_start));
         }
     }
 
-    /// The connection broke: nothing on the way will be answered.
+    /// Simulates a broken connection, on which no in-flight batch gets a response.
     pub fn disconnect(&mut self) {
         for sent in &mut self.unacknowledged {
             sent.answered = false;
         }
     }
 
-    /// As another instance.
+    /// Restarts the producer with the next epoch.
     pub fn begin_again(&mut self) {
         self.epoch += 1;
         self.sequence = 0;

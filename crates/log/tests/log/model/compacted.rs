@@ -1,6 +1,6 @@
-//! Histories of a compacted partition: appends, passes, cuts, deletions, kills and power losses at any step.
-//! What may go is what a newer record of its key has replaced, and a tombstone whose time is over; nothing
-//! else is lost, nothing comes back, and no offset is given twice.
+//! Random histories of a compacted partition, with appends, passes, truncations, deletions, kills
+//! and power losses at any step. Only superseded records and expired tombstones may disappear. No
+//! record reappears, and no offset is assigned twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::model::world::{open, topic_config};
 
 const DIR: &str = "/data/t-0";
 
-/// How long a tombstone stays.
+/// Tombstone retention, in milliseconds.
 const RETENTION: i64 = 500;
 
 /// Key, value and time of a record.
@@ -26,11 +26,11 @@ struct History {
     fs: ModelFs,
     dice: Dice,
     log: Log,
-    /// What is in the log, by offset.
+    /// The expected records, by offset.
     content: BTreeMap<i64, Sent>,
-    /// Sent when the machine stopped: all of it is in the log, or nothing.
+    /// The batch in flight when the machine stopped. It is in the log entirely or not at all.
     maybe: Vec<Sent>,
-    /// A cut that the machine stopped in: it was made, or not.
+    /// A truncation that was in progress when the machine stopped. It may or may not have happened.
     maybe_cut: Option<i64>,
     end: i64,
     now_ms: i64,
@@ -164,7 +164,7 @@ impl History {
         let _ = partition.delete_records(self.dice.below(self.end as u64 + 1) as i64);
     }
 
-    /// The machine ends and begins again, perhaps not at the first attempt.
+    /// Crashes and restarts the machine. Recovery itself may be interrupted.
     fn restart(&mut self) {
         loop {
             match self.dice.below(3) {
@@ -189,7 +189,7 @@ impl History {
         if end == self.end + maybe.len() as i64 {
             self.take(maybe);
         } else if end < self.end {
-            // A cut goes segment by segment from the newest on.
+            // Truncation removes segments newest first, so it may be partially complete.
             assert!(cut.is_some(), "the log ends at {end}, not at {}", self.end);
             self.end = end;
             self.content.split_off(&end);
@@ -201,7 +201,7 @@ impl History {
         }
     }
 
-    /// Compares what is there with what must be, and takes it for what must be from now on.
+    /// Checks the log against the model, then adopts the log's content as the new expectation.
     fn look(&mut self) {
         let partition = self.partition().unwrap();
         let fault = partition.fault().map(|fault| fault.to_string());
@@ -243,7 +243,8 @@ impl History {
         found
     }
 
-    /// From any offset, also one in a hole, a read begins with the first batch that reaches it.
+    /// Checks that a read from any offset, even in a gap, starts with the first batch that reaches
+    /// that offset.
     fn check_reads(&self) {
         let partition = self.partition().unwrap();
         let start = partition.watermarks_now().log_start;
@@ -259,7 +260,7 @@ impl History {
         }
     }
 
-    /// The first record with the greatest timestamp, by a walk over the files.
+    /// Finds the first record with the maximum timestamp by scanning the files.
     fn naive_greatest(&self) -> Option<(i64, i64)> {
         let mut names: Vec<String> =
             self.fs.list(Path::new(DIR)).unwrap().into_iter().map(|entry| entry.name).collect();

@@ -1,5 +1,5 @@
-//! Archive, backup and restore where the power goes in the middle: what was there stands, or what is half done
-//! is refused.
+//! Tests of power loss during archiving, backup and restore. The previous copy stays valid, or the
+//! incomplete result is rejected.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ fn progress() -> CopyProgress {
     CopyProgress::default()
 }
 
-/// One closed segment and an active one, of one batch each.
+/// Creates a log with one closed and one active segment, of one batch each.
 fn filled(seed: u64) -> Bench {
     let bench = Bench::seeded(seed, &[]);
     bench.put();
@@ -84,7 +84,7 @@ fn an_interrupted_backup_leaves_the_one_before_and_goes_on() {
         }
         let again = bench.log.backup(Path::new(BACKUP), &progress()).map(|_| ());
         assert!(again.is_ok(), "{context}: {again:?}");
-        // A second one, with more in it.
+        // Interrupt a second backup that has more records.
         bench.put();
         bench.fs.stop_after(Some(stop));
         let second = bench.log.backup(Path::new(BACKUP), &progress()).is_ok();
@@ -111,7 +111,7 @@ fn an_interrupted_restore_is_refused_or_whole() {
         let done = restore(Arc::new(fs.clone()), Path::new(BACKUP), Path::new(NEW), &progress());
         fs.lose_power(Loss::Some);
         match Log::open(Arc::new(fs.clone()), Path::new(NEW), config()) {
-            // Nothing of it is there yet: an empty log is what stood there before.
+            // The restore had written nothing durable, so the directory opens as an empty log.
             Ok(log) if log.topics().is_empty() => assert!(done.is_err()),
             Ok(log) => {
                 assert_eq!(batches(&log), Some(2), "seed {seed}, stopped after {stop}");
@@ -123,7 +123,7 @@ fn an_interrupted_restore_is_refused_or_whole() {
     assert!(whole > 0, "none came to its end");
 }
 
-/// A log with an archive, whose topic keeps nothing that is closed.
+/// Opens a log that archives its topics by default.
 fn archived(fs: &ModelFs) -> Log {
     let archive = Some(ArchiveConfig { dir: ARCHIVE.into(), by_default: true });
     Log::open(Arc::new(fs.clone()), Path::new("/data"), LogConfig { archive, ..config() }).unwrap()

@@ -1,4 +1,4 @@
-//! Chance that can be repeated: everything a history does comes from one seed.
+//! A seeded random number generator, which makes every history reproducible.
 
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
@@ -17,17 +17,17 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`.
+    /// Returns a number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.next() % end.max(1)
     }
 
-    /// A number from `least` to `most`.
+    /// Returns a number in `least..=most`.
     pub fn between(&mut self, least: u64, most: u64) -> u64 {
         least + self.below(most - least + 1)
     }
 
-    /// True once in `times`.
+    /// Returns true with a probability of one in `times`.
     pub fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }

@@ -1,4 +1,4 @@
-//! Batches as the model knows them.
+//! The model's representation of batches.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::model::dice::Dice;
 use crate::model::fs::ModelFs;
 use highwater_log::{EndMarker, FileSystem, MarkerKind};
 
-/// What a batch is to its producer.
+/// The type of a batch and its producer fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Plain,
@@ -19,7 +19,7 @@ pub enum Kind {
     Marker { id: i64, epoch: i16, kind: MarkerKind, coordinator_epoch: i32 },
 }
 
-/// A batch in the log, opened.
+/// A decoded batch of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stored {
     pub base: i64,
@@ -47,7 +47,7 @@ impl Stored {
         matches!(self.kind, Kind::Marker { .. })
     }
 
-    /// A marker as it must stand in the log.
+    /// Returns the batch that the log is expected to store for a marker.
     pub fn marker(marker: EndMarker, base: i64, epoch: i32, now_ms: i64) -> Self {
         let EndMarker { producer_id, producer_epoch, kind, coordinator_epoch } = marker;
         let value = [&[0, 0], coordinator_epoch.to_be_bytes().as_slice()].concat();
@@ -84,7 +84,7 @@ fn kind(batch: &Batch) -> Kind {
     }
 }
 
-/// Opens whole batches; what is behind them must be nothing.
+/// Decodes complete batches and asserts that no bytes remain.
 pub fn parse(bytes: Bytes) -> Vec<Stored> {
     let mut walk = batches(bytes);
     let stored = walk
@@ -112,7 +112,7 @@ pub fn parse(bytes: Bytes) -> Vec<Stored> {
     stored
 }
 
-/// The segments of a partition as they lie in its files, with their first offsets.
+/// Reads a partition's segments from their files, with their base offsets.
 pub fn segments(fs: &ModelFs, dir: &Path) -> Vec<(i64, Vec<Stored>)> {
     let mut names: Vec<String> =
         fs.list(dir).unwrap().into_iter().map(|entry| entry.name).collect();
@@ -127,12 +127,12 @@ pub fn segments(fs: &ModelFs, dir: &Path) -> Vec<(i64, Vec<Stored>)> {
         .collect()
 }
 
-/// A batch of a client's, with values that name it.
+/// Builds a client batch whose values contain `tag`.
 pub fn build(dice: &mut Dice, tag: u64, producer: Option<(i64, i16, i32)>, times: &[i64]) -> Bytes {
     build_part(dice, tag, producer, times, false)
 }
 
-/// As [`build`], part of a transaction or not.
+/// Like [`build`], but optionally transactional.
 pub fn build_part(
     dice: &mut Dice,
     tag: u64,

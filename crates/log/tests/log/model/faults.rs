@@ -1,4 +1,4 @@
-//! Single faults, one after the other, where a history would only meet them by luck.
+//! Targeted tests of single faults that random histories would rarely hit.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -49,7 +49,7 @@ impl Bench {
         appended
     }
 
-    /// As after kill -9.
+    /// Reopens the log as after `kill -9`.
     pub fn kill(self) -> Self {
         self.fs.kill();
         Self { log: open(&self.fs).unwrap(), fs: self.fs }
@@ -61,7 +61,7 @@ impl Bench {
     }
 }
 
-/// The answer, which must be there at once.
+/// Runs a future that is expected to complete immediately.
 fn now<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(future)
@@ -83,7 +83,7 @@ fn a_failed_sync_poisons_until_the_partition_reopens_itself() {
     let shown = partition.read(0, 1 << 20, true, Visible::HighWatermark).unwrap();
     assert_eq!(entry::parse(shown).len(), 1, "what is safe can still be read");
 
-    // The probe fails twice; each time the next attempt is put off.
+    // The probe fails twice, and each failure delays the next attempt.
     bench.log.housekeep(NOW);
     bench.log.housekeep(NOW + 50);
     assert_eq!(partition.watermarks_now().state, PartitionState::Poisoned);
@@ -98,7 +98,7 @@ fn a_failed_sync_poisons_until_the_partition_reopens_itself() {
     assert_eq!(partition.epoch_end(0), (0, 2));
     assert_eq!(entry::segments(&bench.fs, Path::new("/data/t-0")).len(), 2, "a new segment");
 
-    // Its offsets are given again: the old append must not be taken for the new one.
+    // The offsets are reused, so the lost append must not be confused with the new one.
     let next = bench.put();
     assert_eq!((next.base_offset, next.leader_epoch), (2, 1));
     assert!(matches!(now(partition.durable(&lost)), Err(LogError::Poisoned { .. })));
@@ -109,8 +109,8 @@ fn a_failed_sync_poisons_until_the_partition_reopens_itself() {
 
 #[test]
 fn a_kill_does_not_make_a_failed_sync_good() {
-    // After a failed fsync the page cache shows data that is not on disk and is not dirty either; a
-    // process started anew must not take it for safe.
+    // After a failed fsync, the page cache serves data that is neither on disk nor dirty. A new
+    // process must not treat it as durable.
     let bench = Bench::new(&[]);
     bench.put();
     bench.append().unwrap();
@@ -141,7 +141,7 @@ fn a_truncation_that_fails_keeps_no_more_than_was_synced() {
     assert_eq!(bench.partition().watermarks_now().high_watermark, 4);
 }
 
-/// A crash at every step of a start, and a power loss on top.
+/// Interrupts recovery at every step with a power loss, and checks the next recovery.
 fn interrupted_starts(prepare: impl Fn(&Bench), log_ends: RangeInclusive<i64>) {
     for seed in 0..30 {
         for stop in 0..40 {
@@ -167,12 +167,13 @@ fn a_segment_of_a_failed_roll_does_not_come_back_behind_a_cut() {
     let prepare = |bench: &Bench| {
         bench.put();
         bench.append().unwrap();
-        // The roll fails, and so does taking it back.
+        // Both the roll and its rollback fail.
         bench.fs.fail_dir_syncs(2);
         assert!(bench.partition().roll().is_err());
         assert_eq!(bench.partition().watermarks_now().state, PartitionState::Poisoned);
     };
-    // Its data was synced, so it may stay where the power took the note of the cut along.
+    // The second batch was synced, so it may survive if the power loss removes the truncation
+    // marker.
     interrupted_starts(prepare, 2..=4);
 }
 
@@ -219,7 +220,8 @@ fn a_write_that_fails_half_way_is_taken_back() {
     let dir = Path::new("/data/t-0");
     let name = |kind| dir.join(format!("00000000000000000000.{kind}"));
     bench.put();
-    // The batch, its offset index entry, and (only where the time has grown) its time index entry.
+    // Fail each write in turn: the batch, its offset index entry, and its time index entry, which
+    // is written only for a higher timestamp.
     for (number, failing) in [0, 1, 2, 0, 1, 2].into_iter().enumerate() {
         let later = || {
             let batch = entry::build(&mut Dice::new(1), 1, None, &[100 + number as i64]);
@@ -252,7 +254,7 @@ fn retention_does_not_take_back_a_log_start_that_could_not_be_completed() {
     bench.fs.fail_dir_syncs(1);
     assert!(bench.partition().delete_records(6).is_err());
     assert_eq!(bench.partition().watermarks_now().log_start, 6);
-    // One of the four segments is to go, which ends far below.
+    // Retention deletes one of the four segments, which ends well below the log start.
     let most = (bench.partition().size() / 4 * 3).to_string();
     let settings = [("retention.ms", "-1".to_owned()), ("retention.bytes", most)];
     let settings = settings.map(|(name, value)| (name.to_owned(), value));
@@ -271,7 +273,7 @@ fn a_lost_snapshot_is_written_again_before_its_producers_can_be_forgotten() {
     numbered(&bench);
     bench.partition().roll().unwrap();
     bench.put();
-    // The roll was interrupted before the name of the snapshot was safe.
+    // Simulate a roll that was interrupted before the snapshot's name was durable.
     bench.fs.remove(Path::new("/data/t-0/00000000000000000001.snapshot")).unwrap();
     let bench = bench.kill();
     bench.partition().delete_records(1).unwrap();
@@ -303,7 +305,7 @@ fn a_partition_that_the_disk_refused_at_start_comes_back_by_itself() {
         assert_eq!(partition.watermarks_now().state, PartitionState::Online);
         assert_eq!(partition.watermarks_now().high_watermark, 4);
         drop(log);
-        // What the refused syncs lost is on disk all the same.
+        // The data whose syncs failed must still be durable.
         fs.lose_power(Loss::All);
         let log = open(&fs).unwrap();
         assert_eq!(read_all(&log.partition("t", 0).unwrap()).len(), 2, "{refusals} refusals");

@@ -1,5 +1,5 @@
-//! A file system that keeps what was synced apart from what was not: files, lengths, names. It can fill
-//! up, fail to sync, stop in the middle of anything, and lose its power.
+//! A model file system that separates synced from unsynced content, lengths and names. It can fill
+//! up, fail syncs, stop at any operation and lose power.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,22 +24,22 @@ enum Node {
 struct State {
     nodes: Vec<Node>,
     dice: Dice,
-    /// Handles of an earlier life do nothing.
+    /// Number of restarts. Handles opened before the last restart no longer work.
     life: u64,
     locked: BTreeSet<PathBuf>,
     capacity: Option<usize>,
     inodes: Option<usize>,
     failing_syncs: u32,
     failing_dir_syncs: u32,
-    /// Writes left until one fails half way.
+    /// Number of writes until one fails partway.
     failing_write: Option<u32>,
-    /// Changes left until everything stops.
+    /// Number of changes until all operations fail.
     stop_after: Option<u32>,
     stopped: bool,
     syncs: u64,
 }
 
-/// The model. Clones share it.
+/// The model file system. Clones share its state.
 #[derive(Clone, Debug)]
 pub struct ModelFs(Arc<Mutex<State>>);
 
@@ -65,12 +65,12 @@ impl ModelFs {
         self.0.lock().unwrap()
     }
 
-    /// The process ends; the page cache stays.
+    /// Simulates a process crash, which the page cache survives.
     pub fn kill(&self) {
         self.state().restart();
     }
 
-    /// The power goes.
+    /// Simulates a power loss.
     pub fn lose_power(&self, loss: Loss) {
         let mut state = self.state();
         let State { nodes, dice, .. } = &mut *state;
@@ -83,7 +83,7 @@ impl ModelFs {
         state.restart();
     }
 
-    /// No more than `bytes` from now on above what is there; None for a disk without end.
+    /// Limits the free space to `bytes`. `None` removes the limit.
     pub fn leave_space(&self, bytes: Option<usize>) {
         let mut state = self.state();
         state.capacity = bytes.map(|bytes| state.used() + bytes);
@@ -103,12 +103,12 @@ impl ModelFs {
         self.state().failing_dir_syncs = count;
     }
 
-    /// The write after so many others fails half way.
+    /// Makes one write fail partway, after `writes` successful ones.
     pub fn fail_write_after(&self, writes: Option<u32>) {
         self.state().failing_write = writes;
     }
 
-    /// Everything fails after so many changes, until a kill or a power loss.
+    /// Makes all operations fail after `changes` more changes, until the next kill or power loss.
     pub fn stop_after(&self, changes: Option<u32>) {
         self.state().stop_after = changes;
     }
@@ -124,7 +124,7 @@ impl ModelFs {
         state.file(node).flip(position);
     }
 
-    /// Replaces a file's content on the disk itself; None takes the file away.
+    /// Replaces a file's content directly on disk. `None` removes the file.
     pub fn damage(&self, path: &Path, content: Option<Vec<u8>>) {
         let mut state = self.state();
         let node = state.find(path).unwrap();
@@ -137,12 +137,12 @@ impl ModelFs {
         }
     }
 
-    /// How many syncs of data there were.
+    /// Returns the number of data syncs so far.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
     }
 
-    /// The content as a process sees it.
+    /// Returns a file's content, including unsynced writes.
     pub fn content(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state();
         match state.nodes.get(state.find(path).ok()?)? {
@@ -194,7 +194,7 @@ impl State {
         }
     }
 
-    /// Counts a change; from the last one on nothing works.
+    /// Counts a change, and fails once the `stop_after` budget is exhausted.
     fn step(&mut self) -> io::Result<()> {
         match &mut self.stop_after {
             Some(0) => self.stopped = true,

@@ -1,4 +1,4 @@
-//! More partitions for a topic, cut short by a power loss wherever it may come.
+//! Tests of power loss at every step of adding partitions.
 
 use highwater_log::*;
 
@@ -7,7 +7,7 @@ use crate::model::node::Loss;
 use crate::model::partition::read_all;
 use crate::model::world::open;
 
-/// Every partition works, and the records are there.
+/// Asserts that every partition is online with its records. Returns the partition count.
 fn check(log: &Log, context: &str) -> i32 {
     let topic = log.topic("t").unwrap();
     for index in 0..topic.partitions {
@@ -44,7 +44,7 @@ fn what_is_left_of_new_partitions_is_cleared_away_before_it_is_forgotten() {
         for stop in 0..120 {
             let context = format!("seed {seed}, stopped after {stop}");
             let Bench { fs, log } = Bench::seeded(seed, &[]);
-            // Far enough that folders stand, and not all of them.
+            // Stop when some but not all of the folders exist.
             fs.stop_after(Some(30));
             let grown = log.add_partitions("t", 3);
             assert!(grown.is_err(), "{context}");

@@ -1,4 +1,4 @@
-//! How lives end and begin, and what the disk does meanwhile.
+//! Crashes, restarts and disk faults in a random history.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +24,7 @@ impl World {
         }
     }
 
-    /// The disk is well again; what was poisoned must come back by itself, and take records.
+    /// Ends all disk faults. Poisoned partitions must then reopen automatically and accept records.
     pub fn heal(&mut self) {
         if self.fs.is_stopped() {
             return;
@@ -59,8 +59,8 @@ impl World {
         }
         let closed = end == End::Closed;
         let end = match end {
-            // A kill in the moment between a failed sync and the note of it is not provided for: nobody
-            // could tell. The power may go then.
+            // A kill between a failed sync and its truncation marker is undetectable and not
+            // supported. Use a power loss instead.
             _ if self.faults && self.fs.is_stopped() => End::PowerLost,
             End::Closed if self.faults || self.fs.is_stopped() => End::HalfClosed,
             end => end,
@@ -74,7 +74,7 @@ impl World {
         self.faults = false;
         if let Some(topic) = self.maybe_topic.take() {
             if self.maybe_back.contains(&topic) && self.log.topic(&topic).is_some() {
-                // The new one or the old: nobody was told.
+                // This may be the old topic or the new one, since neither change was acknowledged.
                 self.log.delete_topic(&topic).unwrap();
             }
             if self.log.topic(&topic).is_none() {
@@ -100,7 +100,8 @@ impl World {
         }
     }
 
-    /// A disk that breaks what was synced: nothing is cut for it, and once it is mended all is as before.
+    /// Corrupts a synced byte, checks that recovery reports damage without truncating, and repairs
+    /// the byte.
     fn flip_what_is_synced(&mut self) {
         for (at, model) in &self.partitions {
             let Some((path, position)) = below_the_point(&self.fs, &model.dir, &mut self.dice)
@@ -118,14 +119,15 @@ impl World {
             }
             drop(log);
             self.fs.kill();
-            // What is left of an unfinished topic has gone with the start.
+            // Recovery has already removed the files of an unfinished topic.
             if partition.is_some() {
                 self.fs.flip(&path, position);
             }
         }
     }
 
-    /// Files that say nothing which the data and an older snapshot do not say.
+    /// Damages snapshots and transaction indexes that recovery can rebuild from the data and an
+    /// older snapshot.
     fn damage_what_can_be_made_again(&mut self) {
         for model in self.partitions.values() {
             if !self.dice.one_in(4) {
@@ -134,7 +136,7 @@ impl World {
             let names = self.fs.list(&model.dir).unwrap_or_default();
             let mut names: Vec<String> = names.into_iter().map(|entry| entry.name).collect();
             names.sort();
-            // What was before the first segment that stays is only in its snapshot.
+            // The first retained segment's snapshot is the only record of earlier producer state.
             let log_start = model.maybe_start.unwrap_or(0).max(model.log_start);
             let stays = |name: &&String| {
                 name.ends_with(".log")
@@ -175,7 +177,8 @@ impl World {
         end
     }
 
-    /// Opens the log; sometimes that is interrupted too. The answer is the worst that happened.
+    /// Opens the log, sometimes interrupting recovery too. Returns the most severe kind of stop
+    /// that occurred.
     fn begin_life(&mut self, mut end: End) -> End {
         loop {
             if self.dice.one_in(5) {
@@ -195,12 +198,12 @@ impl World {
             if !self.fs.is_stopped() {
                 self.fs.stop_after(None);
                 self.log = opened.unwrap();
-                // What was refused comes back by itself.
+                // Partitions that went offline on a failed sync must reopen automatically.
                 self.now_ms += 20_000;
                 self.log.housekeep(self.now_ms);
                 return end;
             }
-            // As above: not in the moment after a failed sync.
+            // As above, never use a kill right after a failed sync.
             let again = *self.dice.pick(&[End::Killed, End::PowerLost]);
             let again = if refused { End::PowerLost } else { again };
             self.say(format_args!("interrupted by {again:?}"));
@@ -213,10 +216,11 @@ impl World {
     }
 }
 
-/// A byte of a batch in the newest segment that the recovery point covers, and that its checks cover too.
+/// Picks a byte of the newest segment that is below the recovery point and covered by batch
+/// validation.
 fn below_the_point(fs: &ModelFs, dir: &Path, dice: &mut Dice) -> Option<(PathBuf, usize)> {
     let names: Vec<String> = fs.list(dir).ok()?.into_iter().map(|entry| entry.name).collect();
-    // After a clean stop nothing is read; a cut that is due comes first.
+    // Recovery scans nothing after a clean shutdown, and performs a pending truncation first.
     let closed = fs.exists(&dir.with_file_name("clean-shutdown.json")).unwrap_or(true);
     if closed || names.iter().any(|name| name.starts_with("cut-at")) {
         return None;
@@ -233,7 +237,7 @@ fn below_the_point(fs: &ModelFs, dir: &Path, dice: &mut Dice) -> Option<(PathBuf
     let mut places = Vec::new();
     let mut position = 0;
     for batch in batches(fs.content(&newest)?.into()).map_while(Result::ok) {
-        // What a lost sector left may begin like any batch.
+        // The remains of a lost sector may look like the start of a batch.
         if batch.header.base_offset != due || due >= point {
             break;
         }

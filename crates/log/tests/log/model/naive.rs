@@ -1,11 +1,11 @@
-//! Answers worked out from the files alone, the slow way.
+//! Reference implementations that compute the expected results by scanning the files.
 
 use crate::model::entry::Stored;
 use highwater_log::FoundOffset;
 
 type Segments = [(i64, Vec<Stored>)];
 
-/// The first record with the greatest timestamp, if it is visible.
+/// Returns the first record with the maximum timestamp, if it is visible.
 pub fn max_timestamp(segments: &Segments, end: i64) -> Option<FoundOffset> {
     let mut best: Option<FoundOffset> = None;
     for batch in segments.iter().flat_map(|(_, batches)| batches) {
@@ -18,7 +18,8 @@ pub fn max_timestamp(segments: &Segments, end: i64) -> Option<FoundOffset> {
     best.filter(|best| best.offset < end)
 }
 
-/// The first record at or after a time in the first segment that reaches it, if it is visible.
+/// Returns the first record at or after `target` in the first segment that reaches that time, if it
+/// is visible.
 pub fn time(segments: &Segments, target: i64, log_start: i64, end: i64) -> Option<FoundOffset> {
     let reaches = |batches: &[Stored]| batches.iter().any(|batch| batch.greatest() >= target);
     let (_, batches) = segments.iter().find(|(_, batches)| reaches(batches))?;
@@ -40,8 +41,8 @@ fn found(batch: &Stored, number: usize) -> FoundOffset {
     }
 }
 
-/// The offset index of a segment by Kafka's rule: an entry for a batch once more than `interval` bytes
-/// lie before it since the last entry.
+/// Builds a segment's offset index by Kafka's rule: a batch gets an entry if more than `interval`
+/// bytes precede it since the last entry.
 pub fn offset_index(base: i64, batches: &[Stored], interval: usize) -> Vec<u8> {
     let (mut index, mut position, mut since) = (Vec::new(), 0usize, 0usize);
     for batch in batches {
@@ -56,8 +57,8 @@ pub fn offset_index(base: i64, batches: &[Stored], interval: usize) -> Vec<u8> {
     index
 }
 
-/// Every entry that a time index may have: the greatest timestamp so far, and the last offset of the
-/// first batch that reached it.
+/// Returns every possible time index entry: each new maximum timestamp, with the last offset of its
+/// batch.
 pub fn greatest_so_far(batches: &[Stored]) -> Vec<(i64, i64)> {
     let mut all: Vec<(i64, i64)> = Vec::new();
     for batch in batches {

@@ -1,15 +1,15 @@
-//! Files and folders of the model: what is on disk, and what was done since and not synced.
+//! Files and folders of the model file system, each with its on-disk state and unsynced changes.
 
 use std::collections::BTreeMap;
 
 use crate::model::dice::Dice;
 
-/// What a power loss tears apart: each sector of a write reaches the disk or not, on its own.
+/// Sector size in bytes. In a power loss, each sector of a write survives or is lost independently.
 const SECTOR: usize = 512;
 
 pub type NodeId = usize;
 
-/// What a power loss leaves of that which was not synced.
+/// The share of the unsynced changes that a power loss discards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     All,
@@ -38,7 +38,7 @@ pub struct FileNode {
     pub live: Vec<u8>,
     disk: Vec<u8>,
     unsynced: Vec<FileChange>,
-    /// End of the space set aside.
+    /// End of the preallocated space.
     pub allocated: usize,
 }
 
@@ -69,7 +69,7 @@ impl FileNode {
         self.unsynced.push(FileChange::Len(len));
     }
 
-    /// Only what is dirty reaches the disk: what an earlier sync lost stays lost.
+    /// Writes the dirty changes to disk. Data lost by an earlier failed sync stays lost.
     pub fn sync(&mut self) {
         for change in std::mem::take(&mut self.unsynced) {
             match change {
@@ -79,8 +79,8 @@ impl FileNode {
         }
     }
 
-    /// A sync that fails as Linux does it: part of the data is on disk, none is dirty any more, so that
-    /// the next sync has nothing to do. The page cache goes on showing all of it.
+    /// Fails a sync as Linux does. Part of the data reaches the disk and all pages are marked
+    /// clean, so the next sync writes nothing. The page cache still serves all of the data.
     pub fn fail_sync(&mut self, dice: &mut Dice) {
         self.disk = self.after_loss(Loss::Some, dice);
         self.unsynced.clear();
@@ -93,7 +93,7 @@ impl FileNode {
         self.allocated = self.live.len();
     }
 
-    /// Content and length are lost apart from each other.
+    /// Returns the on-disk content after a loss. Content and length are lost independently.
     fn after_loss(&self, loss: Loss, dice: &mut Dice) -> Vec<u8> {
         let mut image = self.disk.clone();
         let mut lengths = vec![image.len()];
@@ -146,7 +146,7 @@ fn keep_sectors(image: &mut Vec<u8>, data: &[u8], position: usize, loss: Loss, d
 pub enum NameChange {
     Set(String, NodeId),
     Unset(String),
-    /// Both names change, or neither.
+    /// An atomic rename.
     Rename {
         from: String,
         to: String,
@@ -167,7 +167,7 @@ impl DirNode {
         self.unsynced.push(change);
     }
 
-    /// The name is gone, and no change of it comes back.
+    /// Removes a name permanently, including its unsynced changes.
     pub fn forget(&mut self, name: &str) {
         self.live.remove(name);
         self.disk.remove(name);

@@ -1,4 +1,4 @@
-//! What is known of one partition, and what must be true of it.
+//! The model of one partition and its invariants.
 
 use std::path::PathBuf;
 
@@ -11,11 +11,11 @@ use crate::model::fs::ModelFs;
 use crate::model::naive;
 use crate::model::transactions::Replay;
 
-/// How a life ended.
+/// The way in which the process stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
     Closed,
-    /// Closed while the disk refused things: each partition cleanly or not.
+    /// A shutdown during disk faults. Each partition may or may not be closed cleanly.
     HalfClosed,
     Killed,
     PowerLost,
@@ -27,28 +27,27 @@ pub struct PartitionModel {
     pub flush: Flush,
     pub interval: usize,
     pub log_start: i64,
-    /// What must be in the log, from the log start on.
+    /// The expected batches, from the log start on.
     pub stored: Vec<Stored>,
-    /// What was in the log before it, below the log start.
+    /// The deleted batches below the log start.
     pub removed: Vec<Stored>,
-    /// The greatest high watermark seen; what lies below must stay.
+    /// The highest high watermark seen. Records below it must not be lost.
     pub shown: i64,
     /// The greatest last stable offset seen.
     pub stable: i64,
-    /// Of whoever writes markers now.
+    /// The epoch of the current transaction coordinator.
     pub coordinator_epoch: i32,
     pub epoch: i32,
     pub poisoned: bool,
     pub clients: Vec<Client>,
-    /// Batches whose append was interrupted by the crash, or failed half way: the last one in the log
-    /// may be one of them.
+    /// Batches whose append was interrupted or failed partway. The log's last batch may be one of
+    /// them.
     pub maybe_stored: Vec<Stored>,
     /// A log start that a crash interrupted.
     pub maybe_start: Option<i64>,
-    /// A log start, and what lay below the new one, that a power loss may bring back.
+    /// An earlier log start, and the batches below the new one, which a power loss may restore.
     pub maybe_back: Option<(i64, Vec<Stored>)>,
-    /// A truncation that was interrupted: it is completed when the partition reopens, or after a crash
-    /// perhaps not at all.
+    /// An interrupted truncation. Reopening completes it, but a crash may lose it.
     pub maybe_cut: Option<i64>,
 }
 
@@ -74,7 +73,7 @@ impl PartitionModel {
         }
     }
 
-    /// What all that was ever appended and not cut says of transactions.
+    /// Computes the transaction state from all appended batches that were not truncated.
     pub fn replay(&self) -> Replay {
         Replay::of(self.removed.iter().chain(&self.stored))
     }
@@ -83,7 +82,7 @@ impl PartitionModel {
         self.stored.last().map_or(self.log_start, Stored::next).max(self.log_start)
     }
 
-    /// After any operation that went well or was refused.
+    /// Checks the watermarks after an operation that succeeded or was rejected.
     pub fn observe(&mut self, partition: &Partition) {
         let now = partition.watermarks_now();
         if now.state != PartitionState::Online {
@@ -148,7 +147,7 @@ impl PartitionModel {
         }
     }
 
-    /// The power loss took back a log start that never was safe.
+    /// Handles a power loss that reverted a log start that was never durable.
     fn take_maybe_back(&mut self, log_start: i64) {
         let Some((before, mut stored)) = self.maybe_back.take() else { return };
         if log_start < self.log_start {
@@ -162,7 +161,7 @@ impl PartitionModel {
         }
     }
 
-    /// A log start that was asked for and refused may have come to the disk all the same.
+    /// Handles a log start whose update failed but still reached the disk.
     fn take_maybe_start(&mut self, log_start: i64) {
         if let Some(most) = self.maybe_start.take().filter(|_| log_start > self.log_start) {
             assert!(log_start <= most, "{log_start} is above {most}");
@@ -170,7 +169,7 @@ impl PartitionModel {
         }
     }
 
-    /// Everything at or behind `offset` is gone, and that was asked for.
+    /// Applies a requested truncation at `offset` to the model.
     pub fn cut(&mut self, offset: i64) {
         self.stored.retain(|stored| stored.next() <= offset);
         self.maybe_stored.clear();
@@ -181,7 +180,7 @@ impl PartitionModel {
         }
     }
 
-    /// It was poisoned and reopened itself.
+    /// Checks a poisoned partition that has reopened itself, and updates the model.
     pub fn revived(&mut self, partition: &Partition) {
         let now = partition.watermarks_now();
         assert!(now.leader_epoch > self.epoch, "a cut without a new epoch");
@@ -201,7 +200,7 @@ impl PartitionModel {
         self.see(now);
     }
 
-    /// A new life: what was found?
+    /// Checks a partition after a restart, and updates the model.
     pub fn reopened(&mut self, fs: &ModelFs, partition: &Partition, end: End, closed: bool) {
         let now = partition.watermarks_now();
         assert_eq!(now.state, PartitionState::Online, "{:?}: {:?}", self.dir, partition.flush());
@@ -231,7 +230,7 @@ impl PartitionModel {
         if may_lose {
             let raised = now.leader_epoch > self.epoch || closed;
             assert!(raised, "an unclean start under the old epoch");
-            // A client that was told of records which are gone now must not go on as if they were there.
+            // A client whose acknowledged records may be lost must restart its sequence.
             self.clients.iter_mut().for_each(Client::begin_again);
         }
         if cut.is_some() {
@@ -245,7 +244,7 @@ impl PartitionModel {
         self.check_transactions(partition, 500);
     }
 
-    /// What is in the log must be the first part of what was appended, and all that was shown.
+    /// Asserts that the log is a prefix of the appended batches and contains all that were visible.
     fn keep_prefix(&mut self, found: &[Stored], log_end: i64) {
         assert_eq!(found.last().map_or(self.log_start, Stored::next).max(self.log_start), log_end);
         assert!(
@@ -263,19 +262,19 @@ impl PartitionModel {
         }
     }
 
-    /// The same, read through the log.
+    /// Asserts that reading the log returns exactly the model's batches.
     pub fn check_content(&self, partition: &Partition) {
         assert_eq!(read_all(partition), self.stored, "{:?}", self.dir);
     }
 
-    /// What a reader at read_committed gets, and what is known of producers.
+    /// Checks `read_committed` reads and the producer state against the model.
     pub fn check_transactions(&self, partition: &Partition, most: usize) {
         let replay = self.replay();
         replay.check_producers(partition);
         replay.check_committed(partition, &self.stored, most);
     }
 
-    /// Every index says what the data says.
+    /// Asserts that every index matches its segment's data.
     pub fn check_files(&self, fs: &ModelFs) {
         let replay = self.replay();
         let segments = entry::segments(fs, &self.dir);
@@ -308,8 +307,8 @@ impl PartitionModel {
     }
 }
 
-/// An entry stands at each point of the offset index where the greatest timestamp has risen since the
-/// last one; a clean end may have put one more in between.
+/// Asserts that the time index has an entry at each offset index point where the maximum timestamp
+/// has risen. A clean shutdown may have added entries in between.
 fn check_time_index(file: &[u8], base: i64, batches: &[Stored], offsets: &[u8], closed: bool) {
     let entries: Vec<(i64, i64)> = file
         .chunks(12)
@@ -336,7 +335,7 @@ fn check_time_index(file: &[u8], base: i64, batches: &[Stored], offsets: &[u8], 
     }
 }
 
-/// The whole log from its start.
+/// Reads all batches from the log start.
 pub fn read_all(partition: &Partition) -> Vec<Stored> {
     let mut all: Vec<Stored> = Vec::new();
     let mut offset = partition.watermarks_now().log_start;

@@ -1,5 +1,5 @@
-//! Compaction interrupted at each of its steps, by a kill or a power loss: what is found is what was there
-//! before or what the pass would have left, segment by segment, and the indexes fit.
+//! Tests of a kill or power loss at each step of compaction. Recovery finds each segment in its old
+//! or compacted form, with matching indexes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -33,7 +33,7 @@ fn batch(producer: Option<i32>, keys: &[u8], time: i64) -> Bytes {
     builder.build().unwrap()
 }
 
-/// Three segments' worth of records, among them an aborted transaction and one that was committed.
+/// Creates a log with three segments of records, including an aborted and a committed transaction.
 fn filled(seed: u64) -> Bench {
     let fs = ModelFs::new(seed);
     let log = open(&fs).unwrap();
@@ -60,7 +60,7 @@ fn filled(seed: u64) -> Bench {
     bench
 }
 
-/// The batches of each segment by its first offset, from the files.
+/// Reads each segment's batches from its file, by base offset.
 fn segments(fs: &ModelFs) -> BTreeMap<i64, Vec<Batch>> {
     let mut found = BTreeMap::new();
     for Entry { name, .. } in fs.list(Path::new(DIR)).unwrap() {
@@ -84,7 +84,8 @@ fn records(batches: &[Batch]) -> Vec<(i64, Vec<u8>)> {
     batches.iter().flat_map(open).collect()
 }
 
-/// Every index has an entry for each batch but the first of its segment, and none more.
+/// Asserts that each offset index has exactly one entry per batch, except for the segment's first
+/// batch.
 fn check_indexes(fs: &ModelFs, place: &str) {
     for (base, batches) in segments(fs) {
         let content = |kind: &str| fs.content(&Path::new(DIR).join(format!("{base:020}.{kind}")));
@@ -106,7 +107,7 @@ fn check_indexes(fs: &ModelFs, place: &str) {
     }
 }
 
-/// What a whole pass leaves.
+/// Returns the records that an uninterrupted pass leaves.
 fn compacted() -> Vec<(i64, Vec<u8>)> {
     let bench = filled(1);
     assert_eq!(bench.log.run_compaction(NOW), 1);
@@ -114,8 +115,8 @@ fn compacted() -> Vec<(i64, Vec<u8>)> {
     records(&all)
 }
 
-/// Interrupts a pass after each number of changes and looks at what a start finds; `again` interrupts that
-/// start as well, by a power loss. The answer is how many passes came to their end.
+/// Interrupts a pass after every possible number of changes and checks the recovered log. `again`
+/// also interrupts recovery with a power loss. Returns the number of passes that completed.
 fn interrupted(seeds: u64, again: Option<u32>, lose: impl Fn(&ModelFs)) -> usize {
     let mut whole = 0;
     let (before, after) = {
@@ -160,7 +161,7 @@ fn interrupted(seeds: u64, again: Option<u32>, lose: impl Fn(&ModelFs)) -> usize
             .filter(|name| [".cleaned", ".swap", ".tmp"].iter().any(|end| name.ends_with(end)))
             .collect();
         assert!(left.is_empty(), "{place}: {left:?} is left over");
-        // The next pass does what this one did not.
+        // The next pass completes the work.
         log.run_compaction(NOW);
         let done: Vec<Batch> = segments(&fs).into_values().flatten().collect();
         assert_eq!(records(&done), after, "{place}: the next pass");

@@ -1,5 +1,5 @@
-//! Each sync and each cut, where leaving it out would lose something: `make mutants-log` leaves them out one
-//! by one, and the test that it names must fail.
+//! Tests that lose data if a particular sync or truncation is omitted. `make mutants-log` omits the
+//! calls one at a time, and the test that it names must fail.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use crate::model::world::{config, open, topic_config};
 
 const DIR: &str = "/data";
 
-/// Every file with its content.
+/// Returns the content of every file.
 fn files(fs: &ModelFs) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     let mut folders = vec![PathBuf::from(DIR)];
@@ -35,7 +35,7 @@ fn files(fs: &ModelFs) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// The number of batches, if the log opens and the partition works.
+/// Opens the log and returns its number of batches, or an error if the partition is not online.
 fn batches_left(fs: &ModelFs) -> Result<usize, String> {
     let log = open(fs).map_err(|error| error.to_string())?;
     let partition = log.partition("t", 0).ok_or("there is no topic")?;
@@ -45,7 +45,7 @@ fn batches_left(fs: &ModelFs) -> Result<usize, String> {
     }
 }
 
-/// The power goes, with all that was not synced.
+/// Simulates a power loss that discards all unsynced data, and returns the number of batches left.
 fn left_without_power(bench: Bench) -> Result<usize, String> {
     let Bench { fs, log } = bench;
     drop(log);
@@ -143,7 +143,7 @@ fn a_closed_log_is_on_disk_whole() {
     let Bench { fs, log } = bench;
     log.close().unwrap();
     drop(log);
-    // It is a lower bound, and needs no sync of its own.
+    // The recovery point is a lower bound and needs no sync of its own.
     let point = Path::new(DIR).join("t-0/recovery-point");
     let files = |fs: &ModelFs| {
         let mut files = files(fs);
@@ -199,14 +199,14 @@ fn a_segment_found_at_start_is_there_with_what_was_flushed_into_it() {
         bench.put();
         bench.fs.stop_after(Some(stop));
         let rolled = bench.partition().roll();
-        // The page cache stays, with a segment whose name may not be safe.
+        // The page cache survives, with a segment whose name may not be durable.
         let bench = bench.kill();
         bench.put();
         assert_eq!(left_without_power(bench), Ok(2), "stopped after {stop}, {rolled:?}");
     }
 }
 
-/// Something is interrupted at each step, and the power goes with part of what was not synced.
+/// Interrupts `act` at each step with a power loss that discards part of the unsynced data.
 fn interrupted(act: impl Fn(&Partition)) -> Result<(), String> {
     for (seed, stop) in (0..12).flat_map(|seed| (0..60).map(move |stop| (seed, stop))) {
         let fs = ModelFs::new(seed);

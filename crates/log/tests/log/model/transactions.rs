@@ -1,5 +1,5 @@
-//! Transactions worked out from the batches alone, the slow way: whose are open, what a reader at
-//! read_committed may see, what the files must say.
+//! A reference implementation that derives from the batches alone the open transactions, the
+//! `read_committed` view and the expected transaction indexes.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ pub struct Ended {
     /// Offset of its marker.
     pub last: i64,
     pub kind: MarkerKind,
-    /// First offset of the oldest transaction that was open behind the marker; else what follows it.
+    /// First offset of the oldest transaction still open after the marker, or the offset after the
+    /// marker.
     pub stable: i64,
 }
 
@@ -27,7 +28,7 @@ struct Known {
     open: Option<i64>,
 }
 
-/// What all batches from the first on say.
+/// The producer and transaction state that results from replaying all batches.
 #[derive(Clone, Default, Debug)]
 pub struct Replay {
     producers: BTreeMap<i64, Known>,
@@ -73,7 +74,7 @@ impl Replay {
         self.producers.values().filter_map(|known| known.open).min()
     }
 
-    /// Where a reader at read_committed ends, if `shown` is where others do.
+    /// Returns the last stable offset for the high watermark `shown`.
     pub fn last_stable(&self, log_start: i64, shown: i64) -> i64 {
         let ended = self.ended.iter().filter(|ended| ended.last >= shown).map(|ended| ended.first);
         let first = ended.chain(self.first_open()).min().unwrap_or(shown);
@@ -92,7 +93,7 @@ impl Replay {
         self.producers.get(&id).is_some_and(|known| known.open.is_some())
     }
 
-    /// Whether the record is to be seen at read_committed.
+    /// Returns true if a `read_committed` consumer receives the batch.
     fn is_committed(&self, stored: &Stored) -> bool {
         match stored.kind {
             Kind::Plain => true,
@@ -106,7 +107,7 @@ impl Replay {
         }
     }
 
-    /// The transaction index of the segment that holds these offsets.
+    /// Returns the expected transaction index of the segment with offsets `base..end`.
     pub fn index(&self, base: i64, end: i64) -> Vec<u8> {
         let here =
             |ended: &&Ended| ended.kind == MarkerKind::Abort && (base..end).contains(&ended.last);
@@ -117,7 +118,7 @@ impl Replay {
         self.ended.iter().filter(here).flat_map(entry).collect()
     }
 
-    /// What the log knows of its producers must be this.
+    /// Asserts that the partition's producer state matches the replay.
     pub fn check_producers(&self, partition: &Partition) {
         let state = |state: ProducerState| {
             let known = Known {
@@ -134,7 +135,7 @@ impl Replay {
         assert_eq!(oldest, self.first_open());
     }
 
-    /// A consumer at read_committed gets what was committed, all of it, and nothing else.
+    /// Asserts that a `read_committed` consumer receives exactly the committed batches.
     pub fn check_committed(&self, partition: &Partition, kept: &[Stored], most: usize) {
         let now = partition.watermarks_now();
         let seen = consume(partition, now.log_start, most);
@@ -146,8 +147,8 @@ impl Replay {
     }
 }
 
-/// All that a consumer at read_committed is given, by Kafka's rule: a batch of a transaction is passed
-/// over from the first offset of an aborted one up to its marker.
+/// Reads as a `read_committed` consumer does. By Kafka's rule, a producer's transactional batches
+/// are skipped from the first offset of an aborted transaction up to its marker.
 fn consume(partition: &Partition, from: i64, most: usize) -> Vec<Stored> {
     let (mut seen, mut offset) = (Vec::new(), from);
     loop {
@@ -167,7 +168,7 @@ fn consume(partition: &Partition, from: i64, most: usize) -> Vec<Stored> {
             offset = stored.next();
             match stored.kind {
                 Kind::Marker { id, kind: MarkerKind::Abort, .. } => {
-                    // Of several transactions of one producer the first ends here.
+                    // The marker ends only the first of the producer's aborted transactions.
                     if let Some(at) = passed.iter().position(|passed| *passed == id) {
                         passed.remove(at);
                     }

@@ -1,4 +1,5 @@
-//! One history: a log on the model file system, everything that may happen to it, and what is known.
+//! One random history: a log on the model file system, the operations and faults applied to it, and
+//! the expected state.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,18 +29,18 @@ pub struct World {
     pub dice: Dice,
     pub log: Log,
     pub partitions: BTreeMap<At, PartitionModel>,
-    /// A topic whose making or removal the crash interrupted.
+    /// A topic whose creation or deletion a crash interrupted.
     pub maybe_topic: Option<String>,
-    /// Topics whose removal failed half way: a power loss may bring them back.
+    /// Topics whose deletion failed partway. A power loss may restore them.
     pub maybe_back: Vec<String>,
-    /// True while the disk may refuse things.
+    /// True while disk operations may fail.
     pub faults: bool,
     pub now_ms: i64,
     pub tags: u64,
     pub producer_ids: Vec<i64>,
-    /// In some histories things are interrupted all the time.
+    /// True for histories in which operations are interrupted frequently.
     pub crashy: bool,
-    /// Tell the history, for a person who reads it.
+    /// Whether to print each step, for debugging.
     pub loud: bool,
 }
 
@@ -68,7 +69,8 @@ impl World {
             maybe_topic: None,
             maybe_back: Vec::new(),
             faults: false,
-            // The log looks at the clock when it opens, so the history lives now.
+            // The log reads the real clock when it opens, so the history starts at the current
+            // time.
             now_ms: UNIX_EPOCH.elapsed().unwrap().as_millis() as i64,
             tags: 0,
             producer_ids: Vec::new(),
@@ -144,7 +146,7 @@ impl World {
         self.partitions.get_mut(at).unwrap()
     }
 
-    /// An error must have a reason.
+    /// Asserts that an injected fault explains the error.
     fn excuse(&self, at: &At, error: &LogError) {
         let excused = self.faults || self.fs.is_stopped() || self.partitions[at].poisoned;
         assert!(excused, "without reason: {error}");
@@ -202,7 +204,7 @@ impl World {
             // Its transaction is about to end.
             return;
         }
-        // What was not answered goes first, in order.
+        // Resend unanswered batches first, in order.
         let again = client.unacknowledged.iter().position(|sent| !sent.answered);
         let index = match again {
             Some(index) => index,
@@ -278,8 +280,8 @@ impl World {
         }
     }
 
-    /// A coordinator ends the transaction of a client: a commit only where all of it was acknowledged, an
-    /// abort at any time, under the next epoch where something is on its way.
+    /// Ends a client's transaction as a coordinator would. It commits only if all batches are
+    /// acknowledged. It may abort at any time, and bumps the epoch if batches are in flight.
     fn end_transaction(&mut self) {
         let Some((at, partition)) = self.any() else { return };
         let model = &self.partitions[&at];
@@ -320,14 +322,15 @@ impl World {
                 );
                 let model = self.model(at);
                 model.stored.push(stored);
-                // One that is lost again leaves the transaction open: another will come.
+                // If the marker is lost later, the transaction stays open until another marker ends
+                // it.
                 model.clients[number].marker = None;
             }
             Err(error) => self.perhaps_stored(at, stored, &error),
         }
     }
 
-    /// What a producer or coordinator that was replaced sends is refused.
+    /// Checks that writes from a fenced producer or coordinator are rejected.
     fn misbehave(&mut self) {
         let Some((at, partition)) = self.any() else { return };
         let model = &self.partitions[&at];
@@ -383,7 +386,7 @@ impl World {
             Err(error) => self.excuse(&at, &error),
         }
         self.observe(&at, &partition);
-        // It brings back what is poisoned, which is for `heal`.
+        // Housekeeping reopens poisoned partitions, which only `heal` may do.
         if !self.faults && !self.fs.is_stopped() && self.dice.one_in(2) {
             self.now_ms += 1000;
             self.log.housekeep(self.now_ms);

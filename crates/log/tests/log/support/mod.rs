@@ -1,4 +1,4 @@
-//! A log in a temporary folder, and batches to put into it.
+//! Test support: a log in a temporary folder, and batch builders.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 pub const NOW: i64 = 1_800_000_000_000;
 
-/// A log that does nothing by itself: syncs happen when a test asks for them.
+/// A log without background threads. It syncs only when a test requests it.
 pub struct Bench {
     pub log: Log,
     pub dir: TempDir,
@@ -35,7 +35,7 @@ impl Bench {
         Self { log: open(dir.path()).unwrap(), dir }
     }
 
-    /// A topic `t` of one partition.
+    /// Creates topic `t` with one partition, and returns that partition.
     pub fn topic(&self, set: &[(&str, &str)]) -> Arc<Partition> {
         self.log.create_topic("t", 1, settings(set)).unwrap();
         self.partition()
@@ -49,7 +49,7 @@ impl Bench {
         self.dir.path().join("t-0")
     }
 
-    /// As after kill -9: nothing was closed, the page cache is there.
+    /// Reopens the log without a clean shutdown, as after `kill -9`.
     pub fn kill(self) -> Self {
         let Self { log, dir } = self;
         drop(log);
@@ -62,7 +62,7 @@ impl Bench {
     }
 }
 
-/// One batch with these timestamps.
+/// Builds a batch with these timestamps.
 pub fn batch(times: &[i64]) -> Bytes {
     batch_of(Compression::None, times)
 }
@@ -75,13 +75,13 @@ pub fn batch_of(codec: Compression, times: &[i64]) -> Bytes {
     builder.build().unwrap()
 }
 
-/// One batch of a producer's, with `count` records.
+/// Builds an idempotent producer's batch with `count` records.
 pub fn numbered(producer_id: i64, epoch: i16, sequence: i32, count: i64) -> Bytes {
     let builder = BatchBuilder::new(Compression::None).producer(producer_id, epoch, sequence);
     filled(builder, count)
 }
 
-/// As [`numbered`], part of a transaction.
+/// Like [`numbered`], but transactional.
 pub fn part(producer_id: i64, epoch: i16, sequence: i32, count: i64) -> Bytes {
     let builder = BatchBuilder::new(Compression::None).producer(producer_id, epoch, sequence);
     filled(builder.transactional(), count)
@@ -117,7 +117,7 @@ impl Put for Partition {
     }
 }
 
-/// The answer to ListOffsets as offset, timestamp and epoch; "no answer" as the wire has it.
+/// Returns the ListOffsets result as offset, timestamp and epoch. All are -1 if there is no result.
 pub fn ask(partition: &Partition, spec: OffsetSpec) -> (i64, i64, i32) {
     let found = partition.list_offset(spec, Isolation::ReadUncommitted).unwrap();
     assert_eq!(found, partition.list_offset(spec, Isolation::ReadCommitted).unwrap());

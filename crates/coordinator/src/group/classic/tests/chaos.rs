@@ -1,5 +1,5 @@
-//! Any order of joins, leaves, silence, failed writes, lost clients and kills: what holds all the same, and
-//! that the group finds together once it is left in peace.
+//! Random sequences of joins, leaves, timeouts, failed writes and crashes. Checks the invariants
+//! after each event, and that the group stabilizes once the faults stop.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -10,7 +10,7 @@ use crate::group::classic::GroupState;
 
 const CLIENTS: usize = 5;
 
-/// A client as it sees itself.
+/// A client's own view of its membership.
 #[derive(Default)]
 struct Client {
     instance_id: Option<String>,
@@ -18,35 +18,35 @@ struct Client {
     generation: i32,
     joining: Option<Ticket>,
     syncing: Option<Ticket>,
-    /// What it has to assign, if it leads.
+    /// Member ids to assign, if this client is the leader.
     led: Vec<String>,
     assigned: bool,
-    /// Changes what it knows, so that the group has to rebalance.
+    /// Flips the client's assignor preference, which forces a rebalance.
     flavour: bool,
 }
 
 struct World {
     stage: Stage,
     clients: Vec<Client>,
-    /// Kills so far: what is not stored may come again after one.
+    /// Number of coordinator crashes so far. An unstored generation id may be reused after one.
     life: u32,
     leaders: HashMap<(u32, i32), String>,
     protocols: HashMap<(u32, i32), Option<String>>,
-    /// All that was ever written, by generation and content.
+    /// Every assignment ever written, with its generation.
     durable: BTreeSet<(i32, Vec<u8>)>,
-    /// Ids whose static member came back under another.
+    /// Replaced member ids of static members, with their instance ids.
     fenced: BTreeMap<String, String>,
     waiting: BTreeSet<Ticket>,
 }
 
-/// What may happen.
+/// A random event in the simulation.
 #[derive(Clone, Debug)]
 enum Event {
     Join(usize),
     Sync(usize),
     Heartbeat(usize),
     Leave(usize),
-    /// The client dies and comes back without a memory.
+    /// The client crashes and restarts without its membership state.
     Forget(usize),
     Change(usize),
     Write,
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    /// Every answer is heard, by who waits for it still.
+    /// Delivers each response to the client that still waits for it.
     fn hear(&mut self) {
         for (ticket, joined) in std::mem::take(&mut self.stage.joined) {
             assert!(self.waiting.remove(&ticket), "{ticket} is answered twice");
@@ -289,7 +289,7 @@ impl World {
         );
     }
 
-    /// Clients as they should be, and a disk that works.
+    /// Runs well-behaved clients with successful writes, so that the group can stabilize.
     fn live_in_peace(&mut self) {
         for _ in 0..700 {
             for index in 0..CLIENTS {

@@ -1,9 +1,9 @@
-//! One occasion a test, as Apache Kafka's coordinator behaves.
+//! One scenario per test, each matching Apache Kafka's coordinator.
 
 use super::*;
 use crate::group::classic::GroupState;
 
-/// A member joins with the id that it is given first.
+/// Joins to obtain a member id, then joins again with it.
 fn join_twice(stage: &mut Stage, request: JoinGroupRequest) -> (String, Ticket) {
     let ticket = stage.join(request.clone());
     let refused = stage.answer(ticket).expect("an answer at once");
@@ -12,7 +12,7 @@ fn join_twice(stage: &mut Stage, request: JoinGroupRequest) -> (String, Ticket) 
     (refused.member_id, ticket)
 }
 
-/// A stable group of two; the first leads. Answers their ids.
+/// Builds a stable group of two members. Returns the leader's and the follower's ids.
 fn two(stage: &mut Stage) -> (String, String) {
     let (leader, ticket) = join_twice(stage, consumer("", &["range"]));
     assert_eq!(stage.answer(ticket).map(|joined| joined.generation_id), Some(1));
@@ -27,7 +27,7 @@ fn two(stage: &mut Stage) -> (String, String) {
     (leader, follower)
 }
 
-/// The leader assigns, all ask.
+/// Sends SyncGroup for all members and checks their assignments.
 fn stabilise(stage: &mut Stage, leader: &str, followers: &[&str]) {
     let generation = stage.group.generation;
     let everybody: Vec<&str> = followers.iter().copied().chain([leader]).collect();
@@ -54,7 +54,7 @@ fn two_share_a_group() {
     assert!(stage.group.is_subscribed("t") && !stage.group.is_subscribed("u"));
 }
 
-/// Before version 4 a new member is taken at once.
+/// Before version 4, a new member is admitted immediately.
 #[test]
 fn an_old_client_gets_no_id_to_come_again_with() {
     let mut stage = Stage::new();
@@ -85,7 +85,7 @@ fn who_does_not_join_again_in_time_is_left_behind() {
     for _ in 0..20 {
         assert_eq!(stage.answer(ticket), None);
         stage.pass(3_000);
-        // It lives, and does not come.
+        // The follower sends heartbeats but does not rejoin.
         stage.heartbeat(2, &follower);
     }
     let joined = stage.answer(ticket).expect("the rebalance time-out is over");
@@ -254,7 +254,8 @@ fn a_static_member_that_changes_the_protocol_makes_all_join() {
     assert_eq!((joined.generation_id, joined.protocol_name), (2, Some("b".to_owned())));
 }
 
-/// A static member's second instance takes over; the first, waiting, is told so at once.
+/// A static member's second instance takes over, and the first one's waiting request is fenced
+/// immediately.
 #[test]
 fn of_two_static_members_of_one_name_the_later_one_stays() {
     let mut stage = Stage::new();
@@ -316,7 +317,7 @@ fn an_empty_group_may_wait_for_more_members() {
     assert_eq!((joined.generation_id, joined.members.len()), (1, 2));
 }
 
-/// Ids that were given out take memory, as members do: both count for what all groups may take together.
+/// Pending member ids use memory as members do, so both count toward the limit for all groups.
 #[test]
 fn whoever_asks_for_an_id_counts() {
     let mut stage = Stage::new();
