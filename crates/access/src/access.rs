@@ -1,4 +1,4 @@
-//! The one store of users and the one check, as a listener has it.
+//! A listener's user store, with its authentication and authorization checks.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -22,12 +22,13 @@ use crate::random;
 use crate::users::file::{Contents, Stamp, UsersFile};
 use crate::users::user::{User, Users};
 
-/// Name of the server's own parts.
+/// User name of the server's internal clients.
 const OWN_NAME: &str = "highwater";
-/// A random secret of 256 bits needs no stretching beyond what the standard asks for.
+/// PBKDF2 iterations for the internal login. A random 256-bit secret needs only the standard's
+/// minimum.
 const OWN_ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
 
-/// Who may come in through a listener, and what each may do.
+/// Authenticates a listener's clients and authorizes their operations.
 #[derive(Debug)]
 pub struct Access {
     kind: Listeners,
@@ -37,35 +38,35 @@ pub struct Access {
 
 #[derive(Debug)]
 enum Listeners {
-    /// Everybody is this one; nobody logs in.
+    /// No authentication: every client is this principal.
     Unlocked(Principal),
-    /// For the server's own parts alone.
+    /// Only the server's internal clients can log in.
     Own,
-    /// For users of a file.
+    /// Users from a users file can log in.
     Users(UsersFile, Mutex<Seen>),
 }
 
-/// A users file as it was last looked at.
+/// The state of the users file at the last refresh.
 #[derive(Debug)]
 struct Seen {
     stamp: Option<Stamp>,
-    /// The code of why it could not be read then. The system may let it be read the next time.
+    /// Error code of the last read, if it failed. An I/O error may be temporary.
     unread: Option<&'static str>,
 }
 
-/// What the server's own parts log in with, made at each start (rule L9).
+/// Credentials of the server's internal clients, generated at each start (rule L9).
 #[derive(Clone)]
 pub struct OwnLogin {
     secret: Zeroizing<String>,
 }
 
 impl OwnLogin {
-    /// The name.
+    /// Returns the internal user name.
     pub const fn name(&self) -> &'static str {
         OWN_NAME
     }
 
-    /// The password.
+    /// Returns the generated password.
     pub fn secret(&self) -> &str {
         &self.secret
     }
@@ -83,17 +84,18 @@ impl Access {
         Self { kind, contents, attempts: LoginRateLimit::default() }
     }
 
-    /// Everybody who comes is the server itself: for a log that is embedded in a program.
+    /// Treats every client as the server itself. Intended for a log embedded in a program.
     pub fn trusted() -> Self {
         Self::with(Listeners::Unlocked(Principal::Server), Contents::default())
     }
 
-    /// Nobody logs in; everybody may do what is not the server's own.
+    /// Requires no login. Every client may do everything that is not reserved for the server.
     pub fn open() -> Self {
         Self::with(Listeners::Unlocked(Principal::Anonymous), Contents::default())
     }
 
-    /// Only who has the login that is made with it comes in, and is the server itself.
+    /// Generates the internal login and accepts only that login, which authenticates as the server
+    /// itself.
     pub fn private() -> (Self, OwnLogin) {
         let secret = Zeroizing::new(URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
         let password = Password::new(secret.as_bytes());
@@ -110,10 +112,10 @@ impl Access {
         (Self::with(Listeners::Own, contents), OwnLogin { secret })
     }
 
-    /// The users of a file.
+    /// Authenticates the users in `file`.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the file cannot be read.
     pub fn of_users(file: UsersFile) -> Result<Self, AccessError> {
         let stamp = file.stamp();
         let contents = file.read()?;
@@ -121,7 +123,7 @@ impl Access {
         Ok(Self::with(Listeners::Users(file, seen), contents))
     }
 
-    /// Who everybody is; none where one has to log in.
+    /// Returns the principal of every client, or `None` if clients must log in.
     pub fn everybody(&self) -> Option<Principal> {
         match &self.kind {
             Listeners::Unlocked(principal) => Some(principal.clone()),
@@ -129,11 +131,11 @@ impl Access {
         }
     }
 
-    /// Reads the users again if their file has changed. Users stay as they were where it cannot be
-    /// read, which is tried again; the error comes once a change of the file.
+    /// Reloads the users file if it has changed, and returns whether it did. If the file cannot be
+    /// read, the previous users stay in effect. An I/O error is retried on each call.
     ///
     /// # Errors
-    /// When the file has changed and cannot be read.
+    /// Fails once per change of the file, if it cannot be read.
     pub fn refresh(&self) -> Result<bool, AccessError> {
         let Listeners::Users(file, seen) = &self.kind else { return Ok(false) };
         let mut seen = seen.lock();
@@ -156,13 +158,14 @@ impl Access {
         }
     }
 
-    /// Whether somebody who was let in as a user is none any more.
+    /// Returns true if `principal` is a user that has since been removed.
     pub fn is_gone(&self, principal: &Principal) -> bool {
         let Principal::User(name) = principal else { return false };
         self.contents.read().users.get(name).is_none()
     }
 
-    /// Whether somebody may do something. Changes of the users count at once.
+    /// Returns true if `principal` may perform `operation` on `resource`. Reloaded users take
+    /// effect immediately.
     pub fn allow(
         &self,
         principal: &Principal,
@@ -172,25 +175,25 @@ impl Access {
         self.contents.read().users.allow(principal, operation, resource)
     }
 
-    /// Whether somebody may do it to some resource of the kind.
+    /// Returns true if `principal` may perform `operation` on at least one resource of `kind`.
     pub fn allow_somewhere(&self, principal: &Principal, operation: Operation, kind: Kind) -> bool {
         self.contents.read().users.allow_somewhere(principal, operation, kind)
     }
 
-    /// The failed logins.
+    /// Returns the rate limiter for failed logins.
     pub const fn attempts(&self) -> &LoginRateLimit {
         &self.attempts
     }
 
-    /// Who has this token.
+    /// Returns the principal that owns a bearer token, if the token is valid.
     pub fn bearer(&self, token: &str) -> Option<Principal> {
         let contents = Arc::clone(&self.contents.read());
         let user = contents.users.with_token(&Shown::new(token)?)?;
         Some(self.principal(&user.name))
     }
 
-    /// Who has this name and this password. It takes as long for a name that nobody has: milliseconds
-    /// of computing, which belong where they hold nobody up.
+    /// Verifies a user name and password. An unknown name takes as long as a known one. The check
+    /// uses milliseconds of CPU time, so call it where blocking is allowed.
     pub fn check(&self, name: &str, password: &Password) -> Option<Principal> {
         let contents = Arc::clone(&self.contents.read());
         let user = contents.users.get(name).filter(|user| !user.verifiers.is_empty());
@@ -200,8 +203,8 @@ impl Access {
         principal.filter(|_| verifier.accepts(password))
     }
 
-    /// What the password of a user is held against, and who the user is; for a name that nobody
-    /// has a made-up one, which nothing fits.
+    /// Returns a user's password verifier and principal. For an unknown name, returns a mock
+    /// verifier that no password matches.
     pub(crate) fn verifier(&self, name: &str, hash: Hash) -> (Verifier, Option<Principal>) {
         let contents = Arc::clone(&self.contents.read());
         let own = contents.users.get(name).and_then(|user| user.verifier(hash));
@@ -296,7 +299,7 @@ mod tests {
         assert!(plain(&access, b"\0ann\0secret of ann").is_ok());
     }
 
-    /// A mode that was mended changes no byte of the file, and no time of writing.
+    /// Fixing the mode changes neither the file's contents nor its modification time.
     #[test]
     fn a_file_that_may_be_read_again_is_read_again() {
         use std::os::unix::fs::PermissionsExt as _;
@@ -319,7 +322,7 @@ mod tests {
         let access = Access::of_users(file.clone()).unwrap();
         let Listeners::Users(_, seen) = &access.kind else { panic!("it has users") };
         put(&file, "ann", b"another one", None);
-        // As after a read for which no descriptor was free.
+        // Simulate a read that failed because no file descriptor was free.
         *seen.lock() = Seen { stamp: file.stamp(), unread: Some(AccessError::FILE) };
         assert!(access.refresh().unwrap() && !access.refresh().unwrap());
         assert!(plain(&access, b"\0ann\0another one").is_ok());
@@ -367,7 +370,8 @@ mod tests {
         assert!(!private.is_gone(&Principal::Server) && !access.is_gone(&Principal::Anonymous));
     }
 
-    /// Salt and iterations of a name are the same at each try, there or not, over restarts too.
+    /// A name gets the same salt and iteration count on every attempt and after restarts, whether
+    /// or not the user exists.
     #[test]
     fn who_is_not_there_cannot_be_told_from_who_is() {
         let (_dir, file) = with_ann();

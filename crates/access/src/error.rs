@@ -1,95 +1,95 @@
-//! Why users cannot be read or changed.
+//! Errors from reading or changing users.
 
 use std::path::PathBuf;
 
-/// Why users cannot be read or changed.
+/// An error from reading or changing users, grants, tokens or certificate rules.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
-    /// The users file, or the folder it lies in, cannot be used.
+    /// An I/O error on the users file or its directory.
     #[error("cannot use users file {path}: {source}")]
     File {
-        /// Which file.
+        /// Path of the users file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Somebody else may read it, or change it.
+    /// The users file is world-readable, or writable by someone other than its owner.
     #[error(
         "users file {path} has mode {mode:03o}; it must not be world-readable and must be writable only by \
          its owner"
     )]
     Exposed {
-        /// Which file.
+        /// Path of the users file.
         path: PathBuf,
-        /// Its mode.
+        /// The file's permission bits.
         mode: u32,
     },
-    /// Its text cannot be read. The text itself is not quoted: keys lie in it.
+    /// The users file cannot be parsed. The error does not quote the file, which contains keys.
     #[error("users file {path}, line {line}: {why}")]
     Invalid {
-        /// Which file.
+        /// Path of the users file.
         path: PathBuf,
-        /// From 1.
+        /// One-based line number.
         line: usize,
-        /// What is wrong.
+        /// Description of the error.
         why: String,
     },
-    /// A user of that name is there.
+    /// A user with this name already exists.
     #[error("user {name} already exists")]
     Exists {
-        /// The name.
+        /// The duplicate user name.
         name: String,
     },
     /// No user has that name.
     #[error("user {name} does not exist")]
     Unknown {
-        /// The name.
+        /// The unknown user name.
         name: String,
     },
-    /// It cannot be a user's name.
+    /// The user name is invalid.
     #[error("{name:?} is not a valid user name: {why}")]
     Name {
-        /// The text.
+        /// The rejected name.
         name: String,
-        /// Why.
+        /// The reason that it is invalid.
         why: &'static str,
     },
-    /// It is no grant.
+    /// The grant cannot be parsed.
     #[error("the grant {grant:?} {why}")]
     Grant {
-        /// The text.
+        /// The rejected grant.
         grant: String,
-        /// What is wrong.
+        /// The reason that the grant is invalid.
         why: String,
     },
-    /// It cannot be a token's label.
+    /// The token label is invalid.
     #[error("{label:?} is not a valid token label: use 1 to 64 letters, digits, '-', '_' or '.'")]
     TokenLabel {
-        /// The text.
+        /// The rejected label.
         label: String,
     },
-    /// The user has, or has not, a token of that label.
+    /// The user already has a token with this label, or lacks the one that was named.
     #[error("user {name} {why} {label}")]
     Token {
-        /// Whose it is.
+        /// The user's name.
         name: String,
-        /// The label.
+        /// The token's label.
         label: String,
-        /// What is wrong.
+        /// The phrase that says which of the two cases applies.
         why: &'static str,
     },
-    /// It is no rule for the subjects of certificates.
+    /// A certificate mapping rule is invalid.
     #[error("invalid certificate mapping rule {rule:?}: {why}")]
     SubjectRule {
-        /// The text.
+        /// The rejected rule.
         rule: String,
-        /// What is wrong.
+        /// The reason that it is invalid.
         why: String,
     },
-    /// It cannot be a password. The password itself is not quoted.
+    /// The password is unacceptable. The error does not quote it.
     #[error("the password {why}")]
     Password {
-        /// What is wrong.
+        /// The reason that it is unacceptable.
         why: String,
     },
 }
@@ -97,7 +97,7 @@ pub enum AccessError {
 impl AccessError {
     pub(crate) const FILE: &'static str = "USERS_FILE";
 
-    /// A code that stays the same from release to release.
+    /// Returns the error code, which is stable across releases.
     pub const fn code(&self) -> &'static str {
         match self {
             Self::File { .. } => Self::FILE,

@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets (rule T5), one function per parser, run by `testing/fuzz`. Each accepts arbitrary
+//! bytes. A panic or disproportionate memory use is a bug.
 
 use std::num::NonZeroU32;
 use std::sync::LazyLock;
@@ -16,10 +16,10 @@ use crate::authz::grant::Grant;
 use crate::authz::principal::Principal;
 use crate::users::file::UsersFile;
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// All fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("users-file", users),
     ("grant", grant),
@@ -32,7 +32,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("subject-rules", subject_rules),
 ];
 
-/// What is read is written so that it is read as the same.
+/// Checks that a parsed users file survives a round trip.
 fn users(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let file = UsersFile::new("users.toml");
@@ -70,7 +70,7 @@ fn plain_login(input: &[u8]) {
     }
 }
 
-/// The user of RFC 7677's example, so that its exchange is in the corpus.
+/// The verifier of the user in RFC 7677's example, so that the corpus can contain that exchange.
 static PENCIL: LazyLock<Verifier> = LazyLock::new(|| {
     let salt = [
         0x5b, 0x6d, 0x99, 0x68, 0x9d, 0x12, 0x35, 0x8e, 0xec, 0xa0, 0x4b, 0x14, 0x12, 0x36, 0xfa,
@@ -81,7 +81,7 @@ static PENCIL: LazyLock<Verifier> = LazyLock::new(|| {
 const ROUNDS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
 const NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
 
-/// The client's first and last message, a line each.
+/// Runs a SCRAM login. The input holds the client's first and final messages, one per line.
 fn scram_login(input: &[u8]) {
     let mut messages = input.splitn(2, |byte| *byte == b'\n');
     let Ok(first) = ClientFirst::parse(messages.next().unwrap_or_default()) else { return };
@@ -100,7 +100,7 @@ fn certificate(input: &[u8]) {
     }
 }
 
-/// Rules, and behind a line feed a subject.
+/// Applies mapping rules. The input holds the rules, a line feed and a subject.
 fn subject_rules(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (rules, subject) = text.split_once('\n').unwrap_or((text, "CN=ann,O=shop"));

@@ -1,15 +1,15 @@
-//! Who may come in, and who may do what: one store of users and one check, for every part of the
+//! Authentication and authorization, with one user store and one permission check for the whole
 //! server (rule A1).
 //!
-//! A [`Principal`] is who somebody is. [`Access`] is what a listener asks: it takes a [`Login`] step
-//! by step, and says of an [`Operation`] on a [`Resource`] whether it is allowed. Users lie in a
-//! [`UsersFile`], with a [`Role`] (what one may see and steer) and [`Grant`]s (whose records one may
-//! read and write), [`Verifier`]s in place of their passwords, and [`Token`]s without what is shown of them.
+//! A [`Principal`] is a client's identity. A listener uses [`Access`] to run a [`Login`] step by
+//! step, and to check whether an [`Operation`] on a [`Resource`] is allowed. A [`UsersFile`] stores
+//! each user's [`Role`] (viewing and managing), [`Grant`]s (reading and writing records), password
+//! [`Verifier`]s and hashed [`Token`]s.
 //!
-//! `authz` defines permissions, `authn` checks credentials, and `users` stores both. `access`, `login`
-//! and `session` combine them for a listener.
+//! `authz` defines permissions, `authn` checks credentials, and `users` stores both. `access`,
+//! `login` and `session` combine them for a listener.
 //!
-//! Nothing here does I/O but the users file, and nothing prints a secret.
+//! The only I/O in this crate is on the users file. Nothing prints a secret.
 //!
 //! ```
 //! use highwater_access::{Operation, Principal, Resource, User, Users};

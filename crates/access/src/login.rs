@@ -1,4 +1,4 @@
-//! A login by SASL, step by step, without I/O.
+//! The server's SASL state machine. It performs no I/O.
 
 use crate::access::Access;
 use crate::authn::login_error::LoginError;
@@ -7,7 +7,7 @@ use crate::authn::plain;
 use crate::authn::scram::{self, Challenge, ClientFirst};
 use crate::authz::principal::Principal;
 
-/// A login under way.
+/// A SASL login in progress.
 pub struct Login(State);
 
 enum State {
@@ -17,17 +17,17 @@ enum State {
     Over,
 }
 
-/// What a message led to.
+/// The result of one login step.
 #[derive(Debug)]
 pub enum Step {
-    /// The client is asked this.
+    /// Send this challenge to the client and wait for its next message.
     Asked(Vec<u8>),
-    /// It is who it says, and is told this.
+    /// The client is authenticated as this principal. Send it this final message.
     LoggedIn(Principal, Vec<u8>),
 }
 
 impl Login {
-    /// Begins with a mechanism.
+    /// Starts a login with the given mechanism.
     pub const fn begin(mechanism: Mechanism) -> Self {
         Self(match mechanism {
             Mechanism::Plain => State::Plain,
@@ -35,16 +35,16 @@ impl Login {
         })
     }
 
-    /// Whether the next message costs milliseconds of computing: it belongs where that holds
-    /// nobody up.
+    /// Returns true if the next step takes milliseconds of CPU time and should run where blocking
+    /// is allowed.
     pub const fn is_slow(&self) -> bool {
         matches!(self.0, State::Plain)
     }
 
-    /// Takes the client's next message. After a refusal there is no next one.
+    /// Processes the client's next message. After an error, the login cannot continue.
     ///
     /// # Errors
-    /// When the login failed.
+    /// Fails if the message is malformed or the credentials are wrong.
     pub fn step(&mut self, access: &Access, message: &[u8]) -> Result<Step, LoginError> {
         match std::mem::replace(&mut self.0, State::Over) {
             State::Plain => {

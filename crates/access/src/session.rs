@@ -1,4 +1,5 @@
-//! What a connection that stays open has of its login, so that it ends when that does.
+//! Login sessions of long-lived connections, which must close when their credentials become
+//! invalid.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,7 +14,7 @@ use crate::authz::resource::Resource;
 use crate::users::user::User;
 use crate::users::visible_columns::VisibleColumns;
 
-/// Who came in, and by what. It holds no secret.
+/// An authenticated principal and the credential that it used. Contains no secret.
 #[derive(Clone)]
 pub struct Session {
     access: Arc<Access>,
@@ -24,14 +25,14 @@ pub struct Session {
 #[derive(Clone)]
 enum Proof {
     Token(Shown),
-    /// What the password was held against.
+    /// The user's verifiers at the time of the login.
     Password(Vec<Verifier>),
-    /// Seconds since 1970.
+    /// Expiry time in seconds since the Unix epoch.
     Until(i64),
 }
 
 impl Session {
-    /// Of everybody, where nobody logs in.
+    /// Returns the session of a listener that requires no login, or `None` if a login is required.
     pub fn of_everybody(access: &Arc<Access>) -> Option<Self> {
         Some(Self {
             access: access.clone(),
@@ -40,42 +41,44 @@ impl Session {
         })
     }
 
-    /// Of whom a certificate stands for that `ends` so many seconds after 1970.
+    /// Creates a session for a client certificate that expires at `ends`, in seconds since the Unix
+    /// epoch.
     pub fn of_certificate(access: &Arc<Access>, principal: Principal, ends: i64) -> Self {
         Self { access: access.clone(), principal, proof: Proof::Until(ends) }
     }
 
-    /// Of who has this token.
+    /// Authenticates a bearer token. Returns `None` if it is invalid.
     pub fn of_token(access: &Arc<Access>, token: &str) -> Option<Self> {
         let (principal, proof) = (access.bearer(token)?, Proof::Token(Shown::new(token)?));
         Some(Self { access: access.clone(), principal, proof })
     }
 
-    /// Of who has this name and this password; it takes as long as [`Access::check`].
+    /// Authenticates a user name and password. Takes as long as [`Access::check`].
     pub fn of_password(access: &Arc<Access>, name: &str, password: &Password) -> Option<Self> {
-        // Before the check: a password that is changed meanwhile ends the pass.
+        // Read the verifiers first, so that a concurrent password change invalidates the session.
         let verifiers = access.of_user(name, |user| user.verifiers.clone());
         let principal = access.check(name, password)?;
         Some(Self { access: access.clone(), principal, proof: Proof::Password(verifiers?) })
     }
 
-    /// Whose it is.
+    /// Returns the authenticated principal.
     pub const fn principal(&self) -> &Principal {
         &self.principal
     }
 
-    /// Whether its user is there, and could come in the same way again.
+    /// Returns true if the user still exists and the session's credential is still valid.
     pub fn holds(&self) -> bool {
         let Principal::User(name) = &self.principal else { return true };
         self.access.of_user(name, |user| self.proof.holds(user)) == Some(true)
     }
 
-    /// As [`Access::allow`].
+    /// Calls [`Access::allow`] for the session's principal.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.access.allow(&self.principal, operation, resource)
     }
 
-    /// The tables and columns that its user may read now; `None` for who needs no grant.
+    /// Returns the tables and columns that the user may currently read, or `None` if access is
+    /// unrestricted.
     pub fn sight(&self) -> Option<VisibleColumns> {
         let Principal::User(name) = &self.principal else { return None };
         self.access

@@ -1,7 +1,7 @@
-//! This library as `testing/streams/libraries` drives it, beside `probe.py` there.
+//! A driver through which `testing/streams/libraries` tests this library, like `probe.py` there.
 //!
-//! Its argument is the options in JSON. For each line of its input, `next` or `commit`, it does that
-//! and answers with a line of JSON.
+//! Its argument is the options in JSON. It executes each input line, `next` or `commit`, and
+//! replies with a line of JSON.
 #![allow(clippy::print_stdout, reason = "its answers")]
 
 use std::time::Duration;

@@ -11,7 +11,8 @@ type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS staged (n INTEGER PRIMARY KEY, change TEXT, is_upsert INTEGER)";
-/// The JSON does not say whether the table has a key, so `is_upsert` is stored with it.
+/// Stages a change. `is_upsert` is stored separately, because the JSON does not say whether the
+/// table has a key.
 const STAGE: &str = "INSERT INTO staged (change, is_upsert) VALUES (?, ?)";
 const RESET: &str = "DELETE FROM booked";
 const REPLACE: &str = "DELETE FROM booked WHERE id = $1::text::bigint AND record_id <> $2";

@@ -25,7 +25,7 @@ pub(crate) struct Assembler {
     max_bytes: usize,
     tables: HashMap<String, Arc<Value>>,
     chunks: Vec<String>,
-    /// By `csn`: transactions of different redo threads can interleave.
+    /// The open transactions by `csn`. Transactions of different redo threads can interleave.
     open: BTreeSet<String>,
     held: Run,
     held_bytes: usize,
@@ -87,7 +87,7 @@ impl Assembler {
             "COMMIT" if self.open.remove(&member("csn")) => {}
             "GAP" if record["pos"].is_string() => self.skipped_row(&record)?,
             "GAP" => {
-                // Their ends may lie in it.
+                // The open transactions may have ended inside the gap.
                 self.open.clear();
                 self.gap(Gap { code: member("code"), what: member("what") })?;
             }
@@ -108,7 +108,7 @@ impl Assembler {
         Ok(())
     }
 
-    /// Takes the record's position and enters its transaction.
+    /// Records the record's position and marks its transaction as open.
     fn advance(&mut self, record: &Value) -> Result<(), Error> {
         if self.whole_transactions && record["transInd"].is_string() {
             self.open.insert(text(record, "csn").to_owned());
@@ -127,7 +127,8 @@ impl Assembler {
         Ok(())
     }
 
-    /// A heartbeat has a position only between transactions, so an open one will never end.
+    /// Handles a heartbeat. Heartbeats have a position only between transactions, so a transaction
+    /// that is still open has lost its end record and is reported as a gap.
     fn heartbeat(&mut self, record: &Value) -> Result<(), Error> {
         let Some(pos) = record["pos"].as_str() else { return Ok(()) };
         self.held.pos = pos.to_owned();

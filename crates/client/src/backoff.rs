@@ -7,7 +7,8 @@ use crate::Error;
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 /// A connection that lasts this long resets the backoff.
 pub(crate) const STABLE: Duration = Duration::from_secs(10);
-/// A log that ends before the position may be catching up. A restored log never will.
+/// Number of retries after `ahead_of_log`. A log that ends before the position may be catching up,
+/// but a restored log never will.
 const RETRIES_AHEAD: u32 = 3;
 
 /// Counts consecutive failures.

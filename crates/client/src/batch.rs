@@ -15,7 +15,7 @@ pub struct Batch {
     pub gaps: Vec<Gap>,
     /// Whether the server reported that it had nothing more to send.
     pub caught_up: bool,
-    /// Save it together with the effect of the changes, or after the effect.
+    /// The checkpoint after the changes. Save it together with their effect, or after it.
     pub checkpoint: Checkpoint,
 }
 

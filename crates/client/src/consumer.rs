@@ -8,15 +8,15 @@ use crate::backoff::{Backoff, STABLE};
 use crate::socket::Socket;
 use crate::{Batch, Checkpoint, Error, Options, Status, Store};
 
-/// Stored from a start at `now` until the first commit, so that no process starts at a later `now`
-/// and skips changes.
+/// Placeholder position that is stored from a start at `now` until the first commit, so that no
+/// process starts at a later `now` and skips changes.
 const NOW: &str = "now";
 
 /// Reads one stream under one name.
 pub struct Consumer<S> {
     options: Options,
     store: S,
-    /// The move from the position last read from the store to the last delivered one.
+    /// The transition from the position last read from the store to the last delivered position.
     checkpoint: Checkpoint,
     connection: Option<Connection>,
     backoff: Backoff,
@@ -95,7 +95,8 @@ impl<S: Store> Consumer<S> {
         }
     }
 
-    /// Only the store knows whether the application's transaction committed.
+    /// Reloads the stored position, because only the store knows whether the application's
+    /// transaction committed.
     async fn settle(&mut self) -> Result<(), Error> {
         let Checkpoint { scope, previous, pos } = &mut self.checkpoint;
         let stored = self.store.load(scope).await?;

@@ -22,9 +22,10 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
 /// Reads only on demand, so a slow application slows the server down instead of filling memory.
 pub(crate) struct Socket {
     stream: WebSocketStream<Box<dyn Transport>>,
-    /// Half of the silence timeout. It passes once before a ping and once after it.
+    /// Half of the silence timeout. It elapses once before a ping and once after it.
     half_timeout: Duration,
-    /// Kept here, so that a caller who cancels its reads does not put the time-out off.
+    /// The read deadline. It is stored here so that cancelling a read does not postpone the
+    /// timeout.
     deadline: Instant,
     has_pinged: bool,
 }

@@ -49,7 +49,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|it| unfit(path, it))
 }
 
-/// Drops the parser's message, which may quote the key.
+/// Reads a private key. The parser's error message is dropped because it may quote the key.
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
     PrivateKeyDer::from_pem_file(path).map_err(|_| unfit(path, "cannot read a private key"))
 }

@@ -1,4 +1,4 @@
-//! Configuration of connectors: flat string maps, checked against definitions.
+//! Connector configuration: flat string maps, validated against definitions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use crate::{files, mask_url_passwords, nearest};
 /// The number of unknown keys for which a suggestion is computed.
 const MAX_SUGGESTIONS: usize = 100;
 
-/// How much a key matters to a newcomer; Kafka Connect's three grades.
+/// The importance of a key to a new user, in Kafka Connect's three levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Importance {
-    /// Must be thought about.
+    /// Needs a deliberate choice.
     High,
     /// Often changed.
     Medium,
@@ -19,47 +19,47 @@ pub enum Importance {
     Low,
 }
 
-/// What a value must look like.
+/// The type of a key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyType {
     /// Any text.
     String,
     /// A path on the server. A leading `~` is the home folder of the server's user.
     Path,
-    /// Text that is never shown.
+    /// Secret text that is never displayed.
     Password,
-    /// A whole number within these bounds.
+    /// An integer within inclusive bounds.
     Int {
-        /// Least value.
+        /// Minimum value.
         min: i64,
-        /// Greatest value.
+        /// Maximum value.
         max: i64,
     },
     /// `true` or `false`.
     Boolean,
-    /// One of these.
+    /// One of the listed values.
     Choice(&'static [&'static str]),
-    /// Items separated by commas.
+    /// A comma-separated list.
     List,
 }
 
-/// One key of a configuration.
+/// The definition of one configuration key.
 #[derive(Clone, Debug)]
 pub struct ConfigKey {
-    /// Its name. One with a placeholder, as `table.<alias>.name`, stands for all that have some text there.
+    /// Key name. A placeholder, as in `table.<alias>.name`, matches any non-empty text.
     pub name: &'static str,
-    /// See [`KeyType`].
+    /// Type against which values are validated.
     pub key_type: KeyType,
-    /// Value when absent; `None` means that it must be given.
+    /// Default value; `None` if the key is required.
     pub default: Option<&'static str>,
-    /// See [`Importance`].
+    /// Importance shown to users.
     pub importance: Importance,
-    /// What it does, its unit, its bound.
+    /// User documentation: the key's effect, unit and limits.
     pub documentation: &'static str,
 }
 
 impl ConfigKey {
-    /// A key, in the order of the reference's columns.
+    /// Creates a key. The arguments follow the column order of the reference documentation.
     pub const fn new(
         name: &'static str,
         key_type: KeyType,
@@ -70,18 +70,18 @@ impl ConfigKey {
         Self { name, key_type, default, importance, documentation }
     }
 
-    /// What stands before and behind its placeholder, if it has one.
+    /// Returns the text before and after the placeholder, if the name has one.
     fn around_placeholder(&self) -> Option<(&str, &str)> {
         let (before, rest) = self.name.split_once('<')?;
         Some((before, rest.split_once('>')?.1))
     }
 
-    /// Whether it stands for many keys, none of which must be given.
+    /// Returns true if the name has a placeholder. Such a key is never required.
     pub fn has_placeholder(&self) -> bool {
         self.around_placeholder().is_some()
     }
 
-    /// Whether `name` is this key, or one that it stands for.
+    /// Returns true if `name` equals this key or matches its placeholder.
     ///
     /// ```
     /// use highwater_config::{ConfigKey, Importance, KeyType};
@@ -96,50 +96,51 @@ impl ConfigKey {
         filled.is_some_and(|filled| !filled.is_empty())
     }
 
-    /// The key with another importance.
+    /// Returns the key with a different importance.
     #[must_use]
     pub const fn of_importance(self, importance: Importance) -> Self {
         Self { importance, ..self }
     }
 }
 
-/// One thing wrong with a configuration.
+/// A validation error for one configuration key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Problem {
-    /// The key at fault.
+    /// The offending key.
     pub key: String,
-    /// What is wrong and what would be right.
+    /// Description of the error and of the expected value.
     pub message: String,
 }
 
 impl Problem {
-    /// What is wrong with a key.
+    /// Creates a validation error for `key`.
     pub fn new(key: &str, message: impl Into<String>) -> Self {
         Self { key: key.to_owned(), message: message.into() }
     }
 }
 
-/// The keys that a connector takes.
+/// The keys that a connector accepts.
 #[derive(Clone, Debug)]
 pub struct ConfigDef {
     keys: Vec<ConfigKey>,
 }
 
 impl ConfigDef {
-    /// A definition of these keys.
+    /// Creates a definition from its keys.
     pub const fn new(keys: Vec<ConfigKey>) -> Self {
         Self { keys }
     }
 
-    /// The keys, in the order of the reference.
+    /// Returns the keys in documentation order.
     pub fn keys(&self) -> &[ConfigKey] {
         &self.keys
     }
 
-    /// Checks a flat map. Keys of `also` are accepted unread: they belong to the worker.
+    /// Validates a flat map and applies defaults. Keys in `also` belong to the worker and are
+    /// accepted without validation.
     ///
     /// # Errors
-    /// All problems at once: missing keys, wrong values, unknown keys with the nearest right one.
+    /// Returns all problems: missing keys, invalid values, and unknown keys with a suggested name.
     pub fn parse(
         &self,
         values: &BTreeMap<String, String>,
@@ -198,7 +199,8 @@ impl ConfigDef {
 }
 
 impl KeyType {
-    /// Returns a value as the code compares it: a choice or a boolean in its own letter case.
+    /// Normalizes a value: expands `~` in a path, and gives a choice or boolean its defined letter
+    /// case.
     fn canonical(&self, value: &str) -> String {
         let choices = match self {
             Self::Path => return files::expand_home(value).to_string_lossy().into_owned(),
@@ -210,10 +212,10 @@ impl KeyType {
         choice.map_or(value, |choice| choice).to_owned()
     }
 
-    /// Checks one value.
+    /// Validates one value.
     ///
     /// # Errors
-    /// What was found and what would be right.
+    /// The message shows the value and describes the expected form.
     pub fn check(&self, value: &str) -> Result<(), String> {
         let value = &*self.canonical(value);
         let wanted = match self {
@@ -233,8 +235,8 @@ impl KeyType {
     }
 }
 
-/// A refused value as it may be shown: short, on one line. Those of type [`KeyType::Password`] are
-/// never refused here.
+/// Formats a rejected value as one short line, with URL passwords masked. Values of type
+/// [`KeyType::Password`] are never rejected, so they never reach this function.
 fn shown(value: &str) -> String {
     const LONGEST: usize = 40;
     if value.is_empty() {
@@ -246,7 +248,7 @@ fn shown(value: &str) -> String {
     format!("{head:?}{dots}")
 }
 
-/// A checked configuration: every key of its definition has a value that fits.
+/// A validated configuration: every defined key has a valid value.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Config {
     values: BTreeMap<String, String>,
@@ -254,7 +256,7 @@ pub struct Config {
     class: String,
 }
 
-/// The keys alone: there are passwords among the values.
+/// Prints only the keys, because the values include passwords.
 impl std::fmt::Debug for Config {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.values.keys()).finish()
@@ -262,17 +264,17 @@ impl std::fmt::Debug for Config {
 }
 
 impl Config {
-    /// The name of the connector whose it is; empty where it was not given.
+    /// Returns the connector's `name`, or an empty string if it was not set.
     pub fn connector(&self) -> &str {
         &self.connector
     }
 
-    /// Its `connector.class` as it was given; empty where it was not.
+    /// Returns `connector.class` as it was written, or an empty string if it was not set.
     pub fn class(&self) -> &str {
         &self.class
     }
 
-    /// The keys that begin with `prefix`, without it.
+    /// Returns the entries whose keys start with `prefix`, with the prefix removed.
     pub fn below(&self, prefix: &str) -> Self {
         let rest = |(key, value): (&String, &String)| {
             Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))
@@ -280,8 +282,8 @@ impl Config {
         Self { values: self.values.iter().filter_map(rest).collect(), ..Self::default() }
     }
 
-    /// The same, with the values of `defaults` for keys that it lacks. The default of a key with a
-    /// placeholder stands under that very name.
+    /// Fills missing keys from `defaults`. The default of a placeholder key is stored under its
+    /// literal name, placeholder included.
     #[must_use]
     pub fn or(self, mut defaults: Self) -> Self {
         defaults.values.extend(self.values);
@@ -295,12 +297,12 @@ impl Config {
         self
     }
 
-    /// The keys that have a value.
+    /// Returns the keys that have a value.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.values.keys().map(String::as_str)
     }
 
-    /// The text of a key; empty for a key that the definition lacks.
+    /// Returns a key's value, or an empty string for an undefined key.
     pub fn text(&self, key: &str) -> &str {
         self.values.get(key).map_or("", String::as_str)
     }
@@ -310,29 +312,29 @@ impl Config {
         Some(self.text(key)).filter(|text| !text.is_empty())
     }
 
-    /// A key of type [`KeyType::Int`]; 0 for a key that the definition lacks.
+    /// Returns the value of a [`KeyType::Int`] key, or 0 for an undefined key.
     pub fn int(&self, key: &str) -> i64 {
         self.text(key).trim().parse().unwrap_or(0)
     }
 
-    /// The value of a key that is a time in milliseconds, and not less than none.
+    /// Returns the value of a non-negative millisecond key as a duration.
     pub fn millis(&self, key: &str) -> Duration {
         Duration::from_millis(self.int(key).unsigned_abs())
     }
 
-    /// A key of type [`KeyType::Boolean`].
+    /// Returns the value of a [`KeyType::Boolean`] key.
     pub fn flag(&self, key: &str) -> bool {
         self.text(key) == "true"
     }
 
-    /// The items of a key of type [`KeyType::List`], without white space and empty ones.
+    /// Returns the trimmed, non-empty items of a [`KeyType::List`] key.
     pub fn list(&self, key: &str) -> Vec<&str> {
         self.text(key).split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
     }
 }
 
-/// The items of a list of regular expressions: split at commas that stand outside of brackets, braces
-/// and parentheses and are not escaped, without white space around them and without empty ones.
+/// Splits a list of regular expressions at unescaped commas outside brackets, braces and
+/// parentheses. Items are trimmed, and empty ones are dropped.
 pub fn patterns(list: &str) -> Vec<String> {
     let mut items = vec![String::new()];
     let (mut depth, mut escaped) = (0_u32, false);

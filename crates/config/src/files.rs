@@ -1,4 +1,4 @@
-//! Text files and paths as people save and type them.
+//! Reads user-edited text files in common encodings, and expands `~` in paths.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -58,7 +58,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 /// Replaces a leading `~` with the home folder, unless the path exists as it is written.
 pub fn expand_home(path: impl AsRef<Path>) -> PathBuf {
     let path = path.as_ref();
-    // Release 46d8793 created a folder named `~` for such a setting, and its data must still open.
+    // Version 0.1.0 created a folder named `~` for such a setting, and its data must still open.
     let below = path.strip_prefix("~").ok().filter(|_| !path.exists());
     below
         .zip(std::env::home_dir())

@@ -1,6 +1,5 @@
-//! Configurations as Kafka Connect has them: flat maps of texts, checked against definitions that
-//! are their reference, too. What is configured (a connector, a converter, a transform) brings its
-//! own keys.
+//! Kafka Connect-style configuration: flat string maps, validated against definitions that also
+//! serve as reference documentation. Each connector, converter and transform defines its own keys.
 //!
 //! ```
 //! use highwater_config::{ConfigDef, ConfigKey, Importance, KeyType};

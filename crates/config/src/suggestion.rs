@@ -3,7 +3,7 @@
 //! People follow suggestions, so a name that only looks similar is never offered:
 //! `schema.exclude.list` for `column.exclude.list` would deliver the excluded column.
 
-/// Longer names are not compared, because the cost grows with the product of both lengths.
+/// Maximum length of a name to compare. The cost grows with the product of both lengths.
 const MAX_LENGTH: usize = 128;
 
 /// Former names and other products' names, each with the name that means the same.
@@ -18,10 +18,11 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("database.name", "database.dbname"),
 ];
 
-/// A value keeps its number when its key is corrected, so the unit must not change.
+/// Unit suffixes that a suggestion must not change, because users keep the number when they correct
+/// the key.
 const UNITS: [&str; 8] = ["s", "sec", "min", "us", "ns", "kb", "mb", "gb"];
 
-/// Returns the known name that `name` is a spelling of, if there is exactly one.
+/// Returns the known name that `name` most likely misspells, if there is a single best match.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     if name.len() > MAX_LENGTH {
         return None;
@@ -53,7 +54,8 @@ fn letters(name: &str) -> [u8; 64] {
     counts
 }
 
-/// Rules out most names without allocating. [`distance`] allows two edits, or a missing word.
+/// Returns false if two names differ too much to match, without allocating. [`distance`] allows two
+/// edits, or a missing word.
 fn may_be_near(typed: &[u8; 64], known: &[u8; 64]) -> bool {
     let surplus = |one: &[u8; 64], other: &[u8; 64]| -> u32 {
         one.iter().zip(other).map(|(one, other)| u32::from(one.saturating_sub(*other))).sum()

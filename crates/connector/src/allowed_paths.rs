@@ -1,11 +1,11 @@
-//! Which files may be opened for a connector (rule A4).
+//! Restricts the files that a connector may open (rule A4).
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Folders below which files may be opened, and the setting that names them.
+/// The directories in which files may be opened, and the server setting that lists them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AllowedPaths {
     setting: &'static str,
@@ -13,16 +13,17 @@ pub struct AllowedPaths {
 }
 
 impl AllowedPaths {
-    /// These folders, named by the server's setting `setting`.
+    /// Creates an allow list of `folders`. Errors name `setting`.
     pub fn new(setting: &'static str, folders: impl IntoIterator<Item = PathBuf>) -> Self {
         Self { setting, folders: folders.into_iter().collect() }
     }
 
-    /// Where `path` leads, its links followed, when that lies below one of the folders. The file
-    /// itself need not be there.
+    /// Resolves symbolic links in `path` and checks that the result is inside an allowed directory.
+    /// The file need not exist.
     ///
     /// # Errors
-    /// Permission denied, with the setting's name, when it lies elsewhere; what the system says.
+    /// Returns `PermissionDenied`, naming the setting, for a path outside those directories, or the
+    /// operating system's error.
     pub fn resolve(&self, path: &Path) -> Result<PathBuf> {
         let place = real(&std::path::absolute(crate::files::expand_home(path))?)?;
         let mut folders = self.folders.iter().filter_map(|folder| folder.canonicalize().ok());
@@ -56,18 +57,18 @@ impl AllowedPaths {
         }
     }
 
-    /// Opens the file at `path`.
+    /// Opens a regular file inside an allowed directory.
     ///
     /// # Errors
-    /// As [`Self::resolve`]; when it is no regular file; what the system says.
+    /// Fails as [`Self::resolve`] does, or if the path is not a regular file or cannot be opened.
     pub fn open(&self, path: &Path, options: &OpenOptions) -> Result<File> {
         let place = self.resolve(path)?;
         if let Ok(found) = place.metadata() {
             regular(path, &found)?;
         }
         let file = options.open(&place)?;
-        // A link that was put into the path meanwhile led elsewhere: what is open must be what is
-        // found now at a place that is allowed.
+        // Guard against a symbolic link inserted after the check: the open file must be the one
+        // that the path now resolves to.
         let (opened, found) = (file.metadata()?, self.resolve(path)?.metadata()?);
         regular(path, &opened)?;
         if identity(&opened) != identity(&found) {
@@ -78,12 +79,12 @@ impl AllowedPaths {
     }
 }
 
-/// What tells a file from another of the same name.
+/// Returns a file's device and inode, which distinguish it from a replacement with the same name.
 pub fn identity(found: &Metadata) -> (u64, u64) {
     (found.dev(), found.ino())
 }
 
-/// Opening a pipe or a device can wait for ever.
+/// Rejects anything but a regular file, because opening a pipe or device can block forever.
 fn regular(path: &Path, found: &Metadata) -> Result<()> {
     if found.is_file() {
         return Ok(());
@@ -91,8 +92,7 @@ fn regular(path: &Path, found: &Metadata) -> Result<()> {
     Err(Error::new(ErrorKind::InvalidInput, format!("{} is not a regular file", path.display())))
 }
 
-/// `path` with the links of as much of it followed as is there. What is not there yet must not lead
-/// back up.
+/// Canonicalizes the existing part of `path` and appends the rest, which must not contain `..`.
 fn real(path: &Path) -> Result<PathBuf> {
     let mut missing = Vec::new();
     let mut there = path;
@@ -103,7 +103,7 @@ fn real(path: &Path) -> Result<PathBuf> {
                 return Ok(real);
             }
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            // A link that leads nowhere could lead anywhere once it is opened.
+            // A dangling link could point anywhere by the time it is opened.
             Err(error) if there.symlink_metadata().is_ok() => return Err(error),
             Err(error) => match (there.parent(), there.file_name()) {
                 (Some(parent), Some(name)) => {
@@ -154,7 +154,7 @@ mod tests {
         }
         let error = opened(&allowed, &link).unwrap_err().to_string();
         assert!(error.contains("which resolves to"), "{error}");
-        // A link inside may stay inside, and a folder may be allowed by a link to it.
+        // A link may point within the directory, and the allowed directory may itself be a link.
         std::fs::write(inside.path().join("a"), "x").unwrap();
         symlink(inside.path().join("a"), inside.path().join("alias")).unwrap();
         opened(&allowed, &inside.path().join("alias")).unwrap();

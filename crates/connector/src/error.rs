@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::text::shell_word;
 
-/// Where the cause of an error lies.
+/// The component that caused an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
     /// The configuration is wrong.
@@ -42,17 +42,18 @@ pub const BY_ITSELF: &str = "nothing yet: the task retries automatically";
 pub struct ConnectorError {
     /// Stable code, such as `PG_SLOT_MISSING`.
     pub code: &'static str,
-    /// See [`ErrorKind`].
+    /// The component that caused the error.
     pub kind: ErrorKind,
-    /// See [`Retry`].
+    /// Whether the worker retries the task.
     pub retry: Retry,
     /// The cause and its subject. Keys and values are marked with [`row_data`](crate::text::row_data).
     pub what: String,
-    /// What is safe.
+    /// The data and state that remain safe despite the error.
     pub kept: String,
-    /// What to do, preferably as a command that can be pasted. It may contain [`CONNECTOR_NAME`].
+    /// The action to take, preferably a command that can be pasted. It may contain
+    /// [`CONNECTOR_NAME`].
     pub remedy: String,
-    /// Statements that remove the cause, one per line, if SQL can.
+    /// SQL statements that remove the cause, one per line, if there are any.
     pub sql: Option<Box<str>>,
 }
 
@@ -95,7 +96,7 @@ impl ConnectorError {
         self
     }
 
-    /// Adds the statements that remove the cause. They have no final semicolon.
+    /// Adds the SQL statements that remove the cause. Pass them without final semicolons.
     #[must_use]
     pub fn fixed_by(mut self, statements: impl IntoIterator<Item = String>) -> Self {
         let lines: String = statements.into_iter().map(|statement| statement + ";\n").collect();
@@ -103,7 +104,7 @@ impl ConnectorError {
         self
     }
 
-    /// Replaces the description of what is safe.
+    /// Replaces the description of the data that remains safe (`kept`).
     #[must_use]
     pub fn keeping(mut self, kept: impl Into<String>) -> Self {
         self.kept = kept.into();

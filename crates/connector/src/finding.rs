@@ -7,15 +7,15 @@ use serde::Serialize;
 use crate::text::shell_word;
 use crate::{CONNECTOR_NAME, ConnectorError};
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// For information only.
     Note,
-    /// It works now, but may fail later or for some users.
+    /// Something works now, but may fail later or for some users.
     Warning,
-    /// It does not work.
+    /// Something does not work.
     Error,
 }
 
@@ -24,15 +24,15 @@ pub enum Severity {
 pub struct Finding {
     /// Stable code, with a page in the documentation.
     pub code: Cow<'static, str>,
-    /// See [`Severity`].
+    /// Whether the finding is a note, a warning or an error.
     pub severity: Severity,
-    /// What it is about, such as `connector shop`.
+    /// The affected component, such as `connector shop`.
     pub subject: String,
-    /// What was found, with the numbers.
+    /// Description of the problem, with the relevant numbers.
     pub what: String,
-    /// Why it matters.
+    /// The reason that the problem matters.
     pub reason: String,
-    /// What to do: a command that works when pasted, where there is one.
+    /// The action to take, preferably a command that can be pasted.
     #[serde(rename = "do")]
     pub remedy: String,
     /// See [`ConnectorError::sql`].

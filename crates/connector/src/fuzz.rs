@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets (rule T5), one function per parser, run by `testing/fuzz`. Each accepts arbitrary
+//! bytes. A panic or disproportionate memory use is a bug.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use crate::{
     TableDescription, Tail,
 };
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// All fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("hw-header", hw),
     ("states-header", states),
@@ -58,7 +58,7 @@ fn table(input: &[u8]) {
     let _ = table.key_columns().count();
 }
 
-/// A connector's configuration, against one key of each type.
+/// Validates a configuration against a definition with one key of each type.
 fn config(input: &[u8]) {
     let Ok(values) = serde_json::from_slice::<BTreeMap<String, String>>(input) else { return };
     let types = [

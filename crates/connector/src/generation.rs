@@ -1,31 +1,32 @@
-//! Generations (rule P4): a random number that tells one delivery history from the next.
+//! Generations (rule P4): random numbers that distinguish one delivery history from another.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Header of every offset record: the generation and the fingerprint of the captured set.
+/// Name of the header on every offset record that holds the generation and the capture fingerprint.
 pub const GENERATION_HEADER: &str = "hw.generation";
 
-/// A random 64-bit number, compared for equality only; there is no older or newer generation.
+/// A random 64-bit id of a delivery history. Generations are compared only for equality and have no
+/// order.
 ///
-/// Its text form is sixteen hex digits.
+/// The text form is sixteen hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Generation(u64);
 
 impl Generation {
-    /// A new random generation.
+    /// Creates a random generation.
     pub fn mint() -> Self {
         Self(rand::random())
     }
 
-    /// The generation with these bits: for tests and for decoding.
+    /// Creates a generation from its numeric value, for decoding and tests.
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
 
-    /// The number behind it.
+    /// Returns the numeric value.
     pub const fn bits(self) -> u64 {
         self.0
     }
@@ -64,23 +65,23 @@ impl<'de> Deserialize<'de> for Generation {
     }
 }
 
-/// What the header [`GENERATION_HEADER`] says, as JSON.
+/// The JSON content of the [`GENERATION_HEADER`] header.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GenerationMark {
-    /// The generation that records behind this offset bear.
+    /// The generation of the records after this offset.
     pub generation: Generation,
-    /// Fingerprint of the captured set that counted the event index of the offset.
+    /// Fingerprint of the capture settings under which the offset's event index was counted.
     pub fingerprint: String,
 }
 
 impl GenerationMark {
-    /// The header's bytes.
+    /// Encodes the header value.
     pub fn encode(&self) -> Vec<u8> {
-        // Strings always serialise into a vector.
+        // Serializing strings into a vector cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Reads the header; `None` when it is not such JSON.
+    /// Decodes the header value. Returns `None` if it is invalid.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
     }

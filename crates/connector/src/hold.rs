@@ -12,9 +12,9 @@ pub type Fact = (&'static str, String);
 pub struct Hold {
     /// One sentence: what is retained, how much, and the source's limit.
     pub says: String,
-    /// What to do about it. It may contain [`CONNECTOR_NAME`].
+    /// The action that an operator should take. It may contain [`CONNECTOR_NAME`].
     pub remedy: String,
-    /// How to free it manually after the connector was deleted.
+    /// Instructions for freeing the data manually after the connector is deleted.
     pub by_hand: String,
     /// Whether the source or the unread data is at risk.
     pub pressing: bool,

@@ -1,4 +1,5 @@
-//! The `hw` header (rule P6): what `streams` orders and suppresses by, whatever the database.
+//! The `hw` header (rule P6), which `streams` uses to order records and drop duplicates for any
+//! database.
 
 use std::fmt;
 
@@ -15,36 +16,36 @@ pub const HW_HEADER: &str = "hw";
 /// Version of the header's JSON that this crate writes.
 const VERSION: u8 = 1;
 
-/// Where a record stands in its source's history.
+/// A record's position in its source's history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hw {
     /// Generation of the delivery (rule P4).
     pub generation: Generation,
-    /// The lane whose order it takes part in (rule P5); `None` for snapshot rows, which have no
-    /// order and are never suppressed.
+    /// The ordering lane (rule P5). `None` for snapshot rows, which are unordered and never dropped
+    /// as duplicates.
     pub lane: Option<String>,
-    /// The source position as text whose byte order is the source's order inside a lane.
+    /// The source position, as text that sorts bytewise in source order within a lane.
     pub position: String,
-    /// Ordinal of the event among those that share the position, from 0.
+    /// Zero-based index of the event among those at the same position.
     pub index: u64,
-    /// Ordinal of the record among those of one event, from 0.
+    /// Zero-based index of the record among those of one event.
     pub part: u32,
-    /// Commit time at the source, microseconds since 1970.
+    /// Commit time at the source, in microseconds since the Unix epoch.
     pub commit_time_us: Option<i64>,
-    /// Version of the table description that shapes the row.
+    /// Version of the table description that applies to the row.
     pub table_version: Option<u32>,
-    /// The source's transaction id, for people.
+    /// The source's transaction id, for display only.
     pub xid: Option<String>,
-    /// Number of events of the transaction, on its last record.
+    /// Number of events in the transaction. Set only on its last record.
     pub count: Option<u64>,
-    /// Of a source that has no order and reads an overlap again (rule P5): nothing that was committed before
-    /// this time, in microseconds since 1970, is repeated behind this record.
+    /// Set by an unordered source that rereads an overlap (rule P5). Nothing committed before this
+    /// time, in microseconds since the Unix epoch, is repeated after this record.
     pub repeats_from_us: Option<i64>,
 }
 
-/// A record's identity (rule P4): the same event delivered again has the same one.
+/// A record's identity (rule P4). A redelivered event has the same identity.
 ///
-/// Its text is `generation:position:index:part`.
+/// The text form is `generation:position:index:part`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct RecordId {
     /// See [`Hw::generation`].
@@ -64,18 +65,18 @@ impl fmt::Display for RecordId {
     }
 }
 
-/// Why a header could not be read.
+/// An error from decoding the `hw` header.
 #[derive(Debug, thiserror::Error)]
 pub enum HwError {
-    /// Not the JSON that this header is made of.
+    /// The header is not JSON of the expected form.
     #[error("the hw header is not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// Written by a later release.
+    /// The header was written by a later release.
     #[error("the hw header has version {0}; this release supports versions up to {VERSION}")]
     Version(u8),
 }
 
-/// The JSON as it stands in the header; short names, since every record pays for them.
+/// The header's JSON form. Field names are short, because every record carries them.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(Serialize))]
 struct Wire {
@@ -147,7 +148,8 @@ fn scan(mut input: JsonScanner<'_>) -> Option<Hw> {
 }
 
 impl Hw {
-    /// The header's bytes: JSON with `v`, `g`, `lane`, `pos`, `i`, `part`, `ct`, `tv`, `xid`, `n`, `rf`.
+    /// Encodes the header as JSON with the fields `v`, `g`, `lane`, `pos`, `i`, `part`, `ct`, `tv`,
+    /// `xid`, `n` and `rf`.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(160);
         self.write(&mut out);
@@ -172,10 +174,10 @@ impl Hw {
         out.put_slice(b"}");
     }
 
-    /// Reads a header.
+    /// Decodes a header.
     ///
     /// # Errors
-    /// When it is not such JSON, or of a later version.
+    /// Fails if the JSON is invalid or has a later version.
     #[inline]
     pub fn decode(bytes: &[u8]) -> Result<Self, HwError> {
         let usual = str::from_utf8(bytes).ok().and_then(|text| scan(JsonScanner(text)));
@@ -202,7 +204,7 @@ impl Hw {
         })
     }
 
-    /// The text of [`Self::record_id`], at a part of the cost of formatting that.
+    /// Returns the text form of [`Self::record_id`], faster than formatting it.
     ///
     /// ```
     /// let header = br#"{"v":1,"g":"0123456789abcdef","pos":"0/1A","i":40,"part":2}"#;
@@ -226,7 +228,7 @@ impl Hw {
         text
     }
 
-    /// The record's identity.
+    /// Returns the record's identity.
     pub fn record_id(&self) -> RecordId {
         RecordId {
             generation: self.generation,
@@ -275,7 +277,7 @@ mod tests {
             prop_assert_eq!(Hw::decode(&hw.encode()).unwrap(), hw);
         }
 
-        /// It is written by hand because every record pays for it.
+        /// The encoder is handwritten for speed, because it runs for every record.
         #[test]
         fn it_is_what_serde_would_write(hw in any_hw()) {
             let wire = Wire {

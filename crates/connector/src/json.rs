@@ -1,27 +1,27 @@
-//! A JSON writer into one buffer that is used again and again: the keys and values of
-//! [`SourceRecord`](crate::SourceRecord)s are made with it.
+//! A JSON writer with a reusable buffer, for the keys and values of
+//! [`SourceRecord`](crate::SourceRecord)s.
 
 use std::io::Write as _;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-/// Room made at once, so that many records share one allocation.
+/// Size of each allocation in bytes. Many records share one block.
 const BLOCK: usize = 64 * 1024;
 
-/// Writes one JSON text after the other.
+/// A writer that produces consecutive JSON texts from reused buffers.
 #[derive(Debug, Default)]
 pub struct Json {
-    /// The text that is being written. It consists of many small pieces, which a plain vector takes fastest.
+    /// The text in progress. A plain vector is fastest for its many small appends.
     text: Vec<u8>,
-    /// Where finished texts stand.
+    /// The shared block into which finished texts are copied.
     block: BytesMut,
     /// Whether strings are escaped as Jackson does.
     java: bool,
 }
 
 impl Json {
-    /// A writer whose strings are, byte for byte, those of Kafka Connect's converter.
+    /// Creates a writer that escapes strings byte for byte as Kafka Connect's converter does.
     pub fn java() -> Self {
         Self { java: true, ..Self::default() }
     }
@@ -32,13 +32,13 @@ impl Json {
         first_special(text.as_bytes()).is_none()
     }
 
-    /// Text that already is JSON.
+    /// Appends text that is already valid JSON.
     #[inline]
     pub fn raw(&mut self, json: &str) {
         self.text.extend_from_slice(json.as_bytes());
     }
 
-    /// A whole number.
+    /// Appends an integer.
     #[inline]
     pub fn int(&mut self, number: i128) {
         let mut digits = itoa::Buffer::new();
@@ -48,7 +48,7 @@ impl Json {
         }
     }
 
-    /// A string.
+    /// Appends a quoted and escaped string.
     #[inline]
     pub fn string(&mut self, text: &str) {
         self.text.push(b'"');
@@ -60,7 +60,7 @@ impl Json {
         self.text.push(b'"');
     }
 
-    /// A string of parts, none of which holds anything that JSON escapes.
+    /// Appends the concatenation of `parts` as one string. The parts must not need escaping.
     #[inline]
     pub fn plain_string(&mut self, parts: &[&str]) {
         self.text.push(b'"');
@@ -70,7 +70,7 @@ impl Json {
         self.text.push(b'"');
     }
 
-    /// A number in the source's own digits, or a string where they are no JSON number.
+    /// Appends `digits` unchanged if they are a valid JSON number, and otherwise as a string.
     pub fn number(&mut self, digits: &str) {
         if is_number(digits.as_bytes()) {
             self.raw(digits);
@@ -79,18 +79,19 @@ impl Json {
         }
     }
 
-    /// Bytes that were written since the last [`Json::finish`].
+    /// Returns the number of bytes written since the last [`Json::finish`].
     #[inline]
     pub const fn len(&self) -> usize {
         self.text.len()
     }
 
-    /// Whether nothing was.
+    /// Returns true if the current text is empty.
     pub const fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
 
-    /// Writes again what stands at a place. A place that is not written has nothing.
+    /// Appends a copy of a byte range of the current text. Does nothing if the range is out of
+    /// bounds.
     #[inline]
     pub fn again(&mut self, place: Range<usize>) {
         if self.text.get(place.clone()).is_some() {
@@ -98,13 +99,13 @@ impl Json {
         }
     }
 
-    /// Drops what was written since the last [`Json::finish`].
+    /// Discards the bytes written since the last [`Json::finish`].
     #[inline]
     pub fn discard(&mut self) {
         self.text.clear();
     }
 
-    /// What was written; what is short shares a block with other texts.
+    /// Returns the current text and starts a new one. Short texts share an allocation.
     pub fn finish(&mut self) -> Bytes {
         if self.text.len() >= BLOCK {
             return std::mem::take(&mut self.text).into();
@@ -117,7 +118,7 @@ impl Json {
         self.block.split().freeze()
     }
 
-    /// What was written, by itself.
+    /// Consumes the writer and returns the current text as a string.
     pub fn into_text(self) -> String {
         String::from_utf8(self.text).unwrap_or_default()
     }
@@ -135,8 +136,8 @@ impl Json {
         self.text.extend_from_slice(rest);
     }
 
-    /// Short forms, upper-case digits, and surrogates for what 16 bits do not hold
-    /// (`UTF8JsonGenerator`).
+    /// Escapes as Jackson's `UTF8JsonGenerator` does: short escapes, upper-case hex digits, and
+    /// surrogate pairs above U+FFFF.
     fn escaped_as_jackson(&mut self, text: &str) {
         let plain = |c: char| c >= ' ' && c != '"' && c != '\\' && c.len_utf16() == 1;
         if text.chars().all(plain) {
@@ -199,7 +200,7 @@ const fn special_bytes(word: u64) -> u64 {
     (control | (quote.wrapping_sub(ONES) & !quote) | (slash.wrapping_sub(ONES) & !slash)) & HIGH
 }
 
-/// Whether a text is a JSON number (RFC 8259, section 6).
+/// Returns true if `text` is a JSON number (RFC 8259, section 6).
 fn is_number(text: &[u8]) -> bool {
     let text = text.strip_prefix(b"-").unwrap_or(text);
     let (whole, rest) = digits(text);
@@ -220,7 +221,7 @@ fn is_number(text: &[u8]) -> bool {
     }
 }
 
-/// The leading digits and what follows them.
+/// Splits `text` into its leading digits and the rest.
 fn digits(text: &[u8]) -> (&[u8], &[u8]) {
     let end = text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len());
     text.split_at(end)

@@ -19,7 +19,8 @@ pub fn start_over_remedy(goal: &str) -> String {
 pub enum MoveTarget {
     /// No stored offset.
     Delete,
-    /// Whatever makes the connector start over like a new one. For most sources that is no offset.
+    /// The state that makes the connector start over like a new one. For most sources that is no
+    /// offset.
     Snapshot,
     /// A position in the source's own notation, such as an LSN.
     Position(String),
@@ -29,9 +30,10 @@ pub enum MoveTarget {
     Offset(SourceOffset),
     /// The offset that was stored before the last move.
     Previous {
-        /// That offset.
+        /// The offset to restore.
         offset: SourceOffset,
-        /// Whether no task has started since the move, so that the state it refers to is unchanged.
+        /// True if no task has started since the move, so the connector state that the offset
+        /// refers to is unchanged.
         is_intact: bool,
     },
 }
@@ -50,9 +52,9 @@ pub enum RecordCount {
 /// A record of the connector in the log.
 #[derive(Clone, Copy, Debug)]
 pub struct DeliveredRecord<'a> {
-    /// Its place in the source's history.
+    /// The record's position in the source's history.
     pub hw: &'a Hw,
-    /// All of its headers.
+    /// All of the record's headers.
     pub headers: &'a [(String, Bytes)],
     /// Value, or `None` for a tombstone.
     pub value: Option<&'a [u8]>,

@@ -49,9 +49,9 @@ pub enum OrderedWrite {
     Record {
         /// The topic.
         topic: String,
-        /// Key.
+        /// The encoded record key.
         key: Bytes,
-        /// Value.
+        /// The encoded record value.
         value: Bytes,
     },
     /// A new offset. The worker stops the connector, plans the action again with the offset stored

@@ -1,17 +1,18 @@
-//! What the worker tells a database source about the format of its records.
+//! The record format that the worker selects for a database source.
 
 use crate::Config;
 
 /// The key that selects Debezium's defaults. In a source's [`Config`] it holds the stored choice.
 pub const DEBEZIUM_DEFAULTS: &str = "debezium.defaults";
 
-/// How the documentation of a key begins that is accepted without effect.
+/// Documentation prefix of a key that is accepted but has no effect.
 pub const IGNORED: &str = "Ignored: ";
 
-/// The worker sets this key. Users cannot.
+/// The internal key that holds the record path. Only the worker can set it.
 const KEY: &str = "highwater.record.path";
 
-/// How the records of a source with [`RecordForm::Either`](crate::RecordForm::Either) reach the log.
+/// The path by which the records of a [`RecordForm::Either`](crate::RecordForm::Either) source
+/// reach the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum RecordPath {
     /// The source writes the JSON.

@@ -46,7 +46,7 @@ pub enum RecordKind {
 /// An encoded record. Unless it has `values`, the worker writes it unchanged.
 #[derive(Clone, Debug)]
 pub struct SourceRecord {
-    /// See [`RecordKind`].
+    /// The record's purpose, which decides how the worker writes it.
     pub kind: RecordKind,
     /// The destination topic.
     pub topic: Arc<str>,
@@ -60,7 +60,7 @@ pub struct SourceRecord {
     pub other_key: Option<OtherKey>,
     /// Further headers, in order.
     pub headers: Vec<(&'static str, Bytes)>,
-    /// The place in the source's history, sent as the `hw` header.
+    /// The position in the source's history, sent as the `hw` header.
     pub hw: Option<Hw>,
     /// The columns without a value, sent as the `hw.states` header unless empty.
     pub states: ColumnStates,
@@ -76,9 +76,9 @@ pub struct SourceRecord {
 /// The part of a [`SourceRecord`] that transforms see.
 #[derive(Clone, Debug)]
 pub struct RecordValues {
-    /// Key.
+    /// The record key and its schema.
     pub key: SchemaAndValue,
-    /// Value.
+    /// The record value and its schema.
     pub value: SchemaAndValue,
     /// Headers, in order.
     pub headers: Vec<Header>,
@@ -91,16 +91,16 @@ pub struct ValueRecord {
     pub topic: Arc<str>,
     /// The destination partition, or `None` to choose it by key.
     pub partition: Option<i32>,
-    /// Key.
+    /// The record key and its schema.
     pub key: SchemaAndValue,
-    /// Value.
+    /// The record value and its schema.
     pub value: SchemaAndValue,
     /// Headers, in order.
     pub headers: Vec<Header>,
     /// The event time in milliseconds since the Unix epoch. Only transforms see it, because a
     /// record's timestamp in the log is the time of the append (rule L5).
     pub timestamp: Option<i64>,
-    /// The place in the source's history, sent as the `hw` header. Transforms do not see it.
+    /// The position in the source's history, sent as the `hw` header. Transforms do not see it.
     pub hw: Option<Hw>,
     /// The position from which a restart continues once this record is acknowledged.
     pub position: Arc<dyn Position>,

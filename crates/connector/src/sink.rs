@@ -24,7 +24,7 @@ pub struct SinkRecord {
     pub original: LogRecord,
     /// The topic name after transforms.
     pub topic: Arc<str>,
-    /// Key.
+    /// The converted key and its schema.
     pub key: SchemaAndValue,
     /// Value; null in a tombstone.
     pub value: SchemaAndValue,
@@ -54,7 +54,7 @@ pub struct LogRecord {
     pub offset: i64,
     /// The timestamp in milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// Key.
+    /// The encoded key, or `None` for a null key.
     pub key: Option<Bytes>,
     /// Value, or `None` for a tombstone.
     pub value: Option<Bytes>,
@@ -67,9 +67,9 @@ pub struct LogRecord {
 pub struct Receipt {
     /// The destination topic.
     pub topic: Arc<str>,
-    /// Key.
+    /// The encoded key, or `None` for a null key.
     pub key: Option<Bytes>,
-    /// Value.
+    /// The encoded value.
     pub value: Bytes,
     /// Headers, in order.
     pub headers: Vec<(&'static str, Bytes)>,

@@ -59,11 +59,11 @@ pub struct SideTopic {
     pub name: String,
     /// The retention policy.
     pub keeps: Keeps,
-    /// Who may write to it.
+    /// The clients that may write to the topic.
     pub writers: Writers,
 }
 
-/// Who may write to a side topic.
+/// The clients that may write to a side topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writers {
     /// Only the connector.
@@ -97,7 +97,7 @@ pub struct Start {
 pub struct OwnRecord {
     /// The record's offset.
     pub offset: i64,
-    /// Key.
+    /// The encoded key, or `None` for a null key.
     pub key: Option<Bytes>,
     /// Value, or `None` for a tombstone.
     pub value: Option<Bytes>,
@@ -108,7 +108,7 @@ pub struct OwnRecord {
 pub struct LoggedRecord {
     /// The record's partition.
     pub partition: i32,
-    /// Key.
+    /// The encoded key, or `None` for a null key.
     pub key: Option<Bytes>,
     /// Value, or `None` for a tombstone.
     pub value: Option<Bytes>,
@@ -116,7 +116,7 @@ pub struct LoggedRecord {
     pub hw: Option<Hw>,
 }
 
-/// A row that a source passes over because it cannot be delivered (rule R5).
+/// A row that a source skips because it cannot be delivered (rule R5).
 #[derive(Clone, Debug)]
 pub struct SkippedRow {
     /// The error that would have stopped the task.
@@ -127,7 +127,7 @@ pub struct SkippedRow {
     pub key: Option<Bytes>,
     /// As much of the row as the source could read, for the dead-letter topic.
     pub value: Option<Bytes>,
-    /// The row's place in the source's history.
+    /// The row's position in the source's history.
     pub hw: Option<Hw>,
 }
 
@@ -186,7 +186,7 @@ pub trait TaskStore: Send + Sync {
         self.store(offset).await.map(|()| Generation::mint())
     }
 
-    /// Returns true if the task passes over undeliverable rows (`errors.tolerance=all`).
+    /// Returns true if the task skips undeliverable rows (`errors.tolerance=all`).
     fn tolerates_errors(&self) -> bool {
         false
     }
@@ -221,7 +221,7 @@ pub enum OffsetVerdict {
     Refused {
         /// The reason, with the positions involved.
         what: String,
-        /// What the operator should do.
+        /// The action that the operator should take.
         remedy: String,
     },
 }

@@ -1,4 +1,4 @@
-//! The `hw.states` header: columns of a row that have no value to show.
+//! The `hw.states` header, which lists the columns of a row whose values are missing.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,30 +8,30 @@ pub const STATES_HEADER: &str = "hw.states";
 /// Columns whose value in the row's image is a placeholder (rule R1).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ColumnStates {
-    /// The statement did not touch them and the source did not send them.
+    /// Columns that the statement did not change and the source did not send.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unchanged: Vec<String>,
-    /// They changed or may have, and the source cannot give the value.
+    /// Columns that may have changed but whose values the source cannot supply.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unavailable: Vec<String>,
 }
 
 impl ColumnStates {
-    /// Whether there is nothing to say, and so no header to send.
+    /// Returns true if both lists are empty, in which case no header is sent.
     pub fn is_empty(&self) -> bool {
         self.unchanged.is_empty() && self.unavailable.is_empty()
     }
 
-    /// The header's bytes, as JSON.
+    /// Encodes the header value as JSON.
     pub fn encode(&self) -> Vec<u8> {
-        // Lists of strings always serialise into a vector.
+        // Serializing lists of strings into a vector cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Reads the header.
+    /// Decodes the header value.
     ///
     /// # Errors
-    /// When it is not such JSON.
+    /// Fails if it is not JSON of the expected form.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
     }

@@ -4,26 +4,26 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-/// Name of the topic that describes the tables of a trail.
+/// Returns the name of a trail's schema topic.
 pub fn schema_topic(trail: &str) -> String {
     format!("{trail}.schema")
 }
 
-/// The qualified name of a table, as descriptions and streams bear it: `public.orders`, or
-/// `"My.Schema"."Order.Items"` where a part is empty or holds a dot or a quote, so that two tables
-/// never share a name.
+/// Returns a table's qualified name as used in descriptions and streams, such as `public.orders`. A
+/// part that is empty or contains a dot or quote is quoted, as in `"My.Schema"."Order.Items"`, so
+/// two tables never share a name.
 pub fn qualified_name(qualifier: &str, table: &str) -> String {
     let mut name = String::with_capacity(qualifier.len() + 1 + table.len());
     name.extend([&*name_part(qualifier), ".", &*name_part(table)]);
     name
 }
 
-/// The same where a database has containers, each with tables of its own: `PDB1.HR.EMP`.
+/// Returns a table's qualified name in a database with containers, such as `PDB1.HR.EMP`.
 pub fn contained_name(container: &str, qualifier: &str, table: &str) -> String {
     format!("{}.{}", name_part(container), qualified_name(qualifier, table))
 }
 
-/// One part of a qualified name: as it is, or in quotes where it is empty or holds a dot or a quote.
+/// Formats one part of a qualified name, quoting it if it is empty or contains a dot or quote.
 #[inline]
 pub fn name_part(name: &str) -> Cow<'_, str> {
     if name.is_empty() || name.bytes().any(|byte| matches!(byte, b'.' | b'"')) {
@@ -33,45 +33,47 @@ pub fn name_part(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Key of a record of the schema topic, as JSON.
+/// The JSON key of a record in the schema topic.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct TableKey {
     /// The table's qualified name, such as `public.orders`.
     pub table: String,
-    /// Version, from 1; a new one whenever the shape changes.
+    /// Description version. It starts at 1 and increases whenever the table's structure changes.
     pub version: u32,
 }
 
-/// Value of a record of the schema topic, as JSON: a table's shape from a position on.
+/// A table's structure from a given position on. It is the JSON value of a record in the schema
+/// topic.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TableDescription {
     /// The table's qualified name, such as `public.orders`.
     pub table: String,
-    /// Version, from 1.
+    /// Description version, starting at 1.
     pub version: u32,
-    /// Position text from which it holds (order-preserving, as in [`crate::Hw::position`]).
+    /// Source position from which this version applies, as order-preserving text like
+    /// [`crate::Hw::position`].
     pub from_position: String,
-    /// Event index from which it holds.
+    /// Event index from which this version applies.
     pub from_index: u64,
     /// Columns in the source's order.
     pub columns: Vec<Column>,
-    /// What the source has to know of it besides, as JSON of its own form; read by nobody else.
+    /// Source-specific JSON that only the source itself reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notes: Option<serde_json::Value>,
 }
 
-/// One column.
+/// A column in a table description.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Column {
-    /// Name, verbatim.
+    /// Column name, exactly as in the source.
     pub name: String,
     /// The source's type, verbatim, such as `numeric(10,2)`.
     pub source_type: String,
-    /// JSON primitive that a value has in images: `string`, `number` or `boolean`.
+    /// JSON type of the column's values in row images: `string`, `number` or `boolean`.
     pub json_type: String,
-    /// Whether NULL may occur, as far as the source says.
+    /// Whether the source reports the column as nullable.
     pub nullable: bool,
-    /// Whether it is part of the key.
+    /// Whether the column is part of the key.
     pub key: bool,
     /// The source's own identification of the type (PostgreSQL: `oid:typmod`), compared for
     /// equality only.
@@ -80,12 +82,12 @@ pub struct Column {
 }
 
 impl TableDescription {
-    /// The key under which it is stored.
+    /// Returns the description's key in the schema topic.
     pub fn key(&self) -> TableKey {
         TableKey { table: self.table.clone(), version: self.version }
     }
 
-    /// Names of the key columns, in order.
+    /// Returns the names of the key columns, in column order.
     pub fn key_columns(&self) -> impl Iterator<Item = &str> {
         self.columns.iter().filter(|column| column.key).map(|column| column.name.as_str())
     }

@@ -1,4 +1,5 @@
-//! The `hw.tail` header of offset records (rule P2): what the log must still end with.
+//! The `hw.tail` header of offset records (rule P2). It lists the last records written, which the
+//! log must still contain.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,28 +13,28 @@ pub struct TailEntry {
     pub topic: String,
     /// Partition written to.
     pub partition: i32,
-    /// Offset of the last record written there.
+    /// Offset of the last record written to the partition.
     pub offset: i64,
     /// Text of that record's [`crate::RecordId`]; empty for a record without `hw` header.
     pub id: String,
 }
 
-/// One entry a partition that was written since the offset record before.
+/// One entry for each partition written to since the previous offset record.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Tail(pub Vec<TailEntry>);
 
 impl Tail {
-    /// The header's bytes, as JSON.
+    /// Encodes the header value as JSON.
     pub fn encode(&self) -> Vec<u8> {
-        // Strings and numbers always serialise into a vector.
+        // Serializing strings and numbers into a vector cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Reads the header.
+    /// Decodes the header value.
     ///
     /// # Errors
-    /// When it is not such JSON.
+    /// Fails if it is not JSON of the expected form.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
     }

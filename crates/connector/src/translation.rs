@@ -1,22 +1,22 @@
-//! The configuration that takes the place of another product's, and what became of each of its properties.
+//! The translation of another product's configuration, with a report on each of its properties.
 
 use std::collections::BTreeMap;
 
-/// What became of a property.
+/// The outcome of translating one property.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Fate {
-    /// It means the same under another name, or under its own.
+    /// The property has an equivalent, under the same or another name.
     Mapped,
-    /// It is carried over, and something differs.
+    /// The property is carried over, but its behaviour differs.
     Changed,
-    /// It has nothing to set here.
+    /// The property has no equivalent and is omitted.
     Dropped,
-    /// A person has to see to it.
+    /// The property needs manual action.
     Manual,
 }
 
 impl Fate {
-    /// Its name in reports.
+    /// Returns the name used in reports.
     pub const fn text(self) -> &'static str {
         match self {
             Self::Mapped => "mapped",
@@ -27,23 +27,23 @@ impl Fate {
     }
 }
 
-/// A line of the report.
+/// The report line for one property.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Translated {
-    /// The old property; it need not be given, where its default matters.
+    /// Name of the original property. An unset property is listed if its default matters.
     pub key: String,
-    /// See [`Fate`].
+    /// The outcome for this property.
     pub fate: Fate,
-    /// What took its place, why nothing did, or what is to be done. It quotes no value.
+    /// The replacement, the reason that there is none, or the action to take. Never quotes a value.
     pub note: String,
 }
 
-/// See the module's text.
+/// A translated configuration and its report.
 #[derive(Default)]
 pub struct Translation {
-    /// The configuration; secrets stand in it as they did in the old one.
+    /// The new configuration. Secrets appear exactly as in the original.
     pub config: BTreeMap<String, String>,
-    /// What became of the old properties.
+    /// The outcome for each original property.
     pub report: Vec<Translated>,
 }
 
@@ -53,13 +53,13 @@ impl Translation {
         self.config.insert(key.to_owned(), value.to_string());
     }
 
-    /// Tells what became of an old property, in place of what was told of it before.
+    /// Records the outcome for an original property, replacing any earlier report line for it.
     pub fn tell(&mut self, key: &str, fate: Fate, note: impl Into<String>) {
         self.report.retain(|line| line.key != key);
         self.report.push(Translated { key: key.to_owned(), fate, note: note.into() });
     }
 
-    /// The lines of the report with this fate.
+    /// Returns the report lines with this outcome.
     pub fn with(&self, fate: Fate) -> impl Iterator<Item = &Translated> {
         self.report.iter().filter(move |line| line.fate == fate)
     }

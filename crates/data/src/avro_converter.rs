@@ -1,5 +1,5 @@
-//! The AvroConverter: bytes are a zero, the registry's id of the schema in four bytes, and the value
-//! as Avro.
+//! The AvroConverter. Its wire format is a zero byte, the schema's four-byte registry id, and the
+//! Avro-encoded value.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::registry::{Login, Registry, RequestPolicy, Server};
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
 
-/// Its class.
+/// The class name of the Avro converter.
 pub const AVRO_CONVERTER: &str = "io.confluent.connect.avro.AvroConverter";
 
 pub(crate) const URL: &str = "schema.registry.url";
@@ -34,7 +34,7 @@ const RETRIES: &str = "max.retries";
 const RETRY_WAIT: &str = "retries.wait.ms";
 const RETRY_WAIT_MAX: &str = "retries.max.wait.ms";
 
-/// Options of the original that change what is written: any other value than this one is refused.
+/// Options of Confluent's converter that change the output, each with its only accepted value.
 const FIXED: &[(&str, &str)] = &[
     ("use.latest.version", "false"),
     ("use.schema.id", "-1"),
@@ -57,8 +57,8 @@ const FIXED: &[(&str, &str)] = &[
 const NO_CONTEXT: &str = "io.confluent.kafka.serializers.context.NullContextNameStrategy";
 const TOPIC_NAME: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 
-/// Options of the original that change nothing here: they are about its memory, about classes of Java, or about what
-/// the [`FIXED`] ones have switched off.
+/// Options of Confluent's converter that have no effect here. They concern its caches, Java
+/// classes, or features that [`FIXED`] disables.
 const IDLE: &[&str] = &[
     "max.schemas.per.subject",
     "latest.cache.size",
@@ -72,13 +72,13 @@ const IDLE: &[&str] = &[
     "avro.remove.java.properties",
 ];
 
-/// The names of all options that are taken.
+/// Returns the names of all accepted options.
 pub(crate) fn options() -> impl Iterator<Item = &'static str> {
     let own = keys().into_iter().map(|key| key.name);
     own.chain(FIXED.iter().map(|(name, _)| *name)).chain(IDLE.iter().copied())
 }
 
-/// A first byte that says that a schema's id follows.
+/// The magic byte that precedes the schema id.
 const MAGIC: u8 = 0;
 /// The initial capacity of a record's buffer, which fits a typical row.
 const RECORD_BYTES: usize = 256;
@@ -166,14 +166,15 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// See the module.
+/// A converter between Connect values and Avro, with schemas stored in a schema registry.
 #[derive(Debug)]
 pub struct AvroConverter {
     registry: Registry,
     role: Role,
     auto_register: bool,
     keep_null: bool,
-    /// By topic and identity of the schema, which is held so that it stays its own.
+    /// Registered schemas by topic and schema identity. Each entry holds its schema, so that the
+    /// identity cannot be reused.
     written: Mutex<Cache<(String, usize), Registered>>,
     /// Each topic's latest schema. Some transforms build an equal schema for every record.
     latest: Mutex<Cache<String, Registered>>,
@@ -190,10 +191,10 @@ struct Registered {
 }
 
 impl AvroConverter {
-    /// The converter with these options.
+    /// Creates a converter with these options.
     ///
     /// # Errors
-    /// Values that do not fit, and options of the original that are not supported.
+    /// Fails for invalid values, and for unsupported options of Confluent's converter.
     pub fn new(options: &BTreeMap<String, String>, role: Role) -> Result<Self, Vec<Problem>> {
         for (key, value) in FIXED {
             if options.get(*key).is_some_and(|given| !given.trim().eq_ignore_ascii_case(value)) {
@@ -218,10 +219,11 @@ impl AvroConverter {
         })
     }
 
-    /// The bytes of a value; null has none.
+    /// Serializes a value. Returns `None` for null.
     ///
     /// # Errors
-    /// The value has no schema or does not fit it, or the registry does not take it.
+    /// Fails if the value has no schema or does not match it, or if the registry does not accept
+    /// the schema.
     pub async fn from_connect(
         &self,
         topic: &str,
@@ -288,10 +290,11 @@ impl AvroConverter {
         Ok(registered)
     }
 
-    /// The value of these bytes.
+    /// Deserializes a value.
     ///
     /// # Errors
-    /// They do not begin with an id, are none of its schema, or the registry does not know it.
+    /// Fails if the bytes do not begin with a schema id or do not match that schema, or if the
+    /// registry does not know the id.
     pub async fn to_connect(&self, bytes: Option<&[u8]>) -> Result<SchemaAndValue, DataError> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::default()) };
         let (id, value) = match bytes {

@@ -1,4 +1,4 @@
-//! A memory of things that are dear to make, with a bound.
+//! Bounded caches for values that are expensive to compute.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use crate::error::DataError;
 use crate::schema::Schema;
 
-/// Keeps what was used of late: entries are young when put or used, become old when there are half as
-/// many young ones as there may be entries, and are dropped if they are not used until it happens again.
+/// An approximate LRU cache with two generations. An entry is young when it is inserted or used.
+/// When the young generation reaches half the capacity, it replaces the old one, whose entries are
+/// dropped.
 #[derive(Debug)]
 pub(crate) struct Cache<K, V> {
     young: HashMap<K, V>,
@@ -20,7 +21,7 @@ pub(crate) struct Cache<K, V> {
 }
 
 impl<K: Hash + Eq, V> Cache<K, V> {
-    /// A cache of at most this many entries, but of one at least.
+    /// Creates a cache for about `size` entries, and at least one.
     pub(crate) fn new(size: usize) -> Self {
         Self { young: HashMap::new(), old: HashMap::new(), half: size.div_ceil(2).max(1) }
     }
@@ -44,15 +45,16 @@ impl<K: Hash + Eq, V> Cache<K, V> {
     }
 }
 
-/// How many schemas a [`SchemaMemo`] remembers. With fewer than a source has tables, every record
-/// would get a new schema, which also misses the converter's cache.
+/// Capacity of a [`SchemaMemo`]. If it were smaller than a source's number of tables, every record
+/// would get a new schema, which would also miss the converter's cache.
 const REMEMBERED: usize = 1000;
 
-/// A schema and what was made of it; the first is held, so that its identity stays its own.
+/// A schema and the schema derived from it. The first is held so that its identity cannot be
+/// reused.
 type Made = (Schema, Schema);
 
-/// What was made of schemas of late, so that each record of a topic has the same schema, not only an
-/// equal one.
+/// A cache of derived schemas, so that all records of a topic share one schema instance instead of
+/// equal copies.
 #[derive(Debug)]
 pub struct SchemaMemo(Mutex<Cache<usize, Made>>);
 
@@ -63,10 +65,10 @@ impl Default for SchemaMemo {
 }
 
 impl SchemaMemo {
-    /// What was made of this schema, or is made now.
+    /// Returns the schema derived from `schema`, calling `make` on a cache miss.
     ///
     /// # Errors
-    /// It cannot be made.
+    /// Returns the error of `make`.
     pub fn get(
         &self,
         schema: &Schema,

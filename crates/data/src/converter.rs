@@ -1,4 +1,5 @@
-//! The converters by their class names: those that need nobody else, and Avro's with its registry.
+//! Looks up converters by class name: the self-contained ones, Avro with its registry, and
+//! CloudEvents.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +13,21 @@ use crate::plain::{self, PLAIN_CONVERTERS, PlainConverter, SIMPLE_HEADER_CONVERT
 use crate::schema::Schema;
 use crate::value::{Header, SchemaAndValue, Value};
 
-/// What of a record a converter is for.
+/// The part of a record that a converter handles.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// Its key: `key.converter`.
+    /// The record's key (`key.converter`).
     Key,
-    /// Its value: `value.converter`.
+    /// The record's value (`value.converter`).
     Value,
-    /// Its headers: `header.converter`.
+    /// The record's headers (`header.converter`).
     Header,
 }
 
-/// Between the values of one place in a record (its key, its value, a header) and their bytes.
+/// A converter between values and bytes for one part of a record: its key, its value or a header.
 #[derive(Debug)]
 pub enum Converter {
-    /// One that needs nobody else.
+    /// A converter that needs no external service.
     Plain(PlainConverter),
     /// `io.confluent.connect.avro.AvroConverter`.
     Avro(Box<AvroConverter>),
@@ -34,14 +35,15 @@ pub enum Converter {
     CloudEvents(Box<CloudEventsConverter>),
 }
 
-/// The class names of the converters for this role.
+/// Returns the class names of the converters available for a role.
 pub fn converters(role: Role) -> Vec<&'static str> {
     let also = if role == Role::Header { SIMPLE_HEADER_CONVERTER } else { AVRO_CONVERTER };
     let of_values = (role == Role::Value).then_some(CLOUD_EVENTS_CONVERTER);
     PLAIN_CONVERTERS.iter().copied().chain([also]).chain(of_values).collect()
 }
 
-/// The keys of a converter, without the prefix of its place; `None` for a class that is none.
+/// Returns a converter's configuration keys, without a prefix such as `value.converter.`. Returns
+/// `None` for an unknown class.
 pub fn converter_keys(class: &str) -> Option<Vec<ConfigKey>> {
     if is_avro(class) {
         Some(avro_converter::keys())
@@ -60,10 +62,10 @@ fn is_avro(class: &str) -> bool {
     class == AVRO_CONVERTER || class == "AvroConverter" || class == "Avro"
 }
 
-/// Options that every converter has in Connect, whatever they say.
+/// Options that every Connect converter accepts. Their values are ignored.
 const OF_ALL: [&str; 2] = ["converter.type", "plugin.version"];
 
-/// The options that this class takes, or changes nothing by.
+/// Returns the options that a class accepts, including those without effect.
 fn options_of(class: &str) -> Vec<&'static str> {
     let mut options = OF_ALL.to_vec();
     if is_avro(class) {
@@ -76,8 +78,9 @@ fn options_of(class: &str) -> Vec<&'static str> {
     options
 }
 
-/// What is wrong with options that no converter has, by their names: a misspelt one would be left out. `prefix` is
-/// what stands before their names. Those of another converter are [`idle_options`].
+/// Returns a problem for each option that no converter has, because a misspelt option would
+/// otherwise be ignored. `prefix` is prepended to suggested names. Options of another converter are
+/// [`idle_options`].
 pub fn unknown_options(options: &BTreeMap<String, String>, prefix: &str) -> Vec<Problem> {
     let known: Vec<_> = converters(Role::Value).into_iter().flat_map(options_of).collect();
     let unknown = options.keys().filter(|name| !known.contains(&name.as_str()));
@@ -88,20 +91,20 @@ pub fn unknown_options(options: &BTreeMap<String, String>, prefix: &str) -> Vec<
     unknown.map(|name| Problem::new(name, message(name))).collect()
 }
 
-/// The options that another converter has and that of this class has not: they stay behind when the class is
-/// changed, and many a configuration has them.
+/// Returns the options that `class` does not have. Many configurations contain such options, left
+/// over from a change of converter class.
 pub fn idle_options<'a>(class: &str, options: &'a BTreeMap<String, String>) -> Vec<&'a str> {
     let known = options_of(class);
     options.keys().map(String::as_str).filter(|name| !known.contains(name)).collect()
 }
 
 impl Converter {
-    /// The converter of this class with these options, from whose keys the place's prefix
-    /// (`value.converter.`) was taken. Keys that it does not know are [`unknown_options`] or [`idle_options`].
+    /// Creates the converter of a class. The keys of `options` have no prefix such as
+    /// `value.converter.`. Unknown keys are left to [`unknown_options`] and [`idle_options`].
     ///
     /// # Errors
-    /// There is no such class for this role, or a value does not fit. A problem of the class itself has
-    /// an empty key.
+    /// Fails if the class is not available for this role, or if a value is invalid. A problem with
+    /// the class itself has an empty key.
     pub fn new(
         class: &str,
         options: &BTreeMap<String, String>,
@@ -129,10 +132,11 @@ impl Converter {
         )])
     }
 
-    /// The bytes of a value for a topic; `None` for those of null.
+    /// Serializes a value for a topic. Returns `None` for null bytes.
     ///
     /// # Errors
-    /// The value is none that this converter writes, or the registry does not take its schema.
+    /// Fails if this converter cannot write the value, or if the registry does not accept its
+    /// schema.
     pub async fn write(
         &self,
         topic: &str,
@@ -163,10 +167,11 @@ impl Converter {
         }
     }
 
-    /// The value of these bytes.
+    /// Deserializes a value.
     ///
     /// # Errors
-    /// They are none that this converter reads, or the registry does not know their schema.
+    /// Fails if this converter cannot read the bytes, or if the registry does not know their
+    /// schema.
     pub async fn read(&self, bytes: Option<&Bytes>) -> Result<SchemaAndValue, DataError> {
         match self {
             Self::Plain(converter) => converter.to_connect(bytes),

@@ -1,10 +1,10 @@
-//! Patterns of dates and times as Java's `SimpleDateFormat` has them, in UTC.
+//! Date and time patterns compatible with Java's `SimpleDateFormat`, in UTC.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time, Weekday};
 use jiff::tz::TimeZone;
 
-/// The first year in which all of the calendar is today's: before, Java counts by the Julian one.
+/// The first full year of the Gregorian calendar. Java uses the Julian calendar for earlier dates.
 const GREGORIAN: i16 = 1583;
 const MONTHS: [&str; 12] = [
     "January",
@@ -22,10 +22,10 @@ const MONTHS: [&str; 12] = [
 ];
 const DAYS: [&str; 7] =
     ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
-/// No pattern is longer.
+/// Maximum length of a pattern, in bytes.
 const LONGEST: usize = 256;
 
-/// A pattern.
+/// A parsed `SimpleDateFormat` pattern.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DateFormat {
     parts: Vec<Part>,
@@ -84,10 +84,10 @@ impl Field {
 }
 
 impl DateFormat {
-    /// Reads a pattern.
+    /// Parses a pattern.
     ///
     /// # Errors
-    /// The letter that is not known here, or the quote that does not end.
+    /// Fails for an unsupported letter, an unterminated quote or an overlong pattern.
     pub fn new(pattern: &str) -> Result<Self, String> {
         if pattern.len() > LONGEST {
             return Err(format!("is longer than {LONGEST} bytes"));
@@ -109,7 +109,7 @@ impl DateFormat {
         Ok(Self { parts })
     }
 
-    /// The text of a moment, in milliseconds since 1970; `None` outside of the years 1583 to 9999.
+    /// Formats a time given in Unix milliseconds. Returns `None` outside the years 1583 to 9999.
     pub fn format(&self, ms: i64) -> Option<String> {
         let at = Timestamp::from_millisecond(ms).ok()?.to_zoned_datetime(TimeZone::UTC).datetime();
         if at.year() < GREGORIAN {
@@ -125,7 +125,8 @@ impl DateFormat {
         Some(text)
     }
 
-    /// The moment that the whole text says, in milliseconds since 1970.
+    /// Parses the whole text as a time in Unix milliseconds. Returns `None` if it does not match
+    /// the pattern.
     pub fn parse(&self, text: &str) -> Option<i64> {
         let mut read = Reading::default();
         let mut rest = text;
@@ -213,7 +214,7 @@ fn written(field: Field, count: usize, at: DateTime) -> String {
     format!("{number:0>count$}")
 }
 
-/// A name by its number from 1, in full or its first three letters.
+/// Returns the name at a 1-based index, in full or as its first three letters.
 fn name(names: &[&str], number: i8, full: bool) -> String {
     let place = usize::try_from(number - 1).unwrap_or_default();
     let name = names.get(place).copied().unwrap_or_default();
@@ -221,7 +222,7 @@ fn name(names: &[&str], number: i8, full: bool) -> String {
     name.to_owned()
 }
 
-/// What was read so far.
+/// The fields parsed so far.
 #[derive(Default)]
 struct Reading {
     year: Option<i64>,
@@ -239,7 +240,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// Reads a field at the beginning of the text; gives what is behind it.
+    /// Parses a field at the start of `text`, and returns the rest.
     fn field<'a>(
         &mut self,
         field: Field,
@@ -320,7 +321,7 @@ impl Reading {
                 .build()
                 .ok()?,
         };
-        // A weekday that contradicts the date is no reading of this text.
+        // Reject a weekday that contradicts the date.
         if let Some(weekday) = self.weekday
             && date.weekday() != Weekday::from_monday_one_offset(small(weekday)?).ok()?
         {
@@ -336,7 +337,7 @@ impl Reading {
     }
 }
 
-/// Two digits mean a year within 80 years before and 20 after now.
+/// Expands a two-digit year to the year within 80 years before and 20 years after now.
 fn full_year(two_digits: i64) -> i64 {
     let now = i64::from(Timestamp::now().to_zoned_datetime(TimeZone::UTC).year());
     let first = now - 80;
@@ -344,7 +345,7 @@ fn full_year(two_digits: i64) -> i64 {
     if year < first { year + 100 } else { year }
 }
 
-/// An offset from UTC in seconds, and the text behind it.
+/// Parses a time zone, and returns its offset from UTC in seconds and the rest of the text.
 fn zone(field: Field, count: usize, text: &str) -> Option<(i64, &str)> {
     let general = field != Field::ZoneIso;
     if general {

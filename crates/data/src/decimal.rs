@@ -1,41 +1,41 @@
-//! Numbers of any length with a scale.
+//! Arbitrary-precision decimal numbers.
 
 use std::fmt;
 use std::str::FromStr;
 
 use num_bigint::BigInt;
 
-/// A number: `unscaled` × 10^-`scale`. Two are equal when both parts are.
+/// The number `unscaled` × 10^-`scale`. Two decimals are equal only if both parts are equal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Decimal {
-    /// All digits.
+    /// The digits, without the decimal point.
     pub unscaled: BigInt,
-    /// How many of them are behind the point; below 0, that many zeros follow.
+    /// Number of digits after the decimal point. A negative scale appends that many zeros.
     pub scale: i32,
 }
 
-/// No text with more digits is read as a number: what is written in full of it must stay small.
+/// Maximum length of a text that is parsed as a number, so that its expanded form stays small.
 const LONGEST: usize = 4096;
 
 impl Decimal {
-    /// The digits as Connect sends them: two's complement, most significant byte first.
+    /// Returns the unscaled value as Connect encodes it: big-endian two's complement.
     pub fn unscaled_bytes(&self) -> Vec<u8> {
         self.unscaled.to_signed_bytes_be()
     }
 
-    /// The reverse of [`unscaled_bytes`](Self::unscaled_bytes).
+    /// Creates a decimal from the encoding of [`unscaled_bytes`](Self::unscaled_bytes).
     pub fn from_unscaled_bytes(bytes: &[u8], scale: i32) -> Self {
         Self { unscaled: BigInt::from_signed_bytes_be(bytes), scale }
     }
 
-    /// The whole number that it is; `None` where something stands behind the point, or beyond 64 bits.
+    /// Returns the value as an integer, or `None` if it has a fraction or exceeds 64 bits.
     pub fn to_i64(&self) -> Option<i64> {
         let ten = BigInt::from(10);
         let zero = BigInt::from(0);
         if self.unscaled == zero {
             return Some(0);
         }
-        // More than 20 digits are beyond 64 bits, whatever they are.
+        // More than 20 digits always exceed 64 bits.
         let whole = match u32::try_from(self.scale) {
             Ok(scale) => {
                 if scale as usize > self.unscaled.to_string().len() {
@@ -53,7 +53,7 @@ impl Decimal {
         i64::try_from(whole).ok()
     }
 
-    /// The whole part, as Java's conversions to a type of whole numbers: what is behind the point is cut.
+    /// Returns the integer part, truncating the fraction as Java's integer conversions do.
     pub fn whole(&self) -> BigInt {
         let ten = BigInt::from(10);
         match u32::try_from(self.scale) {
@@ -63,8 +63,8 @@ impl Decimal {
         }
     }
 
-    /// The nearest number of this scale, halves away from zero; `None` where that moves the point by more than
-    /// a text may have digits.
+    /// Rounds to `scale`, with halves away from zero. Returns `None` if the scale would change by
+    /// more than the maximum length of a parsed number.
     ///
     /// ```
     /// let rounded = |text: &str| text.parse::<highwater_data::Decimal>().ok()?.rescaled(2);
@@ -83,12 +83,12 @@ impl Decimal {
         Some(Self { unscaled, scale })
     }
 
-    /// The nearest double.
+    /// Returns the nearest `f64`.
     pub fn to_f64(&self) -> f64 {
         self.scientific().parse().unwrap_or(f64::NAN)
     }
 
-    /// The nearest float.
+    /// Returns the nearest `f32`.
     pub fn to_f32(&self) -> f32 {
         self.scientific().parse().unwrap_or(f32::NAN)
     }
@@ -98,7 +98,7 @@ impl Decimal {
     }
 }
 
-/// As Java's `BigDecimal` writes it.
+/// Formats the number as Java's `BigDecimal` does.
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = self.unscaled.to_string();
@@ -125,11 +125,11 @@ impl fmt::Display for Decimal {
     }
 }
 
-/// The text is no number.
+/// The error for a text that is not a valid decimal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NotANumber;
 
-/// As Java's `BigDecimal` reads it.
+/// Parses the syntax of Java's `BigDecimal`.
 impl FromStr for Decimal {
     type Err = NotANumber;
 

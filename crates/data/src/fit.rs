@@ -1,14 +1,14 @@
-//! Whether a value is one of its schema.
+//! Validates values against their schemas.
 
 use crate::error::DataError;
 use crate::logical::Logical;
 use crate::schema::{Schema, Type};
 use crate::value::Value;
 
-/// Whether this value is one of this schema.
+/// Checks that a value conforms to a schema.
 ///
 /// # Errors
-/// What does not fit.
+/// Describes the first mismatch.
 pub fn check(schema: &Schema, value: &Value) -> Result<(), DataError> {
     if value.is_null() {
         return if schema.is_optional() || !schema.default_value().is_null() {
@@ -33,7 +33,7 @@ fn is_of(schema: &Schema, value: &Value) -> bool {
     of_kind(schema.kind(), value)
 }
 
-/// Whether a value is of this kind, whatever the schema's name makes of it.
+/// Returns true if a value has this physical type, ignoring any logical type.
 pub(crate) const fn of_kind(kind: &Type, value: &Value) -> bool {
     matches!(
         (kind, value),

@@ -1,16 +1,16 @@
-//! Floating-point numbers as Java writes them.
+//! Formats floating-point numbers as Java does.
 
-/// A double's text.
+/// Formats a double like Java's `Double.toString`.
 pub fn of_f64(value: f64) -> String {
     java(value.is_nan(), value.is_infinite(), value.is_sign_negative(), &format!("{value:e}"))
 }
 
-/// A float's text.
+/// Formats a float like Java's `Float.toString`.
 pub fn of_f32(value: f32) -> String {
     java(value.is_nan(), value.is_infinite(), value.is_sign_negative(), &format!("{value:e}"))
 }
 
-/// `scientific` is Rust's shortest text that reads back as the same, `d.ddde-n`.
+/// Converts `scientific`, Rust's shortest round-trip form `d.ddde-n`, into Java's format.
 fn java(nan: bool, infinite: bool, negative: bool, scientific: &str) -> String {
     let sign = if negative && !nan { "-" } else { "" };
     if nan {

@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz entry points (rule T5): one function per parser, run by `testing/fuzz`. Each accepts any
+//! bytes. A panic, or high memory use for a small input, is a bug.
 
 use bytes::Bytes;
 
@@ -7,10 +7,10 @@ use crate::{
     AvroSchema, DateFormat, JsonConverter, JsonOptions, PlainConverter, SchemaAndValue, infer, text,
 };
 
-/// A parser's name, and the function that gives it any bytes.
+/// A parser's name, and the function that feeds it arbitrary bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// The fuzz targets, by name.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("connect-json", json),
     ("header-text", header),
@@ -19,7 +19,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("avro", avro),
 ];
 
-/// What is read is written so that it is read as the same.
+/// Checks that any JSON value that is read survives a write and a second read unchanged.
 fn json(input: &[u8]) {
     for schemas_enable in [true, false] {
         let options = JsonOptions {
@@ -30,7 +30,8 @@ fn json(input: &[u8]) {
         };
         let Ok(converter) = JsonConverter::new(options) else { continue };
         let Ok(read) = converter.to_connect(Some(input)) else { continue };
-        // A decimal of another scale than that of its schema is read, as in Connect, and not written.
+        // As in Connect, a decimal whose scale differs from its schema's can be read but not
+        // written.
         if let Ok(written) = converter.from_connect(read.schema.as_ref(), &read.value) {
             let again = converter.to_connect(written.as_deref());
             assert!(matches!(&again, Ok(again) if *again == read), "{read:?}: {again:?}");
@@ -45,7 +46,7 @@ fn header(input: &[u8]) {
     let _ = (text::of(&value), text::java(&value));
 }
 
-/// A pattern, and behind a line feed a text.
+/// Fuzzes a date pattern and a text, separated by a line feed.
 fn date(input: &[u8]) {
     let Ok(input) = std::str::from_utf8(input) else { return };
     let (pattern, text) = input.split_once('\n').unwrap_or((input, "2024-02-29"));
@@ -66,8 +67,8 @@ fn plain(input: &[u8]) {
     }
 }
 
-/// A schema, and behind a line feed the bytes of a value. What is read is written so that it is read as
-/// the same.
+/// Fuzzes an Avro schema and a value's bytes, separated by a line feed. A decoded value must
+/// survive a round trip.
 fn avro(input: &[u8]) {
     let end = input.iter().position(|byte| *byte == b'\n').unwrap_or(input.len());
     let (schema, bytes) = input.split_at(end);

@@ -1,4 +1,4 @@
-//! What a text says: how the header converter finds the type of a value that was written as text.
+//! Infers the type of a value from its text, as the header converter does.
 
 use std::sync::Arc;
 
@@ -9,14 +9,16 @@ use crate::schema::{Schema, Type};
 use crate::text::FORMS;
 use crate::value::{Map, SchemaAndValue, Value};
 
-/// Lists and maps that nest deeper are a text.
+/// Maximum nesting depth of lists and maps. Anything deeper is read as a string.
 const DEEPEST: usize = 64;
 
-/// How often a letter may be looked at, on the average. What is no list or map after all is read once
-/// more, and so is what is in it: without a bound, the time would double with each level.
+/// Maximum average number of times that each character may be scanned. Text that turns out not to
+/// be a list or map is parsed again, with its contents, so without a limit the time would double
+/// with each level.
 const LOOKS: usize = 64;
 
-/// The value that a text says; without schema where it says null.
+/// Parses a text into a value with an inferred schema. The text `null` yields null without a
+/// schema.
 pub fn parse(text: &str) -> SchemaAndValue {
     if text.is_empty() {
         return a_text(text);
@@ -33,7 +35,7 @@ fn a_text(text: &str) -> SchemaAndValue {
     SchemaAndValue::of(Type::String, Value::text(text))
 }
 
-/// The text is not what was tried.
+/// The error for a text that does not match the attempted syntax.
 struct NotThis;
 
 type Parsed = Result<SchemaAndValue, NotThis>;
@@ -42,7 +44,7 @@ struct Parser<'a> {
     text: &'a str,
     at: usize,
     depth: usize,
-    /// How many letters may still be looked at.
+    /// Remaining budget of characters to scan.
     looks: usize,
 }
 
@@ -51,7 +53,8 @@ impl<'a> Parser<'a> {
         self.at < self.text.len()
     }
 
-    /// The next mark, or the text up to it. A mark behind a backslash is text.
+    /// Consumes the next token: a delimiter, or the text up to one. A delimiter after a backslash
+    /// counts as text.
     fn next(&mut self) -> &'a str {
         let rest = self.text.get(self.at..).unwrap_or_default();
         let mut escaped = false;
@@ -71,7 +74,7 @@ impl<'a> Parser<'a> {
         rest.get(..end).unwrap_or_default()
     }
 
-    /// The text of this many tokens.
+    /// Consumes `count` tokens and returns their text, or `None` if fewer remain.
     fn take(&mut self, count: usize) -> Option<&'a str> {
         let begin = self.at;
         for _ in 0..count {
@@ -84,7 +87,7 @@ impl<'a> Parser<'a> {
         self.text.get(begin..self.at)
     }
 
-    /// Passes this token when it is the next, but for space before it.
+    /// Consumes the token `wanted` if it comes next, ignoring whitespace.
     fn pass(&mut self, wanted: &str) -> bool {
         let begin = self.at;
         if !self.has_next() {
@@ -101,7 +104,7 @@ impl<'a> Parser<'a> {
         false
     }
 
-    /// Passes space before a mark, unless it is all there is.
+    /// Skips whitespace before a delimiter, unless only whitespace remains.
     fn pass_space(&mut self) {
         let mut begin = self.at;
         while trimmed(self.next()).is_empty() && self.has_next() {
@@ -110,7 +113,7 @@ impl<'a> Parser<'a> {
         self.at = begin;
     }
 
-    /// A word that must be all there is, unless it stands in a list or map.
+    /// Consumes a keyword. Outside a list or map, it must be the whole text.
     fn pass_word(&mut self, word: &str, embedded: bool) -> bool {
         let begin = self.at;
         if self.pass(word) && (embedded || !self.has_next()) {
@@ -157,7 +160,7 @@ impl<'a> Parser<'a> {
         self.scalar(embedded)
     }
 
-    /// Up to the closing quote, or to the end where there is none.
+    /// Reads a quoted string up to its closing quote, or to the end if there is none.
     fn quoted(&mut self) -> SchemaAndValue {
         let begin = self.at;
         let mut end = self.at;
@@ -237,7 +240,7 @@ impl<'a> Parser<'a> {
         let token = trimmed(token);
         let digit = token.starts_with(|letter: char| letter.is_ascii_digit());
         if digit {
-            // The colons of a time divide it into five tokens.
+            // The colons of a time split it into five tokens.
             let behind = self.at;
             if let Some(rest) = self.take(4)
                 && let Some(moment) = moment(&format!("{token}{rest}"))
@@ -258,7 +261,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// As Java's `trim`.
+/// Trims a string like Java's `trim`.
 fn trimmed(text: &str) -> &str {
     text.trim_matches(|letter| letter <= ' ')
 }
@@ -275,7 +278,7 @@ fn moment(text: &str) -> Option<SchemaAndValue> {
     Some(SchemaAndValue::of(logical.schema(), Value::Moment(form.parse(&text)?)))
 }
 
-/// The smallest type that holds it.
+/// Parses a number into the smallest type that holds it.
 fn number(text: &str) -> Option<SchemaAndValue> {
     let decimal: Decimal = text.parse().ok()?;
     if let Some(whole) = decimal.to_i64() {
@@ -299,14 +302,14 @@ fn number(text: &str) -> Option<SchemaAndValue> {
     })
 }
 
-/// The schema that all items of a list have.
+/// The common schema of a list's items.
 #[derive(Default)]
 enum Common {
-    /// No item but null was seen.
+    /// Only null items have been seen.
     #[default]
     Unknown,
     One(Schema),
-    /// No schema holds all of them.
+    /// No schema fits all items.
     Mixed,
 }
 
@@ -328,7 +331,7 @@ impl Common {
     }
 }
 
-/// The wider of two numbers; `None` where none holds the other.
+/// Returns the wider of two numeric schemas, or `None` if neither can hold the other.
 fn wider(old: Schema, new: &Schema) -> Option<Schema> {
     if old.kind().same_kind(new.kind()) {
         return (old == *new || old.is_optional() == new.is_optional()).then(|| new.clone());
@@ -349,7 +352,7 @@ const fn width(kind: &Type) -> Option<u8> {
     })
 }
 
-/// An item in the type of all, which has no null.
+/// Converts an item to the common schema, which does not allow null.
 fn aligned(schema: Option<&Schema>, value: Value) -> Result<Value, NotThis> {
     let Some(schema) = schema else { return Ok(value) };
     if value.is_null() {

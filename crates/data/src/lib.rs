@@ -1,9 +1,9 @@
-//! Kafka Connect's data: what a value is ([`Schema`]), the value ([`Value`]), and the converters
-//! between values and bytes, under Connect's names.
+//! Kafka Connect's data model: schemas ([`Schema`]), values ([`Value`]), and the converters between
+//! values and bytes, under Connect's names.
 //!
-//! Bytes come from anywhere: none of them panics, nests without bound, or takes much more memory than
-//! itself. Where a converter of Connect would give another value than the one that was sent, ours
-//! refuses (`docs/reference/converters.md` lists the cases).
+//! Input is untrusted: no input causes a panic, unbounded nesting, or memory use far above its
+//! size. Where a Connect converter would silently change a value, Highwater's rejects it
+//! (`docs/reference/converters.md` lists the cases).
 //!
 //! ```
 //! use highwater_data::{JsonConverter, JsonOptions, Value};

@@ -1,4 +1,5 @@
-//! Connect's logical types: a schema of a plain type with a name that says what its values mean.
+//! Connect's logical types. A logical type is a primitive schema whose name defines the meaning of
+//! its values.
 
 use std::sync::Arc;
 
@@ -13,36 +14,36 @@ const TIME: &str = "org.apache.kafka.connect.data.Time";
 const TIMESTAMP: &str = "org.apache.kafka.connect.data.Timestamp";
 const SCALE: &str = "scale";
 
-/// Milliseconds of a day.
+/// Number of milliseconds in a day.
 pub const DAY: i64 = 86_400_000;
 
-/// A logical type.
+/// One of Connect's built-in logical types.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Logical {
-    /// [`Decimal`] over bytes, its scale a parameter.
+    /// A [`Decimal`] stored as bytes, with its scale in a schema parameter.
     Decimal,
     /// Days since 1970.
     Date,
-    /// Milliseconds of a day.
+    /// Milliseconds since midnight.
     Time,
     /// Milliseconds since 1970.
     Timestamp,
 }
 
 impl Logical {
-    /// The logical type that the schema's name means.
+    /// Returns the logical type that a schema's name denotes, if any.
     pub fn of(schema: &Schema) -> Option<Self> {
         Self::named(schema.name()?)
     }
 
-    /// The logical type of this name.
+    /// Returns the logical type with this schema name, if any.
     pub fn named(name: &str) -> Option<Self> {
         [Self::Decimal, Self::Date, Self::Time, Self::Timestamp]
             .into_iter()
             .find(|logical| logical.name() == name)
     }
 
-    /// Its name.
+    /// Returns the type's schema name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Decimal => DECIMAL,
@@ -52,7 +53,7 @@ impl Logical {
         }
     }
 
-    /// The schema of a moment of this type.
+    /// Returns the schema of this type. For a decimal it has no scale.
     pub fn schema(self) -> Schema {
         let kind = match self {
             Self::Decimal => Type::Bytes,
@@ -62,15 +63,15 @@ impl Logical {
         Schema::new(kind).named(Some(Arc::from(self.name()))).versioned(Some(1))
     }
 
-    /// The schema of a decimal with this scale.
+    /// Returns the schema of a decimal with this scale.
     pub fn decimal(scale: i32) -> Schema {
         Self::Decimal.schema().parameter(SCALE, scale.to_string())
     }
 
-    /// The plain value that stands for this one.
+    /// Converts a logical value into its primitive representation.
     ///
     /// # Errors
-    /// It is none of this type.
+    /// Fails if the value is not valid for this type.
     pub fn to_plain(self, schema: &Schema, value: &Value) -> Result<Value, DataError> {
         match (self, value) {
             (Self::Decimal, Value::Decimal(decimal)) => {
@@ -95,10 +96,10 @@ impl Logical {
         }
     }
 
-    /// The value of this type that the plain one stands for.
+    /// Converts a primitive representation into its logical value.
     ///
     /// # Errors
-    /// It stands for none.
+    /// Fails if the primitive value is not valid for this type.
     pub fn from_plain(self, schema: &Schema, plain: &Value) -> Result<Value, DataError> {
         match (self, plain) {
             (Self::Decimal, Value::Bytes(bytes)) => {
@@ -119,10 +120,10 @@ impl Logical {
     }
 }
 
-/// The scale that a schema of decimals names.
+/// Returns the scale parameter of a decimal schema.
 ///
 /// # Errors
-/// It names none.
+/// Fails if the schema has no valid scale.
 pub(crate) fn scale(schema: &Schema) -> Result<i32, DataError> {
     schema
         .parameters()

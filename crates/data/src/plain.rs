@@ -1,4 +1,4 @@
-//! The converters that need nobody else, by Connect's class names.
+//! The converters that need no external service, by Connect's class names.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,7 +13,7 @@ use crate::schema::{Schema, Type};
 use crate::value::{SchemaAndValue, Value};
 use crate::{infer, text};
 
-/// Between the values of one place in a record (its key, its value, a header) and their bytes.
+/// A converter that needs no external service, for a record's key, value or headers.
 #[derive(Debug)]
 pub enum PlainConverter {
     /// `org.apache.kafka.connect.json.JsonConverter`.
@@ -22,13 +22,13 @@ pub enum PlainConverter {
     String,
     /// `org.apache.kafka.connect.converters.ByteArrayConverter`.
     ByteArray,
-    /// `BooleanConverter`, and those of numbers, beside it.
+    /// `BooleanConverter` or one of the number converters in the same package.
     Primitive(Primitive),
-    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`, of headers alone.
+    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`, for headers only.
     SimpleHeader,
 }
 
-/// Their class names, but for that of headers alone.
+/// The class names of the plain converters, except the header-only one.
 pub const PLAIN_CONVERTERS: &[&str] = &[
     "org.apache.kafka.connect.json.JsonConverter",
     "org.apache.kafka.connect.storage.StringConverter",
@@ -41,7 +41,8 @@ pub const PLAIN_CONVERTERS: &[&str] = &[
     "org.apache.kafka.connect.converters.DoubleConverter",
 ];
 
-/// The class name of the converter of headers alone; the others here convert headers, too.
+/// The class name of the header-only converter. The other plain converters can also convert
+/// headers.
 pub const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
 pub(crate) const SCHEMAS_ENABLE: &str = "schemas.enable";
@@ -51,7 +52,8 @@ const REPLACE_NULL: &str = "replace.null.with.default";
 const SCHEMA_CONTENT: &str = "schema.content";
 const ENCODING: &str = "converter.encoding";
 
-/// The keys of a converter here, without the prefix of its place; `None` for another class.
+/// Returns a plain converter's configuration keys, without a prefix such as `value.converter.`.
+/// Returns `None` for another class.
 pub(crate) fn keys(class: &str) -> Option<Vec<ConfigKey>> {
     Some(match simple_name(class)? {
         "JsonConverter" => json_keys(),
@@ -109,12 +111,13 @@ pub(crate) fn json_keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// One schema for all values: who remembers what was made of a schema knows it by its identity.
+/// One schema instance for all string values, because caches look schemas up by identity.
 static OPTIONAL_STRING: LazyLock<Schema> =
     LazyLock::new(|| Schema::new(Type::String).optional(true));
 static OPTIONAL_BYTES: LazyLock<Schema> = LazyLock::new(|| Schema::new(Type::Bytes).optional(true));
 
-/// The last part of a converter's class, for its full name, that part, or that part without `Converter`.
+/// Returns a converter's simple class name, given its full name, its simple name, or that name
+/// without `Converter`.
 fn simple_name(class: &str) -> Option<&'static str> {
     let all = PLAIN_CONVERTERS.iter().chain([&SIMPLE_HEADER_CONVERTER]);
     let simple = |full: &'static str| full.rsplit_once('.').map_or(full, |(_, simple)| simple);
@@ -128,11 +131,11 @@ fn simple_name(class: &str) -> Option<&'static str> {
 }
 
 impl PlainConverter {
-    /// The converter of this class with these options, from whose keys the place's prefix
-    /// (`value.converter.`) was taken. Keys that it does not know are left alone.
+    /// Creates the converter of a class. The keys of `options` have no prefix such as
+    /// `value.converter.`. Unknown keys are ignored.
     ///
     /// # Errors
-    /// There is no such class, or a value does not fit.
+    /// Fails if the class is unknown or a value is invalid.
     pub fn new(class: &str, options: &BTreeMap<String, String>) -> Result<Self, Vec<Problem>> {
         let Some(keys) = keys(class) else {
             let known = PLAIN_CONVERTERS.join(", ");
@@ -156,10 +159,10 @@ impl PlainConverter {
         })
     }
 
-    /// The bytes of a value; `None` for those of null.
+    /// Serializes a value. Returns `None` for null bytes.
     ///
     /// # Errors
-    /// The value is none that this converter writes, or does not fit its schema.
+    /// Fails if this converter cannot write the value, or if the value does not match its schema.
     pub fn from_connect(
         &self,
         schema: Option<&Schema>,
@@ -184,10 +187,10 @@ impl PlainConverter {
         }
     }
 
-    /// The value of these bytes.
+    /// Deserializes a value.
     ///
     /// # Errors
-    /// They are none that this converter reads.
+    /// Fails if this converter cannot read the bytes.
     pub fn to_connect(&self, bytes: Option<&Bytes>) -> Result<SchemaAndValue, DataError> {
         match self {
             Self::Json(converter) => converter.to_connect(bytes.map(AsRef::as_ref)),
@@ -204,7 +207,8 @@ impl PlainConverter {
                 None => Ok(SchemaAndValue::default()),
                 Some(bytes) => Ok(match utf8_of(bytes) {
                     Ok(text) => infer::parse(text),
-                    // A header that is no text is for others: it is no reason to refuse the record.
+                    // A binary header is meant for another consumer, and is no reason to reject the
+                    // record.
                     Err(_) => SchemaAndValue::of(Type::Bytes, Value::Bytes(bytes.clone())),
                 }),
             },
@@ -212,7 +216,7 @@ impl PlainConverter {
     }
 }
 
-/// Connect would put a mark in place of what is no UTF-8.
+/// Decodes UTF-8 strictly. Connect would substitute replacement characters instead.
 fn utf8_of(bytes: &[u8]) -> Result<&str, DataError> {
     std::str::from_utf8(bytes).map_err(|_| DataError::unfit("the data is not valid UTF-8"))
 }

@@ -1,4 +1,4 @@
-//! The converters of one plain type each.
+//! The converters for single primitive types.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use crate::error::DataError;
 use crate::schema::{Schema, Type};
 use crate::value::{SchemaAndValue, Value};
 
-/// Which type; the bytes are those of Kafka's serializers, most significant first.
+/// The type of a primitive converter. Values are big-endian, as in Kafka's serializers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Primitive {
@@ -35,7 +35,7 @@ impl Primitive {
         schema: Option<&Schema>,
         value: &Value,
     ) -> Result<Option<Bytes>, DataError> {
-        // Only the converter of booleans looks at the schema.
+        // Only the boolean converter checks the schema.
         if self == Self::Boolean && schema.is_some_and(|schema| *schema.kind() != Type::Boolean) {
             return Err(DataError::unfit("the boolean converter requires a boolean schema"));
         }

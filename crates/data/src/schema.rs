@@ -1,4 +1,4 @@
-//! What a value is: Connect's schema.
+//! Kafka Connect's schema model.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 
 use crate::value::Value;
 
-/// The type of a schema, with those of its parts.
+/// The type of a schema, including the schemas of its elements or fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Type {
@@ -21,15 +21,15 @@ pub enum Type {
     Boolean,
     String,
     Bytes,
-    /// Items of one schema; `None` where every item that was seen is null.
+    /// An array with the given item schema, which is `None` if every item seen was null.
     Array(Option<Schema>),
-    /// Keys and values of one schema each; `None` as for an array.
+    /// A map with the given key and value schemas. `None` has the same meaning as for an array.
     Map(Option<Schema>, Option<Schema>),
     Struct(Fields),
 }
 
 impl Type {
-    /// The name in Connect's JSON.
+    /// Returns the type's name in Connect's JSON format.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Int8 => "int8",
@@ -47,7 +47,7 @@ impl Type {
         }
     }
 
-    /// Whether both are of one kind, whatever their parts.
+    /// Returns true if both types are the same variant, ignoring nested schemas.
     pub fn same_kind(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
@@ -56,13 +56,13 @@ impl Type {
 /// A field of a struct.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Field {
-    /// Its name.
+    /// The field's name.
     pub name: Arc<str>,
-    /// What its value is.
+    /// The schema of the field's value.
     pub schema: Schema,
 }
 
-/// The fields of a struct, in their order and by name.
+/// The fields of a struct, in declaration order and indexed by name.
 #[derive(Clone, Default)]
 pub struct Fields {
     list: Vec<Field>,
@@ -70,7 +70,7 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// Adds a field; `false` when there is one of that name.
+    /// Appends a field. Returns `false` if a field of that name already exists.
     pub fn add(&mut self, name: impl Into<Arc<str>>, schema: Schema) -> bool {
         let name = name.into();
         if self.places.contains_key(&name) {
@@ -81,27 +81,27 @@ impl Fields {
         true
     }
 
-    /// The place of the field of this name.
+    /// Returns the index of the named field.
     pub fn place(&self, name: &str) -> Option<usize> {
         self.places.get(name).copied()
     }
 
-    /// The field of this name.
+    /// Returns the named field.
     pub fn get(&self, name: &str) -> Option<&Field> {
         self.place(name).and_then(|place| self.list.get(place))
     }
 
-    /// All of them.
+    /// Iterates over the fields in declaration order.
     pub fn iter(&self) -> std::slice::Iter<'_, Field> {
         self.list.iter()
     }
 
-    /// How many there are.
+    /// Returns the number of fields.
     pub const fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if there are no fields.
     pub const fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
@@ -121,7 +121,7 @@ impl fmt::Debug for Fields {
     }
 }
 
-/// A schema; a clone costs a counter.
+/// A Connect schema. It is reference-counted, so cloning is cheap.
 #[derive(Clone)]
 pub struct Schema(Arc<Body>);
 
@@ -145,7 +145,7 @@ impl PartialEq for Schema {
 impl Eq for Schema {}
 
 impl Schema {
-    /// A required schema of this type, without anything else.
+    /// Creates a required schema of the given type, without metadata or a default.
     pub fn new(kind: Type) -> Self {
         Self(Arc::new(Body {
             kind,
@@ -158,7 +158,7 @@ impl Schema {
         }))
     }
 
-    /// A struct of these fields; of two with one name the first stays.
+    /// Creates a struct schema. If two fields have the same name, the first is kept.
     pub fn of_fields<N: Into<Arc<str>>>(fields: impl IntoIterator<Item = (N, Self)>) -> Self {
         let mut all = Fields::default();
         for (name, schema) in fields {
@@ -172,7 +172,8 @@ impl Schema {
         self
     }
 
-    /// A required schema of this type, with name, version, description and parameters of another.
+    /// Creates a required schema of type `kind` with the name, version, description and parameters
+    /// of `other`.
     #[must_use]
     pub fn like(kind: Type, other: &Self) -> Self {
         let body = &other.0;
@@ -184,31 +185,31 @@ impl Schema {
         })
     }
 
-    /// The same, and null is a value of it or not.
+    /// Sets whether the schema accepts null.
     #[must_use]
     pub fn optional(self, optional: bool) -> Self {
         self.with(|body| body.optional = optional)
     }
 
-    /// The same under a name.
+    /// Sets the schema's name.
     #[must_use]
     pub fn named(self, name: Option<Arc<str>>) -> Self {
         self.with(|body| body.name = name)
     }
 
-    /// The same in a version.
+    /// Sets the schema's version.
     #[must_use]
     pub fn versioned(self, version: Option<i32>) -> Self {
         self.with(|body| body.version = version)
     }
 
-    /// The same with a description.
+    /// Sets the schema's description.
     #[must_use]
     pub fn documented(self, doc: Option<Arc<str>>) -> Self {
         self.with(|body| body.doc = doc)
     }
 
-    /// The same with one parameter more.
+    /// Adds a parameter.
     #[must_use]
     pub fn parameter(self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.with(|body| {
@@ -216,48 +217,48 @@ impl Schema {
         })
     }
 
-    /// The same with a value that stands for an absent one; null for none.
+    /// Sets the default value. Null means no default.
     #[must_use]
     pub fn with_default(self, default: Value) -> Self {
         self.with(|body| body.default = default)
     }
 
-    /// Its type.
+    /// Returns the schema's type.
     pub fn kind(&self) -> &Type {
         &self.0.kind
     }
 
-    /// Whether null is a value of it.
+    /// Returns true if the schema accepts null.
     pub fn is_optional(&self) -> bool {
         self.0.optional
     }
 
-    /// Its name: that of a logical type, or of a struct.
+    /// Returns the name of the logical type or struct.
     pub fn name(&self) -> Option<&Arc<str>> {
         self.0.name.as_ref()
     }
 
-    /// Its version.
+    /// Returns the schema's version.
     pub fn version(&self) -> Option<i32> {
         self.0.version
     }
 
-    /// Its description.
+    /// Returns the schema's description.
     pub fn doc(&self) -> Option<&Arc<str>> {
         self.0.doc.as_ref()
     }
 
-    /// Its parameters.
+    /// Returns the schema's parameters.
     pub fn parameters(&self) -> Option<&IndexMap<String, String>> {
         self.0.parameters.as_ref()
     }
 
-    /// What stands for an absent value; null for nothing.
+    /// Returns the default value, or null if there is none.
     pub fn default_value(&self) -> &Value {
         &self.0.default
     }
 
-    /// The fields of a struct.
+    /// Returns the fields, or `None` if this is not a struct schema.
     pub fn fields(&self) -> Option<&Fields> {
         match self.kind() {
             Type::Struct(fields) => Some(fields),
@@ -265,7 +266,8 @@ impl Schema {
         }
     }
 
-    /// Whether structs of one are structs of the other: alike in all but the default.
+    /// Returns true if the schemas are equal apart from their defaults, so that a struct of one is
+    /// valid for the other.
     pub fn same_struct(&self, other: &Self) -> bool {
         let (a, b) = (&self.0, &other.0);
         Arc::ptr_eq(a, b)
@@ -274,7 +276,8 @@ impl Schema {
                 && (&a.name, &a.doc, &a.parameters) == (&b.name, &b.doc, &b.parameters)
     }
 
-    /// A number that stays while a clone of this schema lives, and is no other's meanwhile.
+    /// Returns an identifier that is stable and unique for as long as any clone of this schema
+    /// exists.
     pub(crate) fn identity(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
@@ -303,7 +306,7 @@ impl fmt::Debug for Schema {
     }
 }
 
-/// Wanted for the schema of a plain type.
+/// Creates a required schema without metadata.
 impl From<Type> for Schema {
     fn from(kind: Type) -> Self {
         Self::new(kind)

@@ -1,5 +1,5 @@
-//! Values as text: Connect's form, in which the header converter writes, and Java's, in which the
-//! string converter does. Also the quoting of row data and names in messages.
+//! Formats values as text, either in Connect's format (used by the header converter) or in Java's
+//! (used by the string converter). Also quotes row data and names in messages.
 
 mod message;
 
@@ -19,7 +19,7 @@ pub use message::{
     show_row_data,
 };
 
-/// The forms in which dates and times stand in texts.
+/// The text formats of dates and times.
 pub(crate) struct Forms {
     pub(crate) date: DateFormat,
     pub(crate) time: DateFormat,
@@ -27,7 +27,7 @@ pub(crate) struct Forms {
     java: DateFormat,
 }
 
-/// `None` cannot be: the patterns are constant, and a test reads them.
+/// The parsed formats. Never `None`, because the patterns are constants that a test covers.
 pub(crate) static FORMS: LazyLock<Option<Forms>> = LazyLock::new(|| {
     let form = |pattern| DateFormat::new(pattern).ok();
     Some(Forms {
@@ -38,17 +38,18 @@ pub(crate) static FORMS: LazyLock<Option<Forms>> = LazyLock::new(|| {
     })
 });
 
-/// The text of a value in Connect's form: lists in brackets, maps in braces, texts inside of them quoted.
+/// Formats a value as Connect does: lists in brackets, maps in braces, and nested strings in
+/// quotes.
 ///
 /// # Errors
-/// A date that cannot be written.
+/// Fails if a date cannot be formatted.
 pub fn of(value: &Value) -> Result<String, DataError> {
     let mut text = String::new();
     append(&mut text, value, false)?;
     Ok(text)
 }
 
-/// A text alone, or within another value.
+/// Appends a value to `out`. `embedded` is true for a value nested in another.
 fn append(out: &mut String, value: &Value, embedded: bool) -> Result<(), DataError> {
     if scalar(out, value) {
         return Ok(());
@@ -85,7 +86,8 @@ fn quote(out: &mut String, text: &str) {
     let _ = write!(out, "\"{text}\"");
 }
 
-/// Writes numbers and booleans, which have one text everywhere.
+/// Appends a number or boolean, whose text is the same in both formats. Returns false for any other
+/// value.
 fn scalar(out: &mut String, value: &Value) -> bool {
     let _ = match value {
         Value::Boolean(value) => write!(out, "{value}"),
@@ -101,7 +103,8 @@ fn scalar(out: &mut String, value: &Value) -> bool {
     true
 }
 
-/// A moment of the first day or before it is a time, one at midnight a date.
+/// Formats a moment as a time if it is before 1970-01-02, as a date if it is at midnight, and
+/// otherwise as a timestamp.
 fn moment(ms: i64) -> Result<String, DataError> {
     let form = FORMS.as_ref().map(|forms| {
         if ms < DAY {
@@ -119,10 +122,11 @@ fn unwritable() -> DataError {
     DataError::unfit("the timestamp is outside the years 1583 to 9999")
 }
 
-/// The text of a value as Java's `toString` gives it.
+/// Formats a value as Java's `toString` does.
 ///
 /// # Errors
-/// Bytes: Java gives the address of an array, which says nothing of them.
+/// Fails for bytes, for which Java would print only the array's address, and for a date that cannot
+/// be formatted.
 pub fn java(value: &Value) -> Result<String, DataError> {
     let mut text = String::new();
     append_java(&mut text, value)?;
@@ -164,7 +168,7 @@ fn append_java(out: &mut String, value: &Value) -> Result<(), DataError> {
     Ok(())
 }
 
-/// Items between the two characters of `marks`, with `between` between them.
+/// Appends `items`, separated by `between` and enclosed in the two characters of `marks`.
 fn listed<T>(
     out: &mut String,
     marks: &str,

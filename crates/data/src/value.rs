@@ -1,4 +1,4 @@
-//! A value, with or without a schema.
+//! Kafka Connect values, with or without a schema.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use crate::error::DataError;
 use crate::fit;
 use crate::schema::{Fields, Schema};
 
-/// Entries in the order in which they came; equality does not ask for it.
+/// A map that preserves insertion order. Equality ignores the order.
 pub type Map = IndexMap<Value, Value>;
 
-/// A value of Connect. A clone copies no content.
+/// A Kafka Connect value. Clones share the content.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Value {
@@ -30,8 +30,8 @@ pub enum Value {
     String(Arc<str>),
     Bytes(Bytes),
     Decimal(Arc<Decimal>),
-    /// Milliseconds since 1970 of the logical types Date, Time and Timestamp: which of them it is, the
-    /// schema says.
+    /// A value of the logical type Date, Time or Timestamp, in milliseconds since the Unix epoch.
+    /// The schema determines the logical type.
     Moment(i64),
     Array(Arc<Vec<Value>>),
     Map(Arc<Map>),
@@ -39,27 +39,27 @@ pub enum Value {
 }
 
 impl Value {
-    /// A text.
+    /// Creates a string value.
     pub fn text(text: impl Into<Arc<str>>) -> Self {
         Self::String(text.into())
     }
 
-    /// An array of these items.
+    /// Creates an array value.
     pub fn array(items: Vec<Self>) -> Self {
         Self::Array(Arc::new(items))
     }
 
-    /// A map of these entries; of two with one key the last stays.
+    /// Creates a map value. If two entries have the same key, the last value is kept.
     pub fn map(entries: impl IntoIterator<Item = (Self, Self)>) -> Self {
         Self::Map(Arc::new(entries.into_iter().collect()))
     }
 
-    /// Whether it is null.
+    /// Returns true if the value is null.
     pub const fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
-    /// What it is, for a message.
+    /// Returns a description of the value's type for error messages.
     pub const fn kind_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -93,7 +93,7 @@ impl From<Struct> for Value {
     }
 }
 
-/// As Java's `equals`: a NaN is itself, and 0.0 is not -0.0.
+/// Compares as Java's `equals` does: NaN equals NaN, and 0.0 differs from -0.0.
 impl PartialEq for Value {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
@@ -140,14 +140,14 @@ impl Hash for Value {
             Self::Bytes(value) => value.hash(state),
             Self::Decimal(value) => value.hash(state),
             Self::Array(items) => items.hash(state),
-            // Their order does not count.
+            // Equality ignores the order of entries, so the hash must too.
             Self::Map(entries) => entries.len().hash(state),
             Self::Struct(row) => row.values.hash(state),
         }
     }
 }
 
-/// A value with fields: its schema, and a value for each field.
+/// A struct value: a schema and one value per field.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Struct {
     schema: Schema,
@@ -155,13 +155,13 @@ pub struct Struct {
 }
 
 impl Struct {
-    /// A struct of this schema, every field null; `None` where the schema is of another type.
+    /// Creates a struct with all fields null. Returns `None` if `schema` is not a struct schema.
     pub fn new(schema: &Schema) -> Option<Self> {
         let values = vec![Value::Null; schema.fields()?.len()];
         Some(Self { schema: schema.clone(), values })
     }
 
-    /// Its schema.
+    /// Returns the struct's schema.
     pub const fn schema(&self) -> &Schema {
         &self.schema
     }
@@ -169,7 +169,7 @@ impl Struct {
     /// Sets a field.
     ///
     /// # Errors
-    /// There is no such field, or the value does not fit its schema.
+    /// Fails if the field does not exist or the value does not match its schema.
     pub fn put(&mut self, name: &str, value: Value) -> Result<(), DataError> {
         let place = self
             .schema
@@ -179,10 +179,10 @@ impl Struct {
         self.put_at(place, value)
     }
 
-    /// Sets the field at this place.
+    /// Sets the field at index `place`.
     ///
     /// # Errors
-    /// As [`put`](Self::put).
+    /// Fails in the same cases as [`put`](Self::put).
     pub fn put_at(&mut self, place: usize, value: Value) -> Result<(), DataError> {
         let field = self.schema.fields().and_then(|fields| fields.iter().nth(place));
         let (Some(field), Some(held)) = (field, self.values.get_mut(place)) else {
@@ -194,32 +194,32 @@ impl Struct {
         Ok(())
     }
 
-    /// What was put into the field at this place.
+    /// Returns the stored value at index `place`, or null if the index is out of range.
     pub fn at(&self, place: usize) -> &Value {
         self.values.get(place).unwrap_or(&Value::Null)
     }
 
-    /// What was put into a field; `None` where there is no such field.
+    /// Returns a field's stored value, or `None` if the field does not exist.
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.values.get(self.schema.fields()?.place(name)?)
     }
 
-    /// What was put into a field or, with `replace_null`, its default where that is null; `None` where
-    /// there is no such field.
+    /// Returns a field's value, or `None` if the field does not exist. With `replace_null`, a null
+    /// is replaced by the field's default.
     pub fn read(&self, name: &str, replace_null: bool) -> Option<&Value> {
         let (value, field) = (self.get(name)?, self.schema.fields()?.get(name)?);
         Some(if value.is_null() && replace_null { field.schema.default_value() } else { value })
     }
 
-    /// Each field with what was put into it.
+    /// Iterates over the fields and their stored values.
     pub fn entries(&self) -> impl Iterator<Item = (&crate::Field, &Value)> {
         self.schema.fields().map(Fields::iter).unwrap_or_default().zip(&self.values)
     }
 
-    /// Whether every field that must have a value has one.
+    /// Checks that every required field has a value or a default.
     ///
     /// # Errors
-    /// The field that lacks it.
+    /// Fails with the name of the first field that has neither.
     pub fn validate(&self) -> Result<(), DataError> {
         for (field, value) in self.entries() {
             if value.is_null() && !field.schema.default_value().is_null() {
@@ -232,31 +232,31 @@ impl Struct {
     }
 }
 
-/// A value and what it is; without schema, what it is can be seen from the value alone.
+/// A value with an optional schema. Without a schema, the type is inferred from the value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SchemaAndValue {
-    /// The schema.
+    /// The schema, or `None` for a schemaless value.
     pub schema: Option<Schema>,
     /// The value.
     pub value: Value,
 }
 
-/// A header of a record. Several of one record may have one name.
+/// A record header. A record may have several headers with the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// Its name.
+    /// The header's name.
     pub name: Arc<str>,
-    /// Its value.
+    /// The header's value.
     pub value: SchemaAndValue,
 }
 
 impl SchemaAndValue {
-    /// A value without schema.
+    /// Wraps a value without a schema.
     pub const fn schemaless(value: Value) -> Self {
         Self { schema: None, value }
     }
 
-    /// A value of this schema.
+    /// Pairs a value with its schema.
     pub fn of(schema: impl Into<Schema>, value: Value) -> Self {
         Self { schema: Some(schema.into()), value }
     }

@@ -2,21 +2,21 @@
 
 use highwater_protocol::ErrorCode;
 
-/// What went wrong with a cluster.
+/// An error from the Kafka client.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum KafkaError {
-    /// No broker answered within the time-out.
+    /// No broker responded within the timeout.
     #[error("no broker at {bootstrap} responded: {detail}")]
     Unreachable {
         /// Address list that was tried.
         bootstrap: String,
-        /// What the last attempt said.
+        /// The error of the last attempt.
         detail: String,
     },
     /// The cluster answered with an error code.
     #[error("{what}: {name} ({code}){detail}")]
     Refused {
-        /// What was asked for, such as `fetch orders-0 at offset 17`.
+        /// The operation, such as `fetch orders-0 at offset 17`.
         what: String,
         /// Kafka's error code.
         code: i16,
@@ -28,53 +28,54 @@ pub enum KafkaError {
     /// The topic or partition does not exist.
     #[error("topic {topic} partition {partition} does not exist")]
     UnknownPartition {
-        /// Topic asked for.
+        /// The requested topic.
         topic: String,
-        /// Partition asked for.
+        /// The requested partition.
         partition: i32,
     },
-    /// The broker's answer, or data it holds, cannot be read.
+    /// A response or stored record data cannot be decoded.
     #[error("{what} cannot be read: {detail}")]
     Malformed {
-        /// What was being read.
+        /// Description of the data being decoded.
         what: String,
-        /// What is wrong with it.
+        /// The decoding error.
         detail: String,
     },
-    /// The broker lacks a version of an API that the question needs.
+    /// The broker does not support a required API version.
     #[error("the broker does not support {what}")]
     Unsupported {
-        /// What was asked for.
+        /// The unsupported feature.
         what: String,
     },
-    /// A broker does not let us in, or is not whom it should be. Asking again does not help.
+    /// The broker rejected the login or failed identity verification. Retrying does not help.
     #[error("authentication failed: {detail}")]
     Authentication {
-        /// The broker, and what is wrong.
+        /// The broker's address and the cause.
         detail: String,
     },
-    /// A record could not be written, or its fate is unknown.
+    /// A record could not be written, or the outcome of the write is unknown.
     #[error("writing to {topic} failed: {detail}")]
     Write {
         /// Topic written to.
         topic: String,
-        /// Kafka's error code, when the cluster refused it.
+        /// Kafka's error code, if the cluster rejected the write.
         code: Option<i16>,
-        /// Why, in words.
+        /// Description of the cause.
         detail: String,
-        /// The writer is broken and must be made anew; otherwise it goes on without the record.
+        /// If true, the writer is unusable and must be recreated. Otherwise it continues without
+        /// the record.
         fatal: bool,
     },
     /// Another producer has taken the transactional id.
     #[error("transactional id {transactional_id} was taken over by another producer: {detail}")]
     Fenced {
-        /// The id.
+        /// The transactional id that was taken over.
         transactional_id: String,
-        /// What the cluster said.
+        /// The error reported by the cluster.
         detail: String,
     },
-    /// A transaction was open for longer than its time-out, and the cluster has aborted it, unless
-    /// another producer took its transactional id.
+    /// A transaction exceeded its timeout and the cluster aborted it. It is also possible that
+    /// another producer took over its transactional id.
     #[error(
         "a transaction of {transactional_id} was aborted because it was open for {open_ms} ms, longer than \
          its timeout of {timeout_ms} ms: {detail}"
@@ -82,29 +83,29 @@ pub enum KafkaError {
     TransactionTimedOut {
         /// The transactional id.
         transactional_id: String,
-        /// How long it was open.
+        /// Time for which the transaction was open, in milliseconds.
         open_ms: u128,
-        /// How long it could have been.
+        /// The transaction timeout, in milliseconds.
         timeout_ms: u128,
-        /// What the cluster said.
+        /// The error reported by the cluster.
         detail: String,
     },
-    /// A writer's group has not been heard of for so long that what the writer works on may be
-    /// another member's. Nothing more was sent.
+    /// The writer's group lease expired, so its work may have been reassigned to another member.
+    /// Nothing was sent after the expiry.
     #[error("this group member's lease has expired; no more records are written")]
     LeaseEnded,
-    /// Nobody answered whether a transaction is committed: it may be, or may not.
+    /// A commit received no definite response. The transaction may or may not be committed.
     #[error("the commit outcome of a transaction of {transactional_id} is unknown: {detail}")]
     CommitUnknown {
         /// The transactional id.
         transactional_id: String,
-        /// What was in the way.
+        /// The error that prevented a response.
         detail: String,
     },
 }
 
 impl KafkaError {
-    /// Kafka's error code, when the cluster gave one.
+    /// Returns Kafka's error code, if the error has one.
     pub const fn code(&self) -> Option<i16> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -115,16 +116,17 @@ impl KafkaError {
         }
     }
 
-    /// Whether the cluster answered with this error.
+    /// Returns true if the error has this Kafka error code.
     pub fn is(&self, code: ErrorCode) -> bool {
         self.code() == Some(code.0)
     }
 }
 
-/// Letters of a broker's own text that are shown.
+/// Maximum number of characters shown from a broker's message.
 const LONGEST_SHOWN: usize = 1000;
 
-/// What a broker says in its own words, fit for a line of a log or a terminal.
+/// Truncates a broker's message and replaces control characters, so that it is safe in a log or
+/// terminal.
 pub(crate) fn told(text: &str) -> String {
     let shown = text.chars().take(LONGEST_SHOWN);
     shown.map(|char| if char.is_control() { ' ' } else { char }).collect()

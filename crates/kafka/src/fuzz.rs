@@ -1,14 +1,14 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets (rule T5), one function per parser, run by `testing/fuzz`. Each accepts arbitrary
+//! bytes. A panic or disproportionate memory use is a bug.
 
 use crate::config::properties;
 use crate::security::{jaas, scram};
 use crate::{Mechanism, Security};
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// All fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("java-properties", java_properties),
     ("client-config", client_config),
@@ -16,7 +16,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("scram-answers", scram_answers),
 ];
 
-/// What is read, written with every sign escaped, is read as the same.
+/// Checks that parsed properties survive a round trip with every character escaped.
 fn java_properties(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let Ok(read) = properties::parse(text) else { return };
@@ -43,12 +43,13 @@ fn jaas_config(input: &[u8]) {
     }
 }
 
-/// The client's side of RFC 7677's example: the broker's first and last message, a line each.
+/// Runs the client side of RFC 7677's example. The input holds the server's first and final
+/// messages, one per line.
 fn scram_answers(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (first, last) = text.split_once('\n').unwrap_or((text, ""));
     let (begun, _) = scram::begin(Mechanism::ScramSha256, "user", "rOprNGfwEbeRWgbNEkqO");
-    // The rounds are bounded; here they would be most of the time.
+    // Iteration counts are bounded, but high ones would dominate the fuzzing time.
     if scram::rounds(first).is_some_and(|rounds| rounds > 5_000) {
         return;
     }

@@ -1,10 +1,12 @@
-//! A client for any Kafka: the embedded log or Apache Kafka, through the protocol alone.
+//! A Kafka protocol client for both the embedded log and Apache Kafka.
 //!
-//! Four parts: [`Admin`] (topics, configurations, groups), [`Reader`] (many readers over few
-//! connections, read_committed from the first day, rule L8), [`Consumer`] (a member of a group, over
-//! a reader) and [`Writer`] (begin, send, offsets, commit, abort; at least once, or in transactions). Readers and
-//! admins ride over lost connections, restarts and moved leaders for a while; a writer that cannot
-//! keep its contract breaks and says so.
+//! - [`Admin`] manages topics, configurations and groups.
+//! - [`Reader`] serves many readers over few connections, always at `read_committed` (rule L8).
+//! - [`Consumer`] is a group member built on a reader.
+//! - [`Writer`] writes records and offsets, at least once or in transactions.
+//!
+//! Readers and admin clients retry for a limited time after lost connections, restarts and leader
+//! changes. A writer that cannot keep its delivery guarantee fails with an error.
 //!
 //! Folders, from the top: `admin`; `consumer` and `producer`; `group`; `reader`; `network`;
 //! `config` and `security`. None uses one that is listed before it.

@@ -1,10 +1,10 @@
-//! Kafka's rule for names of topics (`Topic.validate` of its clients).
+//! Kafka's topic name rule (`Topic.validate` in the Java client).
 
-/// The rule in words, for whoever has broken it.
+/// The topic name rule, worded for error messages.
 pub const TOPIC_NAME_RULE: &str =
     "use 1 to 249 letters, digits, dots, underscores or hyphens, and not . or ..";
 
-/// Whether a topic may be called so.
+/// Returns true if `name` is a valid topic name.
 pub fn is_topic_name(name: &str) -> bool {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     (1..=249).contains(&name.len()) && name.chars().all(legal) && name != "." && name != ".."
@@ -14,7 +14,7 @@ pub fn is_topic_name(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The embedded log has the same rule for those that it makes.
+    /// The embedded log applies the same rule when it creates topics.
     #[test]
     fn a_name_fits_where_the_log_takes_it() {
         let (longest, longer) = ("n".repeat(249), "n".repeat(250));

@@ -51,7 +51,8 @@ pub fn causes<'a>(
     std::iter::successors(Some(error), |&error| error.source())
 }
 
-/// Why [`Client::send`] got no response. Each text is the root cause and contains no URL.
+/// The reason that [`Client::send`] got no response. Each text is the root cause and contains no
+/// URL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HttpError {
     /// The URL is invalid, or name resolution or the TCP connection failed. Nothing was sent.
@@ -99,7 +100,8 @@ pub struct Client {
     pub tls: Option<ClientConfig>,
     /// The time allowed for name resolution, the TCP connection and the TLS handshake.
     pub connect_timeout: Duration,
-    /// The time allowed from then until the end of the response. `Duration::MAX` means no limit.
+    /// The time allowed from the established connection until the end of the response.
+    /// `Duration::MAX` means no limit.
     pub response_timeout: Duration,
     /// The longest response body that is accepted.
     pub max_response_bytes: usize,

@@ -147,7 +147,7 @@ impl Eviction {
 #[derive(Debug, Default)]
 struct Slots {
     kept: HashMap<u64, IpAddr>,
-    /// Oldest first.
+    /// Connections that can be evicted, oldest first.
     pending: BTreeMap<u64, Pending>,
     /// The number of slots that each address holds.
     addresses: HashMap<IpAddr, usize>,

@@ -19,8 +19,8 @@ use crate::transform::Transform;
 
 type Make = fn(Place, &Config) -> Result<Box<dyn Transform>, Problems>;
 
-/// A transform: its simple name, whether it has the forms `$Key` and `$Value`, its keys, and how it is
-/// made.
+/// A catalog entry for a transform: its simple name, whether it has `$Key` and `$Value` variants,
+/// its configuration keys and its constructor.
 #[derive(Debug)]
 pub struct Kind {
     package: &'static str,
@@ -90,7 +90,7 @@ const OUTBOX: &str = "io.debezium.transforms.outbox.";
 const PARTITIONS: &str = "io.debezium.transforms.partitions.";
 
 impl Kind {
-    /// The class names: one, or two for key and value.
+    /// Returns the transform's class name, or the names of its `$Key` and `$Value` variants.
     pub fn classes(&self) -> Vec<String> {
         let Self { package, name, placed, .. } = self;
         if *placed {
@@ -101,7 +101,7 @@ impl Kind {
     }
 }
 
-/// The transform that a class names, in full or without its package.
+/// Looks up a transform by its qualified or simple class name.
 fn find(class: &str) -> Option<(&'static Kind, Place)> {
     let (name, place) = match class.split_once('$') {
         Some((name, "Key")) => (name, Some(Place::Key)),
@@ -120,16 +120,16 @@ pub(crate) fn identify(class: &str) -> Option<(&'static str, Place)> {
     find(class).map(|(kind, place)| (kind.name, place))
 }
 
-/// The keys of a transform, without its prefix; `None` for a class that is none.
+/// Returns a transform's configuration keys without their prefix, or `None` for an unknown class.
 pub fn transform_keys(class: &str) -> Option<Vec<ConfigKey>> {
     find(class).map(|(kind, _)| (kind.keys)())
 }
 
-/// The transform of this class with these options, from whose keys its prefix was taken. Keys that it
-/// does not know are the chain's to refuse, which knows what else stands behind that prefix.
+/// Creates a transform from its class name and its options, whose keys have no prefix. Unknown keys
+/// are ignored here. The chain rejects them, because it knows the other keys under the same prefix.
 ///
 /// # Errors
-/// There is no such class, or an option does not fit.
+/// Fails if the class is unknown or an option is invalid.
 pub fn new_transform(
     class: &str,
     options: &BTreeMap<String, String>,

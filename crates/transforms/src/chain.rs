@@ -1,4 +1,4 @@
-//! The transforms of a connector, one behind the other.
+//! A connector's chain of transforms.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +17,20 @@ use crate::transform::{Applied, Transform};
 pub(crate) const TRANSFORMS: &str = "transforms";
 pub(crate) const PREDICATES: &str = "predicates";
 
-/// A transform could not work on a record.
+/// The failure of a transform on a record.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("transform {transform} failed: {error}")]
 pub struct TransformError {
-    /// Its name in the configuration.
+    /// The transform's name in the configuration.
     pub transform: String,
-    /// Its class as the configuration names it.
+    /// The transform's class, as written in the configuration.
     pub class: String,
-    /// What it met.
+    /// The underlying error.
     pub error: DataError,
 }
 
 impl TransformError {
-    /// Its stable code.
+    /// Returns the stable error code.
     pub const fn code(&self) -> &'static str {
         "TRANSFORM_FAILED"
     }
@@ -139,7 +139,7 @@ impl Link {
     }
 }
 
-/// When a transform works on a record.
+/// The condition under which a transform is applied.
 #[derive(Clone, Debug)]
 struct Condition {
     name: String,
@@ -162,7 +162,7 @@ impl Condition {
     }
 }
 
-/// What a connector's configuration makes of its records.
+/// The transforms of a connector, in the order in which they are applied.
 #[derive(Debug, Default)]
 pub struct Chain {
     links: Vec<Link>,
@@ -171,10 +171,10 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// The chain that `transforms` and `predicates` of a connector's configuration name.
+    /// Builds the chain from the `transforms` and `predicates` keys of a connector's configuration.
     ///
     /// # Errors
-    /// All that is wrong with them, by the keys of the configuration.
+    /// Returns every problem found, each with its configuration key.
     pub fn new(config: &BTreeMap<String, String>) -> Result<Self, Vec<Problem>> {
         let (predicates, mut problems) = predicates(config);
         let mut links = Vec::new();
@@ -236,20 +236,21 @@ impl Chain {
         self.links.iter().flat_map(Link::warnings).chain(unused).collect()
     }
 
-    /// Whether it has no transform: records pass as they are.
+    /// Returns true if the chain has no transforms and leaves records unchanged.
     pub fn is_empty(&self) -> bool {
         self.links.is_empty()
     }
 
-    /// The first transform that may drop records or send them elsewhere (rule R2: not on a trail).
+    /// Returns the name of the first transform that may drop or reroute records. Rule R2 forbids
+    /// such transforms on a trail.
     pub fn rerouting(&self) -> Option<&str> {
         self.links.iter().find(|link| link.transform.reroutes()).map(|link| link.name.as_str())
     }
 
-    /// What becomes of a record; none when it is dropped.
+    /// Applies the transforms to a record. Returns `None` if the record is dropped.
     ///
     /// # Errors
-    /// A transform cannot work on it.
+    /// Fails if a transform fails on the record.
     pub fn apply(&self, record: Record) -> Result<Option<Record>, TransformError> {
         let mut record = record;
         for link in &self.links {
@@ -267,10 +268,11 @@ impl Chain {
     }
 }
 
-/// Transforms, and predicates, of one connector: each may hold a compiled expression.
+/// Maximum number of transforms, and of predicates, per connector. Each may hold a compiled regular
+/// expression.
 const MOST: usize = 100;
 
-/// The names that a key lists, and what is wrong with them.
+/// Returns the names listed under `key`, and any problems with the list.
 pub(crate) fn names(config: &BTreeMap<String, String>, key: &str) -> (Vec<String>, Problems) {
     let listed = config.get(key).map(String::as_str).unwrap_or_default();
     let mut names: Vec<String> = Vec::new();
@@ -288,7 +290,7 @@ pub(crate) fn names(config: &BTreeMap<String, String>, key: &str) -> (Vec<String
     (names, problems)
 }
 
-/// The options behind a prefix, without it.
+/// Returns the options whose keys start with `prefix`, with the prefix removed.
 fn options(config: &BTreeMap<String, String>, prefix: &str) -> BTreeMap<String, String> {
     config
         .range(prefix.to_owned()..)
@@ -443,7 +445,7 @@ mod tests {
                 "predicates.p.pattern",
             ),
         ] {
-            // `a` may itself be missing beside what is wrong with it.
+            // There may be other problems with `a` besides the expected one.
             let problems = Chain::new(&config(pairs)).unwrap_err();
             assert!(problems.iter().any(|problem| problem.key == key), "{key}: {problems:?}");
         }

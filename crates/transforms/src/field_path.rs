@@ -1,4 +1,4 @@
-//! Names of fields, and paths to fields within fields.
+//! Field names and paths to nested fields.
 
 use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, Field, Map, Schema, Struct, Value};
@@ -8,7 +8,7 @@ use crate::place::{map_of, name, struct_of};
 
 const SYNTAX: &str = "field.syntax.version";
 
-/// The key of the syntax.
+/// Returns the definition of the `field.syntax.version` key.
 pub(crate) const fn syntax() -> ConfigKey {
     optional(
         SYNTAX,
@@ -20,14 +20,14 @@ pub(crate) const fn syntax() -> ConfigKey {
     .of_importance(Importance::High)
 }
 
-/// The steps to a field: one at least.
+/// A path to a field, with at least one step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct FieldPath {
     steps: Vec<String>,
 }
 
 impl FieldPath {
-    /// The path that a key names, in the syntax of the configuration.
+    /// Parses `path` in the configured syntax. `key` is the option to blame for an invalid path.
     pub(crate) fn new(config: &Config, key: &str, path: &str) -> Result<Self, Problems> {
         let syntax = config.text(SYNTAX);
         if syntax.eq_ignore_ascii_case("V1") {
@@ -40,7 +40,7 @@ impl FieldPath {
         }
     }
 
-    /// The field in this schema.
+    /// Returns the field at this path in `schema`.
     pub(crate) fn field<'a>(&self, schema: &'a Schema) -> Option<&'a Field> {
         let (last, before) = self.steps.split_last()?;
         let mut at = schema;
@@ -50,7 +50,7 @@ impl FieldPath {
         at.fields()?.get(last)
     }
 
-    /// The value in this struct; null where the path leads nowhere.
+    /// Returns the value at this path in a struct, or null if the path does not exist.
     pub(crate) fn in_struct(&self, row: &Struct, replace_null: bool) -> Result<Value, DataError> {
         let mut at = row;
         let Some((last, before)) = self.steps.split_last() else { return Ok(Value::Null) };
@@ -63,7 +63,7 @@ impl FieldPath {
         Ok(at.read(last, replace_null).cloned().unwrap_or_default())
     }
 
-    /// The value in this map; null where the path leads nowhere.
+    /// Returns the value at this path in a map, or null if the path does not exist.
     pub(crate) fn in_map(&self, map: &Map) -> Result<Value, DataError> {
         let mut at = map;
         let Some((last, before)) = self.steps.split_last() else { return Ok(Value::Null) };
@@ -77,8 +77,8 @@ impl FieldPath {
     }
 }
 
-/// Divides a path at its dots, but for those between backticks. A backtick ends a name only before a
-/// dot or at the end, and not behind a backslash.
+/// Splits a path at the dots outside backticks. A backtick closes a name only before a dot or at
+/// the end of the path, and not after a backslash.
 fn steps(path: &str) -> Option<Vec<String>> {
     let mut steps = Vec::new();
     let mut rest = path;
@@ -107,7 +107,8 @@ fn steps(path: &str) -> Option<Vec<String>> {
     }
 }
 
-/// The name up to its backtick, and what is behind the dot that follows it.
+/// Parses a quoted name up to its closing backtick. Returns the name and the text after the
+/// following dot.
 fn quoted_step(text: &str) -> Option<(String, Option<&str>)> {
     let mut step = String::new();
     let mut rest = text;

@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz entry points (rule T5), one function per parser, run by `testing/fuzz`. Each accepts
+//! arbitrary bytes. A panic, or a large allocation for a small input, is a bug.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,14 @@ use highwater_data::{Header, JsonConverter, JsonOptions};
 
 use crate::{Chain, Record};
 
-/// A parser's name, and the function that gives it any bytes.
+/// A parser's name and the function that feeds it arbitrary bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// The fuzz entry points of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[("transform-chain", chain)];
 
-/// Lines `key=value`, and in the last line the JSON of key and value, with or without schema.
+/// Fuzzes a chain. The input is `key=value` lines, then one line of JSON, with or without a schema,
+/// that serves as both key and value.
 fn chain(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (lines, json) = text.rsplit_once('\n').unwrap_or((text, "{}"));

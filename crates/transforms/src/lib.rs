@@ -1,8 +1,9 @@
-//! Kafka Connect's and Debezium's transforms and predicates, under their own names and options.
+//! Kafka Connect's and Debezium's transforms and predicates, with their original names and options.
 //!
-//! A [`Chain`] is what a connector's configuration says: transforms in order, each perhaps under a
-//! predicate. Each transform is one file in `builtin` or `debezium`. Where the original would
-//! silently corrupt a value, Highwater's does not (`docs/reference/transforms.md` lists the cases).
+//! A [`Chain`] is the ordered list of transforms in a connector's configuration, each with an
+//! optional predicate. Each transform is one file in `builtin` or `debezium`. Where the original
+//! would silently corrupt a value, Highwater's does not (`docs/reference/transforms.md` lists the
+//! cases).
 //!
 //! ```
 //! use highwater_transforms::{Chain, Record};

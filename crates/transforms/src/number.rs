@@ -1,10 +1,10 @@
-//! Numbers made of values, as Java's casts and parsers make them; where those would wrap around or
-//! become infinite, it is refused.
+//! Numeric conversions that follow Java's casts and parsers, but fail where Java would wrap around
+//! or overflow to infinity.
 
 use highwater_data::{DataError, Decimal, Value};
 use num_bigint::BigInt;
 
-/// The whole number of a value: what stands behind the point is cut.
+/// Converts a value to an integer, truncating any fraction.
 pub(crate) fn whole(value: &Value) -> Result<i128, DataError> {
     Ok(match value {
         Value::Boolean(value) => i128::from(*value),
@@ -24,13 +24,13 @@ pub(crate) fn whole(value: &Value) -> Result<i128, DataError> {
 }
 
 fn cut(double: f64) -> Option<i128> {
-    /// Beyond it no double is a whole number of 64 bits.
+    /// 2^63. A double of greater magnitude does not fit in a 64-bit integer.
     const GREATEST: f64 = 9_223_372_036_854_775_808.0;
     #[expect(clippy::cast_possible_truncation, reason = "it is within the bounds")]
     (double.abs() <= GREATEST).then_some(double as i128)
 }
 
-/// A value as a double.
+/// Converts a value to a double.
 pub(crate) fn double(value: &Value) -> Result<f64, DataError> {
     Ok(match value {
         Value::Float32(value) => f64::from(*value),
@@ -42,7 +42,7 @@ pub(crate) fn double(value: &Value) -> Result<f64, DataError> {
     })
 }
 
-/// A value as a float.
+/// Converts a value to a float.
 pub(crate) fn float(value: &Value) -> Result<f32, DataError> {
     let float = match value {
         Value::Float32(value) => *value,
@@ -61,8 +61,8 @@ pub(crate) fn float(value: &Value) -> Result<f32, DataError> {
     if float.is_finite() || was_infinite { Ok(float) } else { Err(beyond(value)) }
 }
 
-/// A floating-point number as Java reads it, in Rust's spelling: space around it and a letter for its
-/// type behind it are passed over.
+/// Normalizes a Java floating-point literal for Rust's parser by removing surrounding whitespace
+/// and a type suffix.
 fn parsed(text: &str) -> Result<&str, DataError> {
     let trimmed = text.trim_matches(|letter| letter <= ' ');
     let unsigned = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
@@ -70,17 +70,18 @@ fn parsed(text: &str) -> Result<&str, DataError> {
         return Ok(trimmed);
     }
     let number = trimmed.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(trimmed);
-    // Rust reads "inf" and "nan" in any case.
+    // Rust would accept "inf" and "nan" in any letter case, which Java does not.
     let digits = number.bytes().any(|byte| byte.is_ascii_digit());
     if digits { Ok(number) } else { Err(no_number(text)) }
 }
 
-/// The decimal that a text says.
+/// Parses a decimal.
 pub(crate) fn decimal(text: &str) -> Result<Decimal, DataError> {
     text.parse().map_err(|_| no_number(text))
 }
 
-/// The text itself is not said: it is content, which not everyone may read who may read a status.
+/// Builds the error for a string that is not a number. It omits the string, because users who may
+/// read a status may not all read row data.
 fn no_number(text: &str) -> DataError {
     let length = text.chars().count();
     DataError::unfit(format!(
@@ -92,7 +93,7 @@ fn beyond(value: &Value) -> DataError {
     DataError::unfit(format!("{} is out of range for the target type", value.kind_name()))
 }
 
-/// A whole number in a narrower type.
+/// Converts a value to a narrower integer type, and fails if it is out of range.
 pub(crate) fn narrow<T: TryFrom<i128>>(value: &Value) -> Result<T, DataError> {
     T::try_from(whole(value)?).map_err(|_| beyond(value))
 }

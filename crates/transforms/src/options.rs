@@ -1,13 +1,13 @@
-//! Options that several transforms have, and what is asked of them.
+//! Options and validation helpers that several transforms share.
 
 use highwater_config::{Config, ConfigKey, Importance, KeyType, Problem};
 
-/// What is wrong with a configuration.
+/// The problems found in a configuration.
 pub(crate) type Problems = Vec<Problem>;
 
 pub(crate) const REPLACE_NULL: &str = "replace.null.with.default";
 
-/// The key [`REPLACE_NULL`].
+/// Returns the definition of the [`REPLACE_NULL`] key.
 pub(crate) const fn replace_null() -> ConfigKey {
     ConfigKey::new(
         REPLACE_NULL,
@@ -18,8 +18,8 @@ pub(crate) const fn replace_null() -> ConfigKey {
     )
 }
 
-/// A key that must be given. Those of Connect's that are of another importance say so: its forms have
-/// their order from that.
+/// Defines a required key of high importance. Callers override the importance where Connect's
+/// differs, because it determines the order of fields in forms.
 pub(crate) const fn required(
     name: &'static str,
     key_type: KeyType,
@@ -28,7 +28,7 @@ pub(crate) const fn required(
     ConfigKey::new(name, key_type, None, Importance::High, documentation)
 }
 
-/// A key that may be left out.
+/// Defines an optional key of medium importance.
 pub(crate) const fn optional(
     name: &'static str,
     key_type: KeyType,
@@ -38,12 +38,12 @@ pub(crate) const fn optional(
     ConfigKey::new(name, key_type, Some(default), Importance::Medium, documentation)
 }
 
-/// One problem.
+/// Returns a list with a single problem.
 pub(crate) fn wrong(key: &str, message: impl Into<String>) -> Problems {
     vec![Problem::new(key, message)]
 }
 
-/// A list; of an item that stands there twice, as Connect has it, the first counts.
+/// Reads a list option. As in Connect, only the first occurrence of a duplicate is kept.
 pub(crate) fn list(config: &Config, key: &str) -> Vec<String> {
     let mut items: Vec<String> = Vec::new();
     for item in config.list(key) {
@@ -54,7 +54,7 @@ pub(crate) fn list(config: &Config, key: &str) -> Vec<String> {
     items
 }
 
-/// A list with an item at least.
+/// Reads a list option that must not be empty.
 pub(crate) fn some_list(config: &Config, key: &str) -> Result<Vec<String>, Problems> {
     let items = list(config, key);
     if items.is_empty() { Err(wrong(key, "must contain at least one entry")) } else { Ok(items) }

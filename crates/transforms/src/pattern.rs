@@ -1,11 +1,11 @@
-//! Java's regular expressions, as far as they are the same here.
+//! The subset of Java's regular expressions that has the same meaning in the `regex` crate.
 
 use regex::{Captures, Regex, RegexBuilder};
 
-/// No compiled expression takes more memory.
+/// Maximum size of a compiled expression, in bytes.
 const LARGEST: usize = 1 << 20;
 
-/// An expression, for all of a text or the first place that it fits.
+/// A regular expression, compiled both for matching a whole string and for finding the first match.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     whole: Regex,
@@ -13,10 +13,10 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// Reads an expression.
+    /// Compiles an expression.
     ///
     /// # Errors
-    /// It is none, or needs what this engine, whose time is bounded, does not have.
+    /// Fails if the expression is invalid or needs a feature that this linear-time engine lacks.
     pub(crate) fn new(pattern: &str) -> Result<Self, String> {
         if let Some(name) = beyond(pattern) {
             return Err(format!("uses {name}, which is not supported"));
@@ -30,22 +30,22 @@ impl Pattern {
         }
     }
 
-    /// Whether all of the text fits.
+    /// Returns true if the whole text matches.
     pub(crate) fn matches(&self, text: &str) -> bool {
         self.whole.is_match(text)
     }
 
-    /// The groups of the expression; the whole is number 0.
+    /// Returns the number of capture groups, including group 0 for the whole match.
     pub(crate) fn groups(&self) -> usize {
         self.part.captures_len()
     }
 
-    /// Whether there is a group of this name.
+    /// Returns true if the expression defines the named group.
     pub(crate) fn has_group(&self, name: &str) -> bool {
         self.part.capture_names().flatten().any(|group| group == name)
     }
 
-    /// The text with the first place that fits replaced.
+    /// Replaces the first match in `text`.
     pub(crate) fn replace_first(
         &self,
         text: &str,
@@ -55,7 +55,8 @@ impl Pattern {
     }
 }
 
-/// What an expression uses that Java has and we have not, or that means another thing here.
+/// Returns the name of the first Java construct in `pattern` that is unsupported or has a different
+/// meaning here.
 fn beyond(pattern: &str) -> Option<&'static str> {
     let mut letters = pattern.chars().peekable();
     let mut in_class = false;

@@ -1,20 +1,21 @@
-//! Where in a record a transform works.
+//! The part of a record that a transform operates on.
 
 use highwater_data::{DataError, Field, Map, Schema, SchemaAndValue, Struct, Value};
 
 use crate::record::Record;
 
-/// The key or the value: `$Key` or `$Value` behind a transform's class.
+/// The key or the value of a record, selected by the `$Key` or `$Value` suffix of a transform's
+/// class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
-    /// The key.
+    /// The record's key.
     Key,
-    /// The value.
+    /// The record's value.
     Value,
 }
 
 impl Place {
-    /// What stands there.
+    /// Returns this part of the record.
     pub const fn of(self, record: &Record) -> &SchemaAndValue {
         match self {
             Self::Key => &record.key,
@@ -22,7 +23,7 @@ impl Place {
         }
     }
 
-    /// The record with this there instead.
+    /// Replaces this part of the record.
     #[must_use]
     pub fn put(self, mut record: Record, new: SchemaAndValue) -> Record {
         match self {
@@ -33,7 +34,7 @@ impl Place {
     }
 }
 
-/// The map that a value without schema must be.
+/// Returns the map in a schemaless value, and fails for any other type.
 pub(crate) fn map_of(value: &Value) -> Result<&Map, DataError> {
     match value {
         Value::Map(map) => Ok(map),
@@ -44,7 +45,7 @@ pub(crate) fn map_of(value: &Value) -> Result<&Map, DataError> {
     }
 }
 
-/// The struct that a value with schema must be.
+/// Returns the struct in a value with a schema, and fails for any other type.
 pub(crate) fn struct_of(value: &Value) -> Result<&Struct, DataError> {
     match value {
         Value::Struct(row) => Ok(row),
@@ -60,7 +61,7 @@ pub(crate) fn new_struct(schema: &Schema) -> Result<Struct, DataError> {
     Struct::new(schema).ok_or_else(|| DataError::unfit("the schema is not a struct schema"))
 }
 
-/// The value of a field or, where that is null and `replace_null` says so, its default.
+/// Returns `value`, or the field's default if `value` is null and `replace_null` is set.
 pub(crate) fn filled(field: &Field, value: &Value, replace_null: bool) -> Value {
     if value.is_null() && replace_null {
         field.schema.default_value().clone()
@@ -69,7 +70,7 @@ pub(crate) fn filled(field: &Field, value: &Value, replace_null: bool) -> Value 
     }
 }
 
-/// A map's key of this name.
+/// Returns a field name as a map key.
 pub(crate) fn name(name: &str) -> Value {
     Value::text(name)
 }

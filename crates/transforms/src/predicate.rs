@@ -1,4 +1,4 @@
-//! The predicates by their class names.
+//! The predicates, looked up by class name.
 
 use std::collections::BTreeMap;
 
@@ -8,22 +8,22 @@ use crate::options::{Problems, required, wrong};
 use crate::pattern::Pattern;
 use crate::record::Record;
 
-/// What a record must be for a transform to work on it.
+/// A condition that selects the records to which a transform applies.
 #[derive(Clone, Debug)]
 pub enum Predicate {
-    /// A header has this name.
+    /// The record has a header with this name.
     HasHeaderKey(String),
     /// The value is null.
     RecordIsTombstone,
-    /// The topic's name fits.
+    /// The topic name matches the pattern.
     TopicNameMatches(TopicPattern),
 }
 
-/// A regular expression that all of a topic's name must fit.
+/// A regular expression that must match the entire topic name.
 #[derive(Clone, Debug)]
 pub struct TopicPattern(Pattern);
 
-/// The class names of all of them.
+/// The class names of all predicates.
 pub const PREDICATES: &[&str] = &[
     "org.apache.kafka.connect.transforms.predicates.HasHeaderKey",
     "org.apache.kafka.connect.transforms.predicates.RecordIsTombstone",
@@ -33,7 +33,7 @@ pub const PREDICATES: &[&str] = &[
 const NAME: &str = "name";
 const PATTERN: &str = "pattern";
 
-/// The last part of a predicate's class, for that or the whole.
+/// Returns a predicate's simple name, given its simple or qualified class name.
 fn simple_name(class: &str) -> Option<&'static str> {
     PREDICATES.iter().copied().find_map(|full| {
         let simple = full.rsplit_once('.').map_or(full, |(_, simple)| simple);
@@ -41,7 +41,7 @@ fn simple_name(class: &str) -> Option<&'static str> {
     })
 }
 
-/// The keys of a predicate, without its prefix; `None` for a class that is none.
+/// Returns a predicate's configuration keys without their prefix, or `None` for an unknown class.
 pub fn predicate_keys(class: &str) -> Option<Vec<ConfigKey>> {
     Some(match simple_name(class)? {
         "HasHeaderKey" => {
@@ -65,10 +65,10 @@ pub fn predicate_keys(class: &str) -> Option<Vec<ConfigKey>> {
 }
 
 impl Predicate {
-    /// The predicate of this class with these options, from whose keys its prefix was taken.
+    /// Creates a predicate from its class name and its options, whose keys have no prefix.
     ///
     /// # Errors
-    /// There is no such class, or an option does not fit.
+    /// Fails if the class is unknown or an option is invalid.
     pub fn new(class: &str, options: &BTreeMap<String, String>) -> Result<Self, Problems> {
         let (Some(keys), Some(name)) = (predicate_keys(class), simple_name(class)) else {
             let known = PREDICATES.join(", ");
@@ -92,7 +92,7 @@ impl Predicate {
         })
     }
 
-    /// Whether it holds for this record.
+    /// Returns true if the record satisfies the predicate.
     pub fn holds(&self, record: &Record) -> bool {
         match self {
             Self::HasHeaderKey(name) => record.headers.iter().any(|header| *header.name == **name),

@@ -1,4 +1,4 @@
-//! What transforms work on.
+//! The record type that transforms operate on.
 
 use std::sync::Arc;
 
@@ -7,24 +7,24 @@ use highwater_data::{Header, SchemaAndValue};
 /// A record between a source and its converters, or between the converters and a sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// The topic it goes to, or comes from.
+    /// The destination topic for a source, or the origin topic for a sink.
     pub topic: Arc<str>,
-    /// The partition, where one is chosen.
+    /// The partition, or `None` if none has been chosen.
     pub partition: Option<i32>,
     /// The key.
     pub key: SchemaAndValue,
     /// The value.
     pub value: SchemaAndValue,
-    /// Milliseconds since 1970.
+    /// Timestamp in milliseconds since the Unix epoch.
     pub timestamp: Option<i64>,
-    /// Headers in their order; several may have one name.
+    /// The headers, in order. Several may have the same name.
     pub headers: Vec<Header>,
-    /// Where it stands in its partition; known to sinks alone.
+    /// The record's offset in its partition. Set only for sinks.
     pub offset: Option<i64>,
 }
 
 impl Record {
-    /// A record of this topic without anything.
+    /// Creates an empty record for a topic.
     pub fn new(topic: impl Into<Arc<str>>) -> Self {
         Self {
             topic: topic.into(),

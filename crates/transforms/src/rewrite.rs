@@ -47,8 +47,8 @@ fn group(found: Option<regex::Match<'_>>) -> String {
     found.map(|found| found.as_str().to_owned()).unwrap_or_default()
 }
 
-/// Divides a replacement as Java reads it: a group's number takes as many digits as there are groups
-/// for, a backslash takes the meaning of what follows.
+/// Parses a replacement string as Java does. A group reference consumes digits as long as they name
+/// an existing group, and a backslash escapes the next character.
 fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     let mut letters = replacement.chars().peekable();

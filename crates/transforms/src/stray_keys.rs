@@ -1,5 +1,5 @@
-//! Keys of transforms and predicates that nobody reads. Connect ignores them; a misspelt one would be an option that
-//! is left out.
+//! Detects unknown transform and predicate keys. Connect ignores them, so a misspelt option would
+//! silently have no effect.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use crate::chain::{PREDICATES, TRANSFORMS, names};
 use crate::options::Problems;
 use crate::predicate::predicate_keys;
 
-/// Options that each has beside those of its class.
+/// Options that every transform accepts in addition to those of its class.
 const OF_TRANSFORMS: [&str; 4] = ["type", "predicate", "negate", "plugin.version"];
 const OF_PREDICATES: [&str; 2] = ["type", "plugin.version"];
 
-/// What is wrong with the keys of a configuration behind `transforms.` and `predicates.`.
+/// Returns a problem for each unknown key under `transforms.` and `predicates.`.
 pub(crate) fn stray_keys(config: &BTreeMap<String, String>) -> Problems {
     let option_of_transform = |class: &str| {
         let own = transform_keys(class)?.into_iter().map(|key| key.name);
@@ -29,7 +29,8 @@ pub(crate) fn stray_keys(config: &BTreeMap<String, String>) -> Problems {
     problems
 }
 
-/// The options of a class; none of one that is not known, which is wrong by itself.
+/// A lookup of a class's options. It returns `None` for an unknown class, which is reported
+/// separately.
 type Options<'a> = &'a dyn Fn(&str) -> Option<Vec<&'static str>>;
 
 fn of_list(config: &BTreeMap<String, String>, list: &str, options: Options<'_>) -> Problems {
@@ -51,7 +52,8 @@ fn of_list(config: &BTreeMap<String, String>, list: &str, options: Options<'_>) 
     .collect()
 }
 
-/// The name and the option of a key. One name may begin with another and a dot: the longest counts.
+/// Splits a key into a transform or predicate name and an option. Names may contain dots, so the
+/// longest matching name wins.
 fn split<'a>(rest: &'a str, names: &'a [String]) -> Option<(&'a str, &'a str)> {
     let part = |name: &'a String| {
         Some((name.as_str(), rest.strip_prefix(name.as_str())?.strip_prefix('.')?))
@@ -108,7 +110,7 @@ mod tests {
     #[test]
     fn what_a_transform_or_a_predicate_reads_is_right() {
         assert_eq!(stray(&[]), [""; 0]);
-        // A class that is not known is wrong by itself.
+        // An unknown class is reported separately.
         assert_eq!(stray(&[("transforms.w.type", "Nope"), ("transforms.w.any", "1")]), [""; 0]);
     }
 

@@ -6,18 +6,19 @@ use highwater_data::DataError;
 
 use crate::record::Record;
 
-/// What becomes of a record: another, or none when it is dropped.
+/// The result of a transform: the new record, or `None` if the record is dropped.
 pub type Applied = Result<Option<Record>, DataError>;
 
-/// Makes another record of each record, or none.
+/// A single-message transform, which modifies or drops each record.
 pub trait Transform: Debug + Send + Sync {
-    /// Works on one record.
+    /// Transforms one record.
     ///
     /// # Errors
-    /// The record is none that it can work on.
+    /// Fails if the record does not have the shape that the transform needs.
     fn apply(&self, record: Record) -> Applied;
 
-    /// Whether it may drop records or send them to another topic or partition (rule R2: not on a trail).
+    /// Returns true if the transform may drop records or send them to another topic or partition.
+    /// Rule R2 forbids such transforms on a trail.
     fn reroutes(&self) -> bool {
         false
     }

@@ -1,25 +1,25 @@
-//! Whom a client certificate stands for: its subject, through rules.
+//! Maps the subject of a client certificate to a user name.
 
 use regex::Regex;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::error::AccessError;
 
-/// What is read of a certificate.
+/// The subject and expiry of an X.509 certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
     /// The subject as Java prints it (RFC 2253): `CN=ann,OU=sales,O=shop`.
     pub subject: String,
-    /// Seconds since 1970 at which it ends.
+    /// Expiry time in seconds since the Unix epoch.
     pub ends: i64,
 }
 
 impl Certificate {
-    /// Reads a certificate (DER); none where it cannot be read.
+    /// Parses a DER certificate. Returns `None` if it is malformed.
     pub fn read(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let names: Vec<_> = certificate.subject().iter_rdn().collect();
-        // The most special one comes first (RFC 2253, 2.1).
+        // The most specific name comes first (RFC 2253, 2.1).
         let names: Option<Vec<String>> = names
             .into_iter()
             .rev()
@@ -33,7 +33,8 @@ impl Certificate {
     }
 }
 
-/// The attributes that have a name in RFC 2253, 2.3; others go by their number, as in Java.
+/// Attribute names from RFC 2253, 2.3, by OID. Other attributes are printed as their OID, as in
+/// Java.
 const NAMES: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.7", "L"),
@@ -53,7 +54,7 @@ fn attribute(attribute: &x509_parser::x509::AttributeTypeAndValue<'_>) -> Option
     Some(format!("{name}={}", escaped(attribute.as_str().ok()?)))
 }
 
-/// RFC 2253, 2.4: so that no value can pass for a part of the name.
+/// Escapes an attribute value so that it cannot be mistaken for further attributes (RFC 2253, 2.4).
 fn escaped(value: &str) -> String {
     let mut out = String::with_capacity(value.len());
     let last = value.chars().count().saturating_sub(1);
@@ -67,15 +68,15 @@ fn escaped(value: &str) -> String {
     out
 }
 
-/// Rules that make a user's name of a subject, in the form of Kafka's
-/// `ssl.principal.mapping.rules`: `RULE:pattern/replacement/[LU]` or `DEFAULT`, separated by
-/// commas; the first one that fits counts.
+/// Rules that map a certificate subject to a user name, in the format of Kafka's
+/// `ssl.principal.mapping.rules`. Each comma-separated rule is `RULE:pattern/replacement/[LU]` or
+/// `DEFAULT`. The first match wins.
 #[derive(Clone, Debug)]
 pub struct SubjectRules(Vec<Rule>);
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The subject is the name.
+    /// Uses the whole subject as the user name.
     Default,
     Replace {
         pattern: Regex,
@@ -91,10 +92,10 @@ enum Case {
     Upper,
 }
 
-/// Memory that a pattern may take once compiled, and again while it is matched, in bytes.
+/// Memory limit in bytes for a compiled pattern, and separately for matching it.
 const PATTERN: usize = 1 << 20;
 
-/// Rules there may be: together with [`PATTERN`] a bound on the memory of all.
+/// Maximum number of rules. Together with [`PATTERN`], it bounds their total memory.
 const RULES: usize = 64;
 
 impl Default for SubjectRules {
@@ -104,10 +105,10 @@ impl Default for SubjectRules {
 }
 
 impl SubjectRules {
-    /// Reads the rules.
+    /// Parses a list of rules.
     ///
     /// # Errors
-    /// When they are none.
+    /// Fails if a rule is invalid or there are too many.
     pub fn parse(text: &str) -> Result<Self, AccessError> {
         let mut rest = text.trim();
         let mut rules = Vec::new();
@@ -127,7 +128,7 @@ impl SubjectRules {
         Ok(if rules.is_empty() { Self::default() } else { Self(rules) })
     }
 
-    /// The user's name; none where no rule fits, or what it makes is empty.
+    /// Returns the user name for a subject, or `None` if no rule matches or the result is empty.
     pub fn user(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| rule.apply(subject)).filter(|name| !name.is_empty())
     }
@@ -152,7 +153,7 @@ fn wrong(rule: &str, why: impl Into<String>) -> AccessError {
     AccessError::SubjectRule { rule: rule.to_owned(), why: why.into() }
 }
 
-/// The rule that `text` begins with, and what is behind it.
+/// Parses the rule at the start of `text`. Returns the rule and the remaining text.
 fn rule(text: &str) -> Result<(Rule, &str), AccessError> {
     if let Some(behind) = text.strip_prefix("DEFAULT") {
         return Ok((Rule::Default, behind));
@@ -171,7 +172,7 @@ fn rule(text: &str) -> Result<(Rule, &str), AccessError> {
             None => (Case::Kept, behind),
         },
     };
-    // The whole subject has to fit, so that nobody gets in by what a part of it says.
+    // Anchor the pattern, so that a partial match of the subject cannot authenticate.
     let pattern = regex::RegexBuilder::new(&format!("^(?:{pattern})$"))
         .size_limit(PATTERN)
         .dfa_size_limit(PATTERN)
@@ -180,7 +181,7 @@ fn rule(text: &str) -> Result<(Rule, &str), AccessError> {
     Ok((Rule::Replace { pattern, replacement: numbered(&replacement), case }, behind))
 }
 
-/// What stands before the next slash that has no backslash in front, and what is behind it.
+/// Splits `text` at the first unescaped slash.
 fn until_slash(text: &str) -> Option<(String, &str)> {
     let mut part = String::new();
     let mut signs = text.char_indices();
@@ -200,7 +201,7 @@ fn until_slash(text: &str) -> Option<(String, &str)> {
     None
 }
 
-/// `$1` as Java means it: the number alone, whatever letters follow.
+/// Rewrites `$1` as `${1}`, so that following letters are not part of the group name, as in Java.
 fn numbered(replacement: &str) -> String {
     let mut out = String::new();
     let mut signs = replacement.chars().peekable();

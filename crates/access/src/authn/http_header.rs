@@ -1,4 +1,4 @@
-//! The `Authorization` header of a request: who somebody says to be (RFC 7617, RFC 6750).
+//! The credentials in an HTTP `Authorization` header (RFC 7617, RFC 6750).
 
 use std::fmt;
 
@@ -9,15 +9,15 @@ use zeroize::Zeroizing;
 use super::login_error::LoginError;
 use super::password::Password;
 
-/// What a header says.
+/// A parsed `Authorization` header.
 pub enum AuthorizationHeader {
     /// A user's name and password.
     Basic(String, Password),
-    /// A token.
+    /// A bearer token.
     Bearer(Zeroizing<String>),
 }
 
-/// Nothing of the secrets.
+/// Prints only the scheme, never the secret.
 impl fmt::Debug for AuthorizationHeader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.scheme())
@@ -25,10 +25,11 @@ impl fmt::Debug for AuthorizationHeader {
 }
 
 impl AuthorizationHeader {
-    /// Reads the header's value.
+    /// Parses a header value.
     ///
     /// # Errors
-    /// When it is neither; its text is not quoted.
+    /// Fails unless the value is a valid `Basic` or `Bearer` header. The error does not quote the
+    /// value.
     pub fn parse(value: &[u8]) -> Result<Self, LoginError> {
         let wrong =
             LoginError::Malformed("the Authorization header must be `Basic …` or `Bearer …`");
@@ -51,7 +52,7 @@ impl AuthorizationHeader {
         Ok(Self::Basic(name.to_owned(), Password::new(password)))
     }
 
-    /// The header's value.
+    /// Formats the header value.
     pub fn to_header(&self) -> Zeroizing<String> {
         Zeroizing::new(match self {
             Self::Basic(name, password) => {
@@ -62,7 +63,7 @@ impl AuthorizationHeader {
         })
     }
 
-    /// Its scheme, in lower case.
+    /// Returns the scheme in lower case.
     pub const fn scheme(&self) -> &'static str {
         match self {
             Self::Basic(..) => "basic",

@@ -1,12 +1,12 @@
-//! Why somebody is not logged in.
+//! Authentication errors.
 
-/// Why a login failed. Whether the user exists it does not say.
+/// The reason that a login failed. It does not reveal whether the user exists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LoginError {
-    /// The user, or the password, is wrong.
+    /// The user name or password is wrong.
     #[error("invalid user name or password")]
     Credentials,
-    /// The message is none of the mechanism.
+    /// The message does not follow the mechanism's format.
     #[error("invalid authentication message: {0}")]
     Malformed(&'static str),
 }

@@ -1,4 +1,4 @@
-//! The SASL mechanisms that are taken, and their hashes.
+//! The supported SASL mechanisms and their hash functions.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use ring::{digest, hmac, pbkdf2};
 /// A SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Mechanism {
-    /// The password as it is (RFC 4616).
+    /// PLAIN, which sends the password itself (RFC 4616).
     Plain,
-    /// A proof of the password (RFC 5802, RFC 7677).
+    /// SCRAM, which sends a proof of the password (RFC 5802, RFC 7677).
     Scram(self::Hash),
 }
 
-/// A hash of SCRAM.
+/// A SCRAM hash function.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Hash {
     /// SHA-256.
@@ -23,16 +23,16 @@ pub enum Hash {
 }
 
 impl Mechanism {
-    /// All of them, the strongest first.
+    /// All mechanisms, with the strongest first.
     pub const ALL: [Self; 3] =
         [Self::Scram(self::Hash::Sha512), Self::Scram(self::Hash::Sha256), Self::Plain];
 
-    /// The mechanism of this name.
+    /// Returns the mechanism with this name, if it is supported.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
-    /// Its name, as clients say it.
+    /// Returns the mechanism's SASL name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -48,7 +48,7 @@ impl fmt::Display for Mechanism {
 }
 
 impl self::Hash {
-    /// Both.
+    /// All supported hash functions.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     pub(crate) const fn mechanism(self) -> &'static str {
@@ -58,7 +58,7 @@ impl self::Hash {
         }
     }
 
-    /// Bytes of a digest.
+    /// Returns the digest length in bytes.
     pub(crate) const fn len(self) -> usize {
         match self {
             Self::Sha256 => 32,
@@ -66,7 +66,7 @@ impl self::Hash {
         }
     }
 
-    /// `H` of RFC 5802.
+    /// Computes `H` of RFC 5802.
     pub(crate) fn digest(self, bytes: &[u8]) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => &digest::SHA256,
@@ -75,7 +75,7 @@ impl self::Hash {
         digest::digest(algorithm, bytes).as_ref().to_vec()
     }
 
-    /// `HMAC` of RFC 5802.
+    /// Computes `HMAC` of RFC 5802.
     pub(crate) fn hmac(self, key: &[u8], bytes: &[u8]) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => hmac::HMAC_SHA256,
@@ -84,7 +84,7 @@ impl self::Hash {
         hmac::sign(&hmac::Key::new(algorithm, key), bytes).as_ref().to_vec()
     }
 
-    /// `Hi` of RFC 5802, which is PBKDF2.
+    /// Computes `Hi` of RFC 5802, which is PBKDF2.
     pub(crate) fn stretch(
         self,
         password: &[u8],

@@ -1,5 +1,5 @@
-//! What a stranger is asked who names a user that is not there: the same at each try, so that it
-//! cannot be told from a user that is.
+//! Mock SCRAM credentials for unknown users. They are the same on every attempt, so a client cannot
+//! tell whether a user exists.
 
 use std::fmt;
 
@@ -11,13 +11,13 @@ use super::mechanism::Hash;
 use super::verifier::{ITERATIONS, SALT, Verifier};
 use crate::random;
 
-/// The key that made-up salts come from. It lies with the users, so that they stay the same over
+/// The key from which mock salts are derived. It is stored in the users file, so the salts survive
 /// restarts and restores.
 #[derive(Clone)]
 pub(crate) struct MockCredentials(Zeroizing<[u8; 32]>);
 
 impl MockCredentials {
-    /// Of a key's text.
+    /// Parses a base64-encoded key.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let bytes = Zeroizing::new(BASE64.decode(text).ok()?);
         Some(Self(Zeroizing::new(bytes.as_slice().try_into().ok()?)))
@@ -27,7 +27,7 @@ impl MockCredentials {
         self.0.as_slice()
     }
 
-    /// A verifier that no password fits.
+    /// Returns a deterministic verifier for `name` that no password matches.
     pub(crate) fn verifier(&self, hash: Hash, name: &str) -> Verifier {
         let made_up = |what: &str| {
             let said =

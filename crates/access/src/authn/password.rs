@@ -1,25 +1,26 @@
-//! A password, which is never printed and does not stay in memory.
+//! A password type that is never printed and is zeroed on drop.
 
 use std::fmt;
 
 use zeroize::Zeroizing;
 
-/// The shortest password that is taken.
+/// Minimum length of a new password, in characters.
 const SHORTEST: usize = 8;
-/// The longest: a login has to fit a small frame.
+/// Maximum length of a new password, in bytes. A login must fit in a small frame.
 const LONGEST: usize = 1024;
 
-/// A password.
+/// A password that `Debug` hides and that is zeroed on drop.
 #[derive(Clone)]
 pub struct Password(Zeroizing<Vec<u8>>);
 
 impl Password {
-    /// Any bytes, as somebody sent them.
+    /// Wraps the bytes that a client sent, without validation.
     pub fn new(bytes: &[u8]) -> Self {
         Self(Zeroizing::new(bytes.to_vec()))
     }
 
-    /// Says what is wrong with it as a new password.
+    /// Returns the reason that this is unacceptable as a new password, or `None` if it is
+    /// acceptable.
     pub fn weakness(&self) -> Option<String> {
         let text = std::str::from_utf8(&self.0).ok();
         let signs = text.map(|text| text.chars().count());
@@ -31,7 +32,7 @@ impl Password {
             Some(_) if self.0.len() > LONGEST => {
                 Some(format!("has {} bytes, but at most {LONGEST} are allowed", self.0.len()))
             }
-            // PLAIN ends a password with a zero byte (RFC 4616).
+            // PLAIN uses the zero byte as its field separator (RFC 4616).
             Some(_) if self.0.contains(&0) => Some("contains a zero byte".to_owned()),
             Some(_) => None,
         }

@@ -1,10 +1,10 @@
-//! What a client says in PLAIN: `[authzid] NUL user NUL password` (RFC 4616).
+//! Parser for the SASL PLAIN message: `[authzid] NUL user NUL password` (RFC 4616).
 
 use super::login_error::LoginError;
 use super::password::Password;
 
-/// User and password of a PLAIN message. Who wants to act for another user is refused, as Apache
-/// Kafka does.
+/// Returns the user name and password of a PLAIN message. Like Apache Kafka, it rejects an
+/// `authzid` that names another user.
 pub(crate) fn parse(message: &[u8]) -> Result<(&str, Password), LoginError> {
     let wrong = LoginError::Malformed("expected the PLAIN format [user] NUL user NUL password");
     let mut parts = message.split(|byte| *byte == 0);

@@ -1,8 +1,8 @@
-//! How often an address may fail to log in.
+//! Limits failed logins per address.
 //!
-//! Who has failed too often is not told that a password is wrong, nor is one tried: the connection
-//! ends, which clients try again after a while. So guessing is slow, and somebody behind the same
-//! address who knows the password gets in between.
+//! Above the limit, the connection is closed without checking the password, and clients retry
+//! later. Guessing is therefore slow, while a legitimate client at the same address can still log
+//! in between the guesses.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,28 +10,29 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Failures that are let pass at once.
+/// Number of failures allowed in a burst.
 const BURST: u32 = 20;
-/// After which time one more is.
+/// Interval after which one more failure is allowed.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Addresses that are remembered; beyond them the one that may try again soonest is forgotten.
+/// Maximum number of tracked addresses. Above it, the address whose failures expire soonest is
+/// dropped.
 const ADDRESSES: usize = 10_000;
 
-/// The failures of each address.
+/// Rate limiter for failed logins, by client address.
 #[derive(Debug, Default)]
 pub struct LoginRateLimit {
-    /// Until when the failures so far count.
+    /// Time at which each address's recorded failures expire.
     until: Mutex<HashMap<IpAddr, Instant>>,
 }
 
 impl LoginRateLimit {
-    /// Whether this address may try a password now.
+    /// Returns true if this address may attempt a login now.
     pub fn may_try(&self, address: IpAddr, now: Instant) -> bool {
         let until = self.until.lock().get(&network(address)).copied();
         until.is_none_or(|until| until.saturating_duration_since(now) < PAUSE * BURST)
     }
 
-    /// Remembers a failure.
+    /// Records a failed login.
     pub fn failed(&self, address: IpAddr, now: Instant) {
         let mut all = self.until.lock();
         let address = network(address);
@@ -51,7 +52,8 @@ fn make_room(all: &mut HashMap<IpAddr, Instant>, now: Instant) {
     }
 }
 
-/// One host of IPv6 has 2^64 addresses to itself (RFC 4291, 2.5.4).
+/// Returns the rate-limit key. IPv6 addresses are reduced to their /64 prefix, because one host has
+/// 2^64 of them (RFC 4291, 2.5.4).
 fn network(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,

@@ -1,8 +1,8 @@
-//! The server's side of SCRAM (RFC 5802, RFC 7677), without channel binding, as Kafka has it.
+//! The server side of SCRAM (RFC 5802, RFC 7677), without channel binding, as in Kafka.
 //!
-//! Own code, as the other brokers of the field have: `scram-2` knows SHA-256 alone, `scram-rs` asks
-//! for a store of passwords and is not open source in its own words, `rsasl` brings every mechanism
-//! there is. The hashes, PBKDF2 and the comparison are `ring`'s and `subtle`'s.
+//! Like other brokers, Highwater implements the exchange itself. `scram-2` supports only SHA-256,
+//! `scram-rs` needs a password store and states that it is not open source, and `rsasl` includes
+//! every mechanism. The hashes, PBKDF2 and the comparison come from `ring` and `subtle`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -14,22 +14,22 @@ use super::verifier::Verifier;
 use crate::authz::principal::Principal;
 use crate::random;
 
-/// Random bytes of a nonce, before base64.
+/// Number of random bytes in a nonce, before base64 encoding.
 const NONCE: usize = 18;
 
 /// The client's first message.
 pub(crate) struct ClientFirst<'a> {
-    /// What the last message has to repeat.
+    /// The GS2 header, which the client's final message must repeat.
     gs2_header: &'a str,
     bare: &'a str,
     pub(crate) user: String,
     nonce: &'a str,
 }
 
-/// A login between the server's first message and the client's last one.
+/// A SCRAM exchange between the server's first message and the client's final one.
 pub(crate) struct Challenge {
     verifier: Verifier,
-    /// Who it is, if the proof is right; none for a user that is not there.
+    /// The principal to authenticate if the proof is valid; `None` for an unknown user.
     principal: Option<Principal>,
     gs2_header: String,
     client_first_bare: String,
@@ -58,7 +58,7 @@ impl<'a> ClientFirst<'a> {
         if nonce.is_empty() || !nonce.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(malformed);
         }
-        // Such as `tokenauth=true`: it would mean something that we do not do.
+        // `tokenauth=true` requests delegation token authentication, so it must not be ignored.
         if parts.any(|extension| extension.starts_with("tokenauth=")) {
             return Err(LoginError::Malformed("delegation tokens are not supported"));
         }
@@ -70,7 +70,7 @@ impl<'a> ClientFirst<'a> {
         Ok(Self { gs2_header, bare, user, nonce })
     }
 
-    /// The challenge for this message.
+    /// Builds the challenge that answers this message.
     pub(crate) fn challenge(
         &self,
         verifier: Verifier,
@@ -91,19 +91,19 @@ impl<'a> ClientFirst<'a> {
     }
 }
 
-/// The server's part of a nonce.
+/// Generates the server's part of a nonce.
 pub(crate) fn server_nonce() -> String {
     BASE64.encode(random::bytes::<NONCE>())
 }
 
 impl Challenge {
-    /// The server's first message.
+    /// Returns the server's first message.
     pub(crate) fn message(&self) -> Vec<u8> {
         self.server_first.clone().into_bytes()
     }
 
-    /// Who it is, and the server's last message, which proves to the client that the server has
-    /// the verifier.
+    /// Verifies the client's final message. Returns the principal and the server's final message,
+    /// which proves that the server has the verifier.
     pub(crate) fn answer(self, message: &[u8]) -> Result<(Principal, Vec<u8>), LoginError> {
         let text = utf8(message)?;
         let malformed = LoginError::Malformed("expected a SCRAM client-final message");
@@ -115,7 +115,8 @@ impl Challenge {
         if binding != BASE64.encode(&self.gs2_header) {
             return Err(malformed);
         }
-        // The whole of it, as RFC 5802 (5.1) asks and Apache Kafka does since CVE-2024-56128.
+        // Compare the whole nonce, as RFC 5802 (5.1) requires and Apache Kafka does since
+        // CVE-2024-56128.
         if nonce != self.nonce {
             return Err(LoginError::Malformed(
                 "the nonce does not match the server's; librdkafka before 2.6.1 sends its part of the nonce \
@@ -135,7 +136,7 @@ impl Challenge {
     }
 }
 
-/// Whether a proof could only be made by who has the password.
+/// Returns true if `proof` shows knowledge of the password.
 fn proves(hash: Hash, stored_key: &[u8], said: &[u8], proof: &[u8]) -> bool {
     let signature = hash.hmac(stored_key, said);
     if proof.len() != signature.len() {
@@ -151,7 +152,7 @@ fn utf8(message: &[u8]) -> Result<&str, LoginError> {
         .map_err(|_| LoginError::Malformed("the message is not valid UTF-8"))
 }
 
-/// A name in which `=2C` stands for a comma and `=3D` for an equals sign.
+/// Decodes a SCRAM user name, in which `=2C` is a comma and `=3D` is an equals sign.
 fn name(text: &str) -> Option<String> {
     let mut parts = text.split('=');
     let mut name = parts.next()?.to_owned();
@@ -175,7 +176,7 @@ mod tests {
     use super::*;
     use crate::authn::password::Password;
 
-    /// A whole login with what the client says given.
+    /// Runs a whole exchange with the given client messages.
     fn login(
         verifier: &Verifier,
         server_nonce: &str,
@@ -215,7 +216,7 @@ mod tests {
         for broken in [
             last.replace("c=biws", "c=eSws"),
             last.replace("r=rOpr", "r=rOps"),
-            // What librdkafka said before 2.6.1.
+            // The duplicated nonce that librdkafka sent before 2.6.1.
             last.replace("r=rOpr", "r=rOprNGfwEbeRWgbNEkqOrOpr"),
             last.replace(",p=", ",q="),
             "c=biws".to_owned(),
@@ -228,7 +229,7 @@ mod tests {
         }
     }
 
-    /// A client's last message.
+    /// Builds a client's final message.
     fn proof(
         hash: Hash,
         password: &str,
@@ -285,7 +286,7 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// Whatever comes, it is an answer or a refusal.
+        /// Arbitrary input is rejected and never causes a panic.
         #[test]
         fn noise_is_refused(first in "[n,y=ra-cp2]{0,20}", last in prop::collection::vec(any::<u8>(), 0..40)) {
             let verifier = verifier(Hash::Sha256, "secret", "AAAA");

@@ -1,7 +1,7 @@
-//! Tokens: what programs show in place of a name and a password (RFC 6750).
+//! Bearer tokens, which programs use instead of a user name and password (RFC 6750).
 //!
-//! A token is 256 random bits, so a plain hash of it can be kept: nobody finds it by trying. As text
-//! `LABEL$SHA-256$DIGEST`, the last in base64.
+//! A token has 256 random bits, so storing a plain hash is safe against brute force. The stored
+//! form is `LABEL$SHA-256$DIGEST`, with the digest in base64.
 
 use std::fmt;
 
@@ -14,25 +14,25 @@ use zeroize::Zeroizing;
 use crate::error::AccessError;
 use crate::random;
 
-/// What tokens begin with, so that one that went astray is found by those who look for secrets.
+/// Prefix of every token, so that secret scanners can detect a leaked one.
 const PREFIX: &str = "hwt_";
-/// The longest label, in bytes.
+/// Maximum length of a label, in bytes.
 const LONGEST_LABEL: usize = 64;
-/// The longest text that is taken for a token.
+/// Maximum length of a presented token, in bytes.
 const LONGEST: usize = 512;
 
-/// What is kept of a token: enough to know it again, not enough to show it.
+/// A stored token: its label and hash. The secret cannot be recovered from it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     label: String,
     digest: [u8; SHA256_OUTPUT_LEN],
 }
 
-/// A token that was made just now, to be told once.
+/// The secret of a newly created token, to be shown to its owner once.
 pub struct NewToken(Zeroizing<String>);
 
 impl NewToken {
-    /// The token itself.
+    /// Returns the token's secret.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -44,12 +44,12 @@ impl fmt::Debug for NewToken {
     }
 }
 
-/// The hash of a token that somebody shows.
+/// The hash of a token that a client presented.
 #[derive(Clone)]
 pub(crate) struct Shown([u8; SHA256_OUTPUT_LEN]);
 
 impl Shown {
-    /// None where it can be no token.
+    /// Hashes a presented token. Returns `None` if it is too long.
     pub(crate) fn new(secret: &str) -> Option<Self> {
         (secret.len() <= LONGEST).then(|| Self(hashed(secret)))
     }
@@ -62,10 +62,10 @@ fn hashed(secret: &str) -> [u8; SHA256_OUTPUT_LEN] {
 }
 
 impl Token {
-    /// A new one, and what is told of it.
+    /// Generates a token. Returns its stored form and its secret.
     ///
     /// # Errors
-    /// When the label cannot be one.
+    /// Fails if the label is invalid.
     pub fn mint(label: &str) -> Result<(Self, NewToken), AccessError> {
         check_label(label)?;
         let secret = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
@@ -73,17 +73,17 @@ impl Token {
         Ok((Self { label: label.to_owned(), digest }, NewToken(Zeroizing::new(secret))))
     }
 
-    /// What its owner calls it.
+    /// Returns the label that the owner chose.
     pub fn label(&self) -> &str {
         &self.label
     }
 
-    /// Whether this is it. Takes as long whatever the answer.
+    /// Compares this token with a presented one in constant time.
     pub(crate) fn is(&self, shown: &Shown) -> Choice {
         self.digest.ct_eq(&shown.0)
     }
 
-    /// Reads the text; none where it is no token.
+    /// Parses the stored form. Returns `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Self> {
         let (label, rest) = text.split_once('$')?;
         check_label(label).ok()?;
@@ -91,13 +91,13 @@ impl Token {
         Some(Self { label: label.to_owned(), digest: digest.try_into().ok()? })
     }
 
-    /// The text.
+    /// Returns the stored form, `LABEL$SHA-256$DIGEST`.
     pub fn to_text(&self) -> String {
         format!("{}$SHA-256${}", self.label, BASE64.encode(self.digest))
     }
 }
 
-/// Nothing of the hash.
+/// Prints only the label, not the hash.
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Token({})", self.label)

@@ -1,7 +1,7 @@
-//! What is kept of a password: enough to check it, not enough to log in with it.
+//! Stored password verifiers, which can check a password but cannot be used to log in.
 //!
-//! As text the form that PostgreSQL gives it: `SCRAM-SHA-256$ITERATIONS:SALT$STORED:SERVER`, the
-//! last three in base64 (RFC 5803 has the same parts in another order).
+//! The text form is PostgreSQL's: `SCRAM-SHA-256$ITERATIONS:SALT$STORED:SERVER`, with the last
+//! three parts in base64. RFC 5803 has the same parts in another order.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -14,17 +14,17 @@ use super::mechanism::{Hash, Mechanism};
 use super::password::Password;
 use crate::random;
 
-/// The fewest iterations that are taken (RFC 7677; Kafka's least).
+/// Minimum iteration count (RFC 7677, and Kafka's minimum).
 const FEWEST: u32 = 4_096;
-/// The most: each login with PLAIN costs as many.
+/// Maximum iteration count. Every PLAIN login computes this many.
 const MOST: u32 = 1_000_000;
-/// What new verifiers get: the most that Apache Kafka takes (`ScramMechanism`), so that a verifier
-/// can be carried over.
+/// Iteration count of new verifiers. It is Apache Kafka's maximum (`ScramMechanism`), so verifiers
+/// can be copied to Kafka.
 pub(crate) const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).unwrap();
-/// Bytes of a new salt.
+/// Length of a new salt, in bytes.
 pub(crate) const SALT: usize = 16;
 
-/// Salted keys of SCRAM, which PLAIN is checked against, too.
+/// A user's salted SCRAM keys. PLAIN logins are checked against them too.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Verifier {
     pub(crate) hash: Hash,
@@ -35,7 +35,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Of a new password, under a new salt.
+    /// Derives a verifier from a password, with a random salt.
     pub fn new(hash: Hash, password: &Password) -> Self {
         Self::with_salt(hash, password, random::bytes::<SALT>().to_vec(), ITERATIONS)
     }
@@ -50,23 +50,23 @@ impl Verifier {
         Self { hash, iterations, salt, stored_key, server_key }
     }
 
-    /// Which hash it is made with.
+    /// Returns the verifier's hash function.
     pub fn hash(&self) -> Hash {
         self.hash
     }
 
-    /// How often the password was hashed.
+    /// Returns the PBKDF2 iteration count.
     pub fn iterations(&self) -> u32 {
         self.iterations.get()
     }
 
-    /// Whether it was made of this password. Takes as long whatever the answer.
+    /// Returns true if `password` matches. The comparison takes constant time.
     pub(crate) fn accepts(&self, password: &Password) -> bool {
         let (stored_key, _) = keys(self.hash, password, &self.salt, self.iterations);
         stored_key.ct_eq(&self.stored_key).into()
     }
 
-    /// Reads the text; none where it is no verifier.
+    /// Parses the text form. Returns `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('$');
         let (Some(mechanism), Some(salted), Some(keys), None) =
@@ -90,8 +90,8 @@ impl Verifier {
         })
     }
 
-    /// The text that [`parse`](Self::parse) reads, for the file. It is no password, but who has it
-    /// can try passwords against it.
+    /// Returns the text form that [`parse`](Self::parse) reads. It does not contain the password,
+    /// but it allows offline guessing.
     pub(crate) fn to_text(&self) -> String {
         let [salt, stored, server] =
             [&self.salt, &self.stored_key, &self.server_key].map(|part| BASE64.encode(part));
@@ -99,7 +99,7 @@ impl Verifier {
     }
 }
 
-/// `StoredKey` and `ServerKey` of RFC 5802.
+/// Derives `StoredKey` and `ServerKey` of RFC 5802.
 fn keys(
     hash: Hash,
     password: &Password,

@@ -1,6 +1,7 @@
-//! A permission: one operation, on one resource or on all whose names begin alike.
+//! Grants: permissions for an operation on one resource or on a name prefix.
 //!
-//! As text `read topic shop.orders`, `write topic shop.*`, `all group billing-*`, `create cluster`.
+//! Examples: `read topic shop.orders`, `write topic shop.*`, `all group billing-*`,
+//! `create cluster`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,16 +10,16 @@ use super::operation::Operation;
 use super::resource::{Kind, Resource};
 use crate::error::AccessError;
 
-/// A permission of a user. There are no denials: what no grant and no role gives is refused.
+/// A user's permission. There are no deny rules: anything that no grant or role allows is denied.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Grant {
-    /// None for every operation.
+    /// The granted operation; `None` for all operations.
     operation: Option<Operation>,
     kind: Kind,
     pattern: Pattern,
 }
 
-/// Which names of a kind.
+/// The resource names that a grant matches.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Pattern {
     Literal(String),
@@ -42,7 +43,7 @@ impl Pattern {
 }
 
 impl Grant {
-    /// Whether it allows this.
+    /// Returns true if the grant allows `operation` on `resource`.
     pub fn covers(&self, operation: Operation, resource: Resource<'_>) -> bool {
         // Generated clients ask for the configuration of the stream that they are about to read.
         let is_readers = (self.kind, operation) == (Kind::Stream, Operation::DescribeConfigs)
@@ -50,12 +51,12 @@ impl Grant {
         (self.gives(operation) || is_readers) && self.reaches(resource)
     }
 
-    /// Whether it allows this on some resource of the kind.
+    /// Returns true if the grant allows `operation` on at least one resource of `kind`.
     pub(crate) fn covers_some(&self, operation: Operation, kind: Kind) -> bool {
         self.gives(operation) && self.kind == kind
     }
 
-    /// Whether a column of this table could be among those that it names.
+    /// Returns true if this is a column grant that could match a column of `table`.
     pub(crate) fn names_column_of(&self, table: &str) -> bool {
         let (Pattern::Literal(name) | Pattern::Prefix(name)) = &self.pattern;
         let front = [table, "."].concat();
@@ -68,7 +69,7 @@ impl Grant {
 
     fn reaches(&self, resource: Resource<'_>) -> bool {
         let (kind, name) = (resource.kind(), resource.name());
-        // Who may have a table may have its columns.
+        // A grant on a table covers its columns.
         let table = || name.rsplit_once('.').map_or("", |(table, _)| table);
         match (self.kind, kind) {
             (Kind::Cluster, Kind::Cluster) => true,

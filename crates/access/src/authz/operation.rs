@@ -1,34 +1,34 @@
-//! What can be done, in Kafka's words and numbers (`AclOperation`).
+//! Operations, with the names and codes of Kafka's `AclOperation`.
 
 use std::fmt;
 
-/// Something that is done to a resource.
+/// An operation on a resource.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Operation {
-    /// Read its records, or take part in a group.
+    /// Read records, or join a group.
     Read = 3,
-    /// Write records to it.
+    /// Write records.
     Write = 4,
-    /// Make it.
+    /// Create the resource.
     Create = 5,
-    /// Delete it, or its records.
+    /// Delete the resource or its records.
     Delete = 6,
-    /// Change its shape, such as its number of partitions.
+    /// Alter the resource, for example its partition count.
     Alter = 7,
-    /// See that it is there, and how it stands.
+    /// See that the resource exists, and its state.
     Describe = 8,
-    /// What brokers ask of each other.
+    /// Send inter-broker requests.
     ClusterAction = 9,
-    /// See its settings.
+    /// Read the resource's settings.
     DescribeConfigs = 10,
-    /// Change its settings.
+    /// Change the resource's settings.
     AlterConfigs = 11,
     /// Get a producer id without a transactional id.
     IdempotentWrite = 12,
 }
 
 impl Operation {
-    /// All of them, with the names that grants use.
+    /// All operations, with their names in grants.
     pub const ALL: [(Self, &'static str); 10] = [
         (Self::Read, "read"),
         (Self::Write, "write"),
@@ -42,7 +42,7 @@ impl Operation {
         (Self::IdempotentWrite, "idempotent-write"),
     ];
 
-    /// Kafka's number, which is a bit in the answers of KIP-430.
+    /// Returns Kafka's code for the operation, which is its bit index in KIP-430 responses.
     pub const fn number(self) -> u32 {
         self as u32
     }
@@ -51,7 +51,7 @@ impl Operation {
         Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(operation, _)| operation)
     }
 
-    /// Whether who may do this may do `other`, too: Kafka's implications.
+    /// Returns true if permission for this operation implies permission for `other`, as in Kafka.
     pub(crate) const fn implies(self, other: Self) -> bool {
         match other {
             Self::Describe => {
@@ -65,7 +65,7 @@ impl Operation {
         }
     }
 
-    /// Whether it only looks, and not at records.
+    /// Returns true if the operation only reads metadata.
     pub(crate) const fn only_describes(self) -> bool {
         matches!(self, Self::Describe | Self::DescribeConfigs)
     }

@@ -1,27 +1,27 @@
-//! Who somebody is.
+//! Authenticated identities.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Who a connection speaks for.
+/// The identity of a connection's client.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Principal {
-    /// A part of this server.
+    /// One of the server's internal clients.
     Server,
-    /// Somebody, where nobody logs in.
+    /// Any client of a listener that requires no login.
     Anonymous,
-    /// A user by name.
+    /// A named user.
     User(Arc<str>),
 }
 
 impl Principal {
-    /// The user of this name.
+    /// Returns the principal of the user `name`.
     pub fn user(name: &str) -> Self {
         Self::User(name.into())
     }
 }
 
-/// As Kafka writes principals.
+/// Uses Kafka's principal format, such as `User:ann`.
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,6 +1,6 @@
-//! What something is done to.
+//! The resources that permissions apply to.
 
-/// A kind of resource, as grants name it.
+/// A resource type, as named in grants.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Kind {
     /// The server as a whole.
@@ -22,7 +22,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them, with their names in grants.
+    /// All resource types, with their names in grants.
     pub const ALL: [(Self, &'static str); 8] = [
         (Self::Cluster, "cluster"),
         (Self::Topic, "topic"),
@@ -43,14 +43,14 @@ impl Kind {
     }
 }
 
-/// Something that can be asked about.
+/// A named resource in an authorization check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Resource<'a> {
     /// The server as a whole.
     Cluster,
     /// A topic.
     Topic(&'a str),
-    /// A topic that one connector writes (rule R2).
+    /// A topic that only one connector may write to (rule R2).
     OwnedTopic(&'a str),
     /// A consumer group.
     Group(&'a str),
@@ -60,19 +60,19 @@ pub enum Resource<'a> {
     Connector(&'a str),
     /// A data stream.
     Stream(&'a str),
-    /// A table.
+    /// A table, as `schema.table`.
     Table(&'a str),
-    /// A column, with its table in front.
+    /// A column, as `schema.table.column`.
     Column(&'a str),
 }
 
-/// Topics that Kafka and this server keep their own state in (rule A4).
+/// Kafka's internal topics. The server's own start with `INTERNAL_PREFIX` (rule A4).
 const INTERNAL: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 const INTERNAL_PREFIX: &str = "highwater.";
-/// Configurations of connectors lie in it, with their passwords.
+/// The topic that stores connector configurations, including their passwords.
 const SECRETS: &str = "highwater.configs";
 
-/// Whether a topic is the server's own.
+/// Returns true if `topic` is an internal topic of Kafka or of the server.
 pub fn is_internal(topic: &str) -> bool {
     topic.starts_with(INTERNAL_PREFIX) || INTERNAL.contains(&topic)
 }

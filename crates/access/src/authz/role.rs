@@ -1,33 +1,34 @@
-//! What somebody may see and steer, whatever it is. Whose records one may read and write, grants say.
+//! Roles, which allow viewing and managing all resources. Grants control access to the records of
+//! specific resources.
 
 use serde::{Deserialize, Serialize};
 
 use super::operation::Operation;
 use super::resource::{Kind, Resource};
 
-/// A role; each has what the one before it has.
+/// A server-wide role. Each role includes the permissions of the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Sees that things are there, how they stand, and their settings. Reads no record.
+    /// Can see resources, their state and their settings, but cannot read records.
     View,
-    /// Makes, changes and deletes topics and groups, and steers connectors.
+    /// Can also create, alter and delete topics, delete groups, and control connectors.
     Operate,
-    /// Everything, the server's own topics included.
+    /// Can do everything, including on internal topics.
     Admin,
 }
 
 impl Role {
-    /// All of them, with their names.
+    /// All roles, with their names.
     pub const ALL: [(Self, &'static str); 3] =
         [(Self::View, "view"), (Self::Operate, "operate"), (Self::Admin, "admin")];
 
-    /// The role of this name.
+    /// Returns the role with this name, if there is one.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(role, _)| role)
     }
 
-    /// Its name.
+    /// Returns the role's name.
     pub fn name(self) -> &'static str {
         Self::ALL.into_iter().find(|(role, _)| *role == self).map_or("", |(_, name)| name)
     }
@@ -35,7 +36,7 @@ impl Role {
     pub(crate) fn gives(self, operation: Operation, resource: Resource<'_>) -> bool {
         match self {
             Self::Admin => true,
-            // As on the surface that streams are compatible with.
+            // This matches the API that data streams are compatible with.
             Self::View if resource.kind() == Kind::Stream => operation == Operation::Describe,
             _ if operation.only_describes() => true,
             Self::View => false,
@@ -52,9 +53,11 @@ fn steers(operation: Operation, resource: Resource<'_>) -> bool {
             !resource.is_internal() && matches!(operation, Create | Delete | Alter | AlterConfigs)
         }
         Kind::Group => operation == Delete,
-        // Its configuration says what is read, with whose password: that is for administrators.
+        // Only administrators may change a connector's configuration, which selects the data and
+        // credentials.
         Kind::Connector => operation == Alter,
-        // So is that of a stream, which says what its readers see.
+        // A stream's configuration controls what its readers see, so it is also for administrators
+        // only.
         Kind::Stream | Kind::TransactionalId | Kind::Table | Kind::Column => false,
     }
 }

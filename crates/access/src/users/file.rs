@@ -1,4 +1,4 @@
-//! The file that users are kept in: TOML, of one owner, replaced whole.
+//! The users file: a private TOML file that is replaced atomically on each change.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{Read as _, Write as _};
@@ -17,11 +17,11 @@ use crate::authz::grant::Grant;
 use crate::authz::role::Role;
 use crate::error::AccessError;
 
-/// The largest file that is read: 10,000 users with their grants, and more.
+/// Maximum file size in bytes, enough for more than 10,000 users with their grants.
 const LARGEST: u64 = 16 << 20;
-/// The longest name of a user, in bytes.
+/// Maximum length of a user name, in bytes.
 const LONGEST_NAME: usize = 256;
-/// Names that principals of our own bear.
+/// Names reserved for the built-in principals.
 const RESERVED: [&str; 2] = ["highwater", "ANONYMOUS"];
 
 const HEADING: &str = "\
@@ -29,18 +29,18 @@ const HEADING: &str = "\
 # it changes. The credential keys are salted, but keep this file private anyway.
 ";
 
-/// A users file by its path.
+/// A handle to the users file at a path.
 #[derive(Clone, Debug)]
 pub struct UsersFile {
     path: PathBuf,
 }
 
-/// What lies in the file.
+/// The parsed contents of a users file.
 #[derive(Debug, Default)]
 pub struct Contents {
-    /// The users.
+    /// The users that the file defines.
     pub users: Users,
-    /// What makes up an answer for who is none.
+    /// The key that generates mock credentials for unknown users.
     pub(crate) decoy: MockCredentials,
 }
 
@@ -66,27 +66,27 @@ struct Entry {
     tokens: Vec<String>,
 }
 
-/// What tells one state of a file from another: inode, length, and the time of the last change, of its
-/// mode and owner, too.
+/// A file's inode, length and ctime, used to detect changes. The ctime also changes with the mode
+/// and owner.
 pub(crate) type Stamp = (u64, u64, i64, i64);
 
 impl UsersFile {
-    /// The file at `path`, which need not be there yet.
+    /// Creates a handle for `path`, which need not exist yet.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }
     }
 
-    /// Where it is.
+    /// Returns the file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Reads it.
+    /// Reads and parses the file.
     ///
     /// # Errors
-    /// When it cannot be read, when others may read it, when its text is none of a users file.
+    /// Fails if the file is unreadable, has unsafe permissions or is invalid.
     pub fn read(&self) -> Result<Contents, AccessError> {
-        // Before it is opened: a pipe would keep us waiting.
+        // Check the file type first, because opening a pipe blocks.
         let metadata = std::fs::metadata(&self.path).map_err(|error| self.failed(error))?;
         if !metadata.is_file() {
             return Err(self.failed(std::io::Error::other("not a regular file")));
@@ -98,18 +98,19 @@ impl UsersFile {
         }
         let mut text = String::new();
         file.take(LARGEST + 1).read_to_string(&mut text).map_err(|error| self.failed(error))?;
-        // What is cut off could be read as fewer users.
+        // A truncated file could parse successfully with fewer users.
         if text.len() as u64 > LARGEST {
             return Err(self.failed(std::io::Error::other("the file is larger than 16 MiB")));
         }
         self.parse(&text)
     }
 
-    /// Reads it, and again after a change of `change`, which is written; a file that is not there
-    /// is one without users. Two that change it at once come one after the other.
+    /// Reads the users, applies `change` and writes them back. A missing file counts as empty. A
+    /// file lock serializes concurrent changes.
     ///
     /// # Errors
-    /// As [`read`](Self::read); what `change` says; when it cannot be written.
+    /// Returns the errors of [`read`](Self::read) and of `change`, or an error from writing the
+    /// file.
     pub fn change<T>(
         &self,
         change: impl FnOnce(&mut Users) -> Result<T, AccessError>,
@@ -135,7 +136,7 @@ impl UsersFile {
         Ok(changed)
     }
 
-    /// What tells this state of the file from another; none where it cannot be looked at.
+    /// Returns the file's change stamp, or `None` if its metadata cannot be read.
     pub(crate) fn stamp(&self) -> Option<Stamp> {
         let file = std::fs::metadata(&self.path).ok()?;
         Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
@@ -145,7 +146,7 @@ impl UsersFile {
         AccessError::File { path: self.path.clone(), source }
     }
 
-    /// Puts `text` in the file's place, with its owner and mode.
+    /// Atomically replaces the file with `text`, keeping its owner and mode.
     fn replace(&self, new: &Path, text: &str) -> std::io::Result<()> {
         match std::fs::remove_file(new) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
@@ -153,7 +154,7 @@ impl UsersFile {
         }
         let mut file = owners_file(new)?;
         if let Ok(old) = std::fs::metadata(&self.path) {
-            // Where root changes it, who reads it must be able to go on.
+            // If root makes the change, the server's user must still be able to read the file.
             chown(new, Some(old.uid()), Some(old.gid()))?;
             file.set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
         }
@@ -168,7 +169,7 @@ impl UsersFile {
         let at = |offset: usize| 1 + text.bytes().take(offset).filter(|b| *b == b'\n').count();
         let invalid =
             |line: usize, why: String| AccessError::Invalid { path: self.path.clone(), line, why };
-        // Not the error's own text: it quotes the value, which may be a key.
+        // The TOML error's own text quotes the value, which may be a key.
         let unread = |error: toml::de::Error| {
             let line = at(error.span().map_or(0, |span| span.start));
             invalid(line, "invalid TOML, or not in the users file format".to_owned())
@@ -178,7 +179,8 @@ impl UsersFile {
             .ok_or_else(|| invalid(1, "decoy_key must be 32 bytes in base64".to_owned()))?;
         let mut users = Users::default();
         for entry in document.users {
-            // Lines are counted where one is named, not once a user.
+            // Compute the line number only for an error. Doing so for every user takes quadratic
+            // time.
             let start = entry.name.span().start;
             let user = entry.user().map_err(|why| invalid(at(start), why))?;
             if users.get(&user.name).is_some() {
@@ -190,7 +192,7 @@ impl UsersFile {
     }
 }
 
-/// A file that its owner alone may read and write.
+/// Opens a file for writing, creating it with mode 0600 if necessary.
 fn owners_file(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)
 }
@@ -231,15 +233,15 @@ impl Contents {
             decoy_key: BASE64.encode(self.decoy.key()),
             users: self.users.iter().map(entry).collect(),
         };
-        // Texts and lists of texts: nothing in it that TOML could not hold.
+        // Cannot fail: the document contains only strings and lists of strings.
         format!("{HEADING}\n{}", toml::to_string(&document).unwrap_or_default())
     }
 }
 
-/// Whether a user can be called so.
+/// Validates a user name.
 ///
 /// # Errors
-/// When not.
+/// Fails if the name is empty, too long or reserved, or contains a control character.
 pub fn check_name(name: &str) -> Result<(), AccessError> {
     let why = if name.is_empty() {
         "the name is empty"
@@ -340,7 +342,7 @@ mod tests {
         }
     }
 
-    /// Half a file would be half its users; and whoever changes it then would write that half.
+    /// Reading part of a file would lose users, and the next change would make that loss permanent.
     #[test]
     fn what_is_too_large_or_no_file_is_refused_and_left() {
         let dir = tempfile::tempdir().unwrap();
@@ -360,7 +362,8 @@ mod tests {
         assert!(pipe.read().unwrap_err().to_string().contains("not a regular file"));
     }
 
-    /// Each user's line was counted from the file's beginning: minutes for a file of the largest size.
+    /// Guards against counting lines from the start for each user, which takes minutes for the
+    /// largest file.
     #[test]
     fn a_file_of_50000_users_is_read_whole() {
         let named = |number| User {

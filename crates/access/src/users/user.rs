@@ -1,4 +1,4 @@
-//! Users, and the one decision on who may do what.
+//! Users and the authorization decision.
 
 use std::collections::BTreeMap;
 
@@ -13,61 +13,61 @@ use crate::authz::principal::Principal;
 use crate::authz::resource::{Kind, Resource};
 use crate::authz::role::Role;
 
-/// Somebody who can log in.
+/// A user's name, permissions and credentials.
 #[derive(Clone, Debug)]
 pub struct User {
-    /// The name, as principals bear it.
+    /// The user name, as it appears in principals.
     pub name: String,
-    /// What it may see and steer, if anything.
+    /// The user's server-wide role, if any.
     pub role: Option<Role>,
-    /// Whose records it may read and write.
+    /// Permissions on specific resources.
     pub grants: Vec<Grant>,
-    /// What a password is held against; none for who has a certificate alone.
+    /// Password verifiers; empty for a user without a password.
     pub verifiers: Vec<Verifier>,
-    /// What programs show in place of a password.
+    /// Hashed bearer tokens, which programs use instead of a password.
     pub tokens: Vec<Token>,
 }
 
 impl User {
-    /// Whether this user may do it.
+    /// Returns true if the user's role or grants allow `operation` on `resource`.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         if self.role.is_some_and(|role| role.gives(operation, resource)) {
             return true;
         }
-        // No grant reaches what is the server's and the administrators' (rule A4).
+        // Grants never cover what is reserved for the server and administrators (rule A4).
         let reserved =
             resource.is_internal() || (resource.is_owned() && operation == Operation::Write);
         !reserved && self.grants.iter().any(|grant| grant.covers(operation, resource))
     }
 
-    /// Whether this user may do it to some resource of the kind.
+    /// Returns true if the user may perform `operation` on at least one resource of `kind`.
     fn may_somewhere(&self, operation: Operation, kind: Kind) -> bool {
         self.role == Some(Role::Admin)
             || self.grants.iter().any(|grant| grant.covers_some(operation, kind))
     }
 
-    /// What a password is held against, of this hash.
+    /// Returns the user's password verifier for `hash`.
     pub(crate) fn verifier(&self, hash: Hash) -> Option<&Verifier> {
         self.verifiers.iter().find(|verifier| verifier.hash() == hash)
     }
 }
 
-/// All users, by name.
+/// All users, keyed by user name.
 #[derive(Clone, Debug, Default)]
 pub struct Users(BTreeMap<String, User>);
 
 impl Users {
-    /// Of these; of two with one name the last one.
+    /// Collects users. If two have the same name, the last one wins.
     pub fn new(users: impl IntoIterator<Item = User>) -> Self {
         Self(users.into_iter().map(|user| (user.name.clone(), user)).collect())
     }
 
-    /// The user of this name.
+    /// Returns the user with this name.
     pub fn get(&self, name: &str) -> Option<&User> {
         self.0.get(name)
     }
 
-    /// Whose token this is. All are looked at, whichever fits.
+    /// Returns the user who owns a token. Compares all tokens, so that timing reveals nothing.
     pub(crate) fn with_token(&self, shown: &Shown) -> Option<&User> {
         let has = |user: &User| {
             user.tokens.iter().fold(Choice::from(0), |found, token| found | token.is(shown))
@@ -75,22 +75,23 @@ impl Users {
         self.0.values().fold(None, |found, user| if has(user).into() { Some(user) } else { found })
     }
 
-    /// By name.
+    /// Iterates over the users in name order.
     pub fn iter(&self) -> impl Iterator<Item = &User> {
         self.0.values()
     }
 
-    /// Puts a user in, in place of one of that name.
+    /// Inserts a user, replacing any user with the same name.
     pub fn put(&mut self, user: User) {
         self.0.insert(user.name.clone(), user);
     }
 
-    /// Takes a user out; false where there was none.
+    /// Removes a user. Returns false if the user did not exist.
     pub fn remove(&mut self, name: &str) -> bool {
         self.0.remove(name).is_some()
     }
 
-    /// The one check. Whoever is no user (any more) may do nothing.
+    /// Returns true if `principal` may perform `operation` on `resource`. An unknown or removed
+    /// user may do nothing.
     pub fn allow(
         &self,
         principal: &Principal,
@@ -106,7 +107,7 @@ impl Users {
         }
     }
 
-    /// Whether it is allowed on some resource of the kind.
+    /// Returns true if `principal` may perform `operation` on at least one resource of `kind`.
     pub fn allow_somewhere(&self, principal: &Principal, operation: Operation, kind: Kind) -> bool {
         match principal {
             Principal::Server | Principal::Anonymous => true,
@@ -117,9 +118,9 @@ impl Users {
     }
 }
 
-/// Where nobody logs in, everybody may do everything but what is the server's own (rule A4): its
-/// topics are not written, made, changed or deleted, those with secrets not read, and a trail has
-/// one writer (rule R2).
+/// Authorizes an anonymous client, which may do everything with three exceptions. It cannot write,
+/// create, alter or delete internal topics (rule A4), read the topic that holds secrets, or write
+/// to a trail (rule R2).
 fn open_to_all(operation: Operation, resource: Resource<'_>) -> bool {
     if resource.is_internal() {
         let reads = operation == Operation::Read && !resource.holds_secrets();
@@ -189,7 +190,7 @@ mod tests {
         assert!(!users.allow_somewhere(&principal, Operation::Write, Kind::Topic));
     }
 
-    /// A grant as a model has it: pairs of words, held against all there is.
+    /// A naive reference model that evaluates grants by comparing words.
     fn naively(grants: &[String], operation: &str, kind: &str, name: &str) -> bool {
         grants.iter().any(|grant| {
             let words: Vec<&str> = grant.split(' ').collect();

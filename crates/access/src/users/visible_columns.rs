@@ -1,4 +1,4 @@
-//! The tables and columns that somebody may read, as they were granted at one moment.
+//! A snapshot of the tables and columns that a user may read.
 
 use ring::digest::{SHA256, digest};
 
@@ -8,12 +8,13 @@ use crate::authz::resource::{Kind, Resource};
 use crate::authz::role::Role;
 use crate::users::user::User;
 
-/// See the module; nothing by default. Two that are equal see the same.
+/// A user's read grants on tables and columns. The default allows nothing. Equal values allow the
+/// same data.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VisibleColumns(Vec<Grant>);
 
 impl VisibleColumns {
-    /// `None` for who needs no grant.
+    /// Returns a user's visible columns, or `None` for an administrator, who needs no grants.
     pub(crate) fn of(user: &User) -> Option<Self> {
         let counts =
             |it: &&Grant| it.covers_some(Read, Kind::Table) || it.covers_some(Read, Kind::Column);
@@ -21,17 +22,17 @@ impl VisibleColumns {
             .then(|| Self(user.grants.iter().filter(counts).cloned().collect()))
     }
 
-    /// Whether a table is granted whole; the empty name stands for every table.
+    /// Returns true if the whole table is granted. The empty name means every table.
     pub fn has_table(&self, table: &str) -> bool {
         self.0.iter().any(|grant| grant.covers(Read, Resource::Table(table)))
     }
 
-    /// Whether a table is granted, or a column of it.
+    /// Returns true if the table or one of its columns is granted.
     pub fn has_some_of(&self, table: &str) -> bool {
         self.has_table(table) || self.0.iter().any(|grant| grant.names_column_of(table))
     }
 
-    /// Whether a column is granted, by itself or with its table.
+    /// Returns true if a column is granted, directly or through its table.
     pub fn has_column(&self, table: &str, column: &str) -> bool {
         let name = [table, column].join(".");
         let by_itself = |it: &Grant| {
@@ -40,17 +41,18 @@ impl VisibleColumns {
         self.has_table(table) || self.0.iter().any(by_itself)
     }
 
-    /// A hash of its grants, whatever their order.
+    /// Returns an order-independent hash of the grants.
     pub fn digest(&self) -> u64 {
         self.digests().last().unwrap_or_default()
     }
 
-    /// Whether it is the sight of that [digest](Self::digest), or has come of it by grants that were added at the end.
+    /// Returns true if these grants have that [digest](Self::digest), or had it before more grants
+    /// were appended.
     pub fn has_grown_from(&self, digest: u64) -> bool {
         self.digests().any(|earlier| earlier == digest)
     }
 
-    /// Of no grant, of the first, of the first two, and so on.
+    /// Returns the digest of each prefix of the grant list, starting with the empty one.
     fn digests(&self) -> impl Iterator<Item = u64> {
         std::iter::once(0).chain(self.0.iter().scan(0_u64, |sum, grant| {
             let hash = digest(&SHA256, grant.to_string().as_bytes());
@@ -59,7 +61,7 @@ impl VisibleColumns {
         }))
     }
 
-    /// Whether it has every grant of another.
+    /// Returns true if this set contains every grant of `other`.
     pub fn includes(&self, other: &Self) -> bool {
         other.0.iter().all(|grant| self.0.contains(grant))
     }

@@ -57,7 +57,7 @@ impl Store for FileStore {
     }
 }
 
-/// A crash leaves the old position or the new one.
+/// Replaces the file atomically, so that a crash leaves either the old position or the new one.
 fn replace(path: &Path, pos: &str) -> io::Result<()> {
     let fresh = path.with_extension("new");
     let mut file = File::create(&fresh)?;

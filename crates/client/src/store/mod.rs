@@ -43,12 +43,12 @@ impl fmt::Display for Scope {
     }
 }
 
-/// A move from the stored position to the next one. Only one writer can make it.
+/// A transition from the stored position to the next one. Only one writer can apply it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Checkpoint {
     /// The stream and consumer that the checkpoint belongs to.
     pub scope: Scope,
-    /// The position that the store must hold before the move.
+    /// The position that the store must hold before the transition.
     pub previous: String,
     /// The new position.
     pub pos: String,

@@ -5,13 +5,15 @@ use tokio_postgres::{Client, Transaction};
 use super::{Checkpoint, Scope, Store, failed};
 use crate::Error;
 
-/// `IF NOT EXISTS` alone needs the CREATE privilege, and fails when two sessions run it at once.
+/// Creates the table if it is missing. `IF NOT EXISTS` alone needs the CREATE privilege, and fails
+/// when two sessions run it at once.
 const CREATE: &str = "DO $$ BEGIN IF to_regclass('highwater_checkpoints') IS NULL THEN
     PERFORM pg_advisory_xact_lock(hashtext('highwater_checkpoints'));
     CREATE TABLE IF NOT EXISTS highwater_checkpoints
         (stream text, consumer text, pos text NOT NULL, PRIMARY KEY (stream, consumer));
     END IF; END $$";
-/// It also waits for a commit that a killed predecessor left in progress.
+/// Adds the checkpoint's row if it is missing. The statement also waits for a commit that a killed
+/// predecessor left in progress.
 const ADD: &str = "INSERT INTO highwater_checkpoints VALUES ($1, $2, '') ON CONFLICT DO NOTHING";
 const LOAD: &str = "SELECT pos FROM highwater_checkpoints WHERE stream = $1 AND consumer = $2";
 const SAVE: &str =

@@ -31,7 +31,8 @@ impl Store for Connection {
 impl Checkpoint {
     /// Commits a transaction of the store together with this checkpoint, or neither.
     pub fn commit_sqlite(&self, transaction: Transaction<'_>) -> Result<(), Error> {
-        // As by ON CONFLICT ROLLBACK: the checkpoint would be committed by itself.
+        // SQLite may have rolled back already, for example through ON CONFLICT ROLLBACK. The
+        // checkpoint would then be committed alone.
         if transaction.is_autocommit() {
             return Err(failed(std::io::Error::other("SQLite rolled back the transaction")));
         }

@@ -35,7 +35,7 @@ macro_rules! fields {
     };
 }
 
-/// Like `fields!`, and compiles only if a literal with these fields is complete.
+/// Like `fields!`, but also fails to compile if the struct has a field that is not listed.
 macro_rules! literal {
     ($name:ident { $($field:ident: $type:ty),+ $(,)? }) => {
         let _ = |value: $name| {

@@ -1,4 +1,4 @@
-//! Values from Avro's bytes, under the schema that they were written with.
+//! Decodes Avro binary data with the schema that it was written with.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use crate::logical::Logical;
 use crate::schema::{Schema, Type};
 use crate::value::{Map, Struct, Value};
 
-/// Values that may come without a byte of their own, beside one for each part of the schema.
+/// Number of zero-length values allowed, in addition to one for each node of the schema.
 const FREE: usize = 1024;
 
-/// The value of all of these bytes.
+/// Decodes one value, which must use all of `bytes`.
 pub(super) fn value(node: &Node, bytes: &[u8]) -> Result<Value, DataError> {
     let mut reader = Reader { rest: bytes, left: bytes.len() + node.size + FREE };
     let value = reader.value(node)?;
@@ -20,7 +20,7 @@ pub(super) fn value(node: &Node, bytes: &[u8]) -> Result<Value, DataError> {
 
 struct Reader<'a> {
     rest: &'a [u8],
-    /// How many values may still come: a list of what takes no bytes would not end.
+    /// Remaining budget of values. Without it, an array of zero-length items could be endless.
     left: usize,
 }
 
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
         self.take(N)?.try_into().map_err(|_| unfit("the data is truncated"))
     }
 
-    /// A number in zigzag form, seven bits a byte.
+    /// Reads a zigzag varint.
     fn long(&mut self) -> Result<i64, DataError> {
         let mut bits = 0_u64;
         for shift in (0..70).step_by(7) {
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Items in blocks, up to an empty one.
+    /// Reads the blocks of an array or map, up to the terminating empty block.
     fn blocks(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<(), DataError>,
@@ -151,7 +151,8 @@ impl<'a> Reader<'a> {
         loop {
             let count = self.long()?;
             if count < 0 {
-                // The block's size in bytes, for whoever wants to skip it.
+                // A negative count is followed by the block's size in bytes, which is needed only
+                // for skipping.
                 self.long()?;
             }
             if count == 0 {
@@ -171,7 +172,8 @@ impl<'a> Reader<'a> {
         Ok(row.into())
     }
 
-    /// A struct that may be absent has a schema that says so.
+    /// Reads the non-null branch of a union. A record takes `schema`, the optional variant of its
+    /// own schema.
     fn optional(&mut self, other: &Node, schema: &Schema) -> Result<Value, DataError> {
         match (&other.shape, Logical::of(schema)) {
             (Shape::Record(parts), _) => self.record(schema, parts),
@@ -179,7 +181,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A struct in which the field of the branch has a value.
+    /// Reads a union as a struct in which only the selected branch's field has a value.
     fn union(&mut self, schema: &Schema, branches: &[Arc<Node>]) -> Result<Value, DataError> {
         let number = self.length()?;
         let branch = branches.get(number).ok_or_else(|| unfit("unknown union branch"))?;

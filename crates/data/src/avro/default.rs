@@ -1,4 +1,5 @@
-//! Defaults in Avro schemas: values as JSON, bytes as text with a letter a byte.
+//! Default values in Avro schemas. They are JSON, with bytes written as a string of one character
+//! per byte.
 
 use serde_json::{Value as Json, json};
 
@@ -7,7 +8,7 @@ use crate::logical::Logical;
 use crate::schema::{Schema, Type};
 use crate::value::{Map, Struct, Value};
 
-/// The value that a default says.
+/// Converts a JSON default into a value of `schema`.
 pub(super) fn from_json(schema: &Schema, json: &Json) -> Result<Value, DataError> {
     if json.is_null() {
         return Ok(Value::Null);
@@ -61,7 +62,7 @@ fn plain(schema: &Schema, json: &Json) -> Option<Value> {
     })
 }
 
-/// The JSON of a default.
+/// Converts a default value into JSON.
 pub(super) fn to_json(schema: &Schema, value: &Value) -> Result<Json, DataError> {
     if value.is_null() {
         return Ok(Json::Null);

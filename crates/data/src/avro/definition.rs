@@ -1,4 +1,4 @@
-//! The Avro schema that stands for one of Connect, as JSON.
+//! Converts a Connect schema into the JSON of an Avro schema.
 
 use std::collections::HashMap;
 
@@ -10,12 +10,13 @@ use crate::error::DataError;
 use crate::logical::{self, Logical};
 use crate::schema::{Field, Fields, Schema, Type};
 
-/// The JSON of an Avro schema.
+/// Returns the Avro schema for a Connect schema, as JSON.
 pub(super) fn of(schema: &Schema) -> Result<Json, DataError> {
     Names::default().of(schema)
 }
 
-/// The records that are defined so far, by their full names: each is defined where it comes first.
+/// The records defined so far, by full name. A record is defined at its first use and referenced
+/// afterwards.
 #[derive(Default)]
 struct Names {
     defined: HashMap<String, Schema>,
@@ -27,7 +28,7 @@ impl Names {
         Ok(match (schema.is_optional(), schema.default_value().is_null()) {
             (false, _) => base,
             (true, true) => json!(["null", base]),
-            // The branch of the default comes first.
+            // Avro requires the default's branch to come first.
             (true, false) => json!([base, "null"]),
         })
     }
@@ -67,7 +68,7 @@ impl Names {
             }
         }
         describe(&mut members, schema)?;
-        // A type that nothing stands beside is its name alone.
+        // A type without attributes is written as just its name.
         if members.len() == 1 {
             return Ok(members.remove("type").unwrap_or_default());
         }
@@ -97,7 +98,7 @@ impl Names {
         Ok(list.into())
     }
 
-    /// A map of Avro where the keys are plain strings, else an array of entries.
+    /// Writes an Avro map if the keys are required strings, otherwise an array of entry records.
     fn map(
         &mut self,
         members: &mut Members<String, Json>,
@@ -142,7 +143,7 @@ impl Names {
     }
 }
 
-/// Namespace and name of a schema.
+/// Returns the namespace and name of a schema, using `default` for an unnamed one.
 fn name_of(schema: &Schema, default: &str) -> Result<(String, String), DataError> {
     let Some(full) = schema.name() else {
         return Ok((NAMESPACE.to_owned(), default.to_owned()));
@@ -177,7 +178,8 @@ const fn plain_name(kind: &Type) -> &'static str {
     }
 }
 
-/// What Avro does not have, beside the type, so that it comes back.
+/// Adds the logical type and the `connect.*` attributes, so that the Connect schema can be
+/// restored.
 fn describe(members: &mut Members<String, Json>, schema: &Schema) -> Result<(), DataError> {
     let mut put = |name: &str, value: Json| drop(members.insert(name.to_owned(), value));
     match schema.kind() {

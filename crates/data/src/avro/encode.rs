@@ -1,11 +1,11 @@
-//! Values as Avro's bytes.
+//! Encodes values as Avro binary data.
 
 use super::node::{Node, Shape};
 use crate::error::DataError;
 use crate::logical::Logical;
 use crate::value::Value;
 
-/// Appends the bytes of a value.
+/// Appends the encoding of a value to `out`.
 pub(super) fn value(
     node: &Node,
     value: &Value,
@@ -73,7 +73,7 @@ fn plain(node: &Node, value: &Value, keep_null: bool, out: &mut Vec<u8>) -> Resu
     Ok(())
 }
 
-/// One block of all items, and the empty one that ends them.
+/// Writes all items as one block, followed by the terminating empty block.
 fn block<'a, T: 'a>(
     out: &mut Vec<u8>,
     items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
@@ -95,7 +95,7 @@ fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A number in zigzag form, seven bits a byte.
+/// Writes a zigzag varint.
 fn long(out: &mut Vec<u8>, value: i64) {
     let mut bits = ((value << 1) ^ (value >> 63)).cast_unsigned();
     loop {

@@ -1,6 +1,6 @@
-//! Avro as the AvroConverter that people use with a schema registry has it: schemas of Connect as
-//! schemas of Avro with what Avro lacks beside them, and values as Avro's bytes.
-//! It uses no other folder.
+//! Avro support compatible with Confluent's AvroConverter. Connect schemas map to Avro schemas,
+//! with extra attributes for what Avro lacks, and values map to Avro binary data. Uses no other
+//! folder.
 
 mod decode;
 mod default;
@@ -16,7 +16,7 @@ use crate::value::{SchemaAndValue, Value};
 
 use node::Node;
 
-/// An Avro schema: what a registry holds under an id.
+/// A parsed Avro schema, as a registry stores it under an id.
 #[derive(Clone, Debug)]
 pub struct AvroSchema {
     root: Arc<Node>,
@@ -24,38 +24,40 @@ pub struct AvroSchema {
 }
 
 impl AvroSchema {
-    /// Reads the JSON of a schema.
+    /// Parses the JSON of a schema.
     ///
     /// # Errors
-    /// It is none, or means nothing in Connect: a type within itself, a field that is always null.
+    /// Fails if the schema is invalid or has no Connect equivalent, such as a recursive type or a
+    /// field of type null.
     pub fn parse(text: &str) -> Result<Self, DataError> {
         Ok(Self { root: node::parse(text)?, text: text.into() })
     }
 
-    /// The Avro schema that stands for this one of Connect.
+    /// Returns the Avro schema for a Connect schema.
     ///
     /// # Errors
-    /// Avro has none: a name that is none there, two structs of one name.
+    /// Fails if Avro cannot represent the schema, for example because of an invalid name or two
+    /// different structs with one name.
     pub fn of(schema: &Schema) -> Result<Self, DataError> {
         let text = definition::of(schema)?.to_string();
         let root = node::parse(&text)?;
         Ok(Self { root, text: text.into() })
     }
 
-    /// Its JSON.
+    /// Returns the schema's JSON text.
     pub const fn text(&self) -> &Arc<str> {
         &self.text
     }
 
-    /// What it means in Connect; `None` for null.
+    /// Returns the equivalent Connect schema, or `None` for the type null.
     pub fn schema(&self) -> Option<&Schema> {
         self.root.schema.as_ref()
     }
 
-    /// The bytes of a value.
+    /// Encodes a value as Avro binary data.
     ///
     /// # Errors
-    /// It is no value of this schema.
+    /// Fails if the value does not match the schema.
     pub fn encode(&self, value: &Value) -> Result<Vec<u8>, DataError> {
         let mut out = Vec::new();
         self.append(value, false, &mut out)?;
@@ -72,10 +74,11 @@ impl AvroSchema {
         encode::value(&self.root, value, keep_null, out)
     }
 
-    /// The value of all of these bytes; null has no schema, as there.
+    /// Decodes one value from all of `bytes`. As in Confluent's converter, a null value has no
+    /// schema.
     ///
     /// # Errors
-    /// They are none of this schema.
+    /// Fails if the bytes do not match the schema.
     pub fn decode(&self, bytes: &[u8]) -> Result<SchemaAndValue, DataError> {
         let value = decode::value(&self.root, bytes)?;
         let schema = self.root.schema.clone().filter(|_| !value.is_null());

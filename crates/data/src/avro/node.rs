@@ -1,4 +1,4 @@
-//! An Avro schema as it is read from its JSON, each part with the schema of Connect that it means.
+//! Parses an Avro schema into a tree of nodes, each with its equivalent Connect schema.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,34 +11,36 @@ use crate::logical::Logical;
 use crate::schema::{Fields, Schema, Type};
 use crate::value::Value;
 
-/// The namespace of names that no schema gave.
+/// The namespace of generated names.
 pub(super) const NAMESPACE: &str = "io.confluent.connect.avro";
-/// The name of a record without one.
+/// The name given to an unnamed record.
 pub(super) const DEFAULT_NAME: &str = "ConnectDefault";
-/// The name of the records that stand for the entries of a map whose keys are no strings.
+/// The name of the records that represent the entries of a map with non-string keys.
 pub(super) const MAP_ENTRY: &str = "MapEntry";
-/// Parameter with an Avro decimal's precision, where it is not [`DEFAULT_PRECISION`].
+/// Schema parameter that holds an Avro decimal's precision, if it differs from
+/// [`DEFAULT_PRECISION`].
 pub(super) const PRECISION: &str = "connect.decimal.precision";
-/// The precision of decimals that name none.
+/// The precision of a decimal that specifies none.
 pub(super) const DEFAULT_PRECISION: i64 = 64;
 
-/// No schema has more parts, each counted wherever it is used: what walks all of them stays short.
+/// Maximum number of nodes in a schema, counting each use of a named type. This bounds the time of
+/// a traversal.
 const LARGEST: usize = 100_000;
-/// No schema nests deeper.
+/// Maximum nesting depth of a schema.
 const DEEPEST: usize = 100;
 
-/// A part of an Avro schema.
+/// A node of an Avro schema.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) shape: Shape,
-    /// What it means in Connect; `None` for null.
+    /// The equivalent Connect schema. `None` for the type null.
     pub(super) schema: Option<Schema>,
-    /// How many parts it has, each counted wherever it is used.
+    /// Number of nodes in this subtree, counting each use of a named type.
     pub(super) size: usize,
     depth: usize,
 }
 
-/// How its bytes lie.
+/// The binary layout of a node.
 #[derive(Debug)]
 pub(super) enum Shape {
     Null,
@@ -53,10 +55,10 @@ pub(super) enum Shape {
     Enum(Vec<Arc<str>>),
     Array(Arc<Node>),
     Map(Arc<Node>),
-    /// Records of a key and a value each, which mean one map.
+    /// An array of key-value records that represents a map.
     Entries(Arc<Node>, Arc<Node>),
     Record(Vec<Arc<Node>>),
-    /// A union with null, which is branch 0 or 1.
+    /// A union of one type and null, with the index of the null branch (0 or 1).
     Optional(Arc<Node>, usize),
     Union(Vec<Arc<Node>>),
 }
@@ -87,14 +89,14 @@ impl Node {
     }
 }
 
-/// Reads a schema.
+/// Parses the JSON of a schema.
 pub(super) fn parse(text: &str) -> Result<Arc<Node>, DataError> {
     let json = serde_json::from_str(text)
         .map_err(|error| DataError::unfit(format!("the Avro schema is not valid JSON: {error}")))?;
     Parser::default().node(&json, "")
 }
 
-/// The named types so far; `None` while one is being read.
+/// The parser's table of named types. An entry is `None` while its type is being parsed.
 #[derive(Default)]
 struct Parser {
     names: HashMap<String, Option<Arc<Node>>>,
@@ -120,7 +122,7 @@ impl Parser {
         }
     }
 
-    /// A type by its name, and what stands beside it.
+    /// Parses a type given by its name and attributes.
     fn named(&mut self, name: &str, members: &Members<String, Json>, namespace: &str) -> Parsed {
         let plain = |shape, kind| Node::new(shape, Some(schema(kind, members)?));
         match name {
@@ -267,7 +269,7 @@ impl Parser {
     }
 }
 
-/// How a branch of a union is called: by its type, or its own name without namespace.
+/// Returns the field name for a union branch: its type, or its own name without the namespace.
 fn branch_name(json: &Json) -> &str {
     let name = match json {
         Json::String(name) => name,
@@ -334,7 +336,7 @@ fn fixed(full: &str, members: &Members<String, Json>) -> Parsed {
     Node::new(Shape::Fixed(size), Some(schema))
 }
 
-/// The schema of a type with what Connect wrote beside it.
+/// Builds the Connect schema of a type from its `connect.*` attributes.
 fn schema(kind: Type, members: &Members<String, Json>) -> Result<Schema, DataError> {
     let text = |name: &str| members.get(name).and_then(Json::as_str).map(Arc::from);
     let mut schema = logical(kind, members)?;
@@ -380,7 +382,8 @@ fn logical(kind: Type, members: &Members<String, Json>) -> Result<Schema, DataEr
     })
 }
 
-/// The default of a field stands in the field; a flag says that it was written so.
+/// Applies an Avro field's default to its schema. A parameter records that the default came from
+/// the field.
 fn with_field_default(schema: Schema, json: &Json) -> Result<Schema, DataError> {
     let value = default::from_json(&schema, json)?;
     if *schema.default_value() == value && value != Value::Null {

@@ -50,7 +50,8 @@ pub(super) fn extension_name(field: &str) -> String {
     "iodebezium".chars().chain(field.chars().filter(char::is_ascii_alphanumeric)).collect()
 }
 
-/// CloudEvents has only 32-bit integers, so an int64 becomes a string.
+/// Returns the schema of an extension attribute. CloudEvents has only 32-bit integers, so an int64
+/// becomes a string.
 pub(super) fn extension_schema(Field { name, schema }: &Field) -> Result<Schema, DataError> {
     let kind = match schema.kind() {
         Type::Boolean => Type::Boolean,

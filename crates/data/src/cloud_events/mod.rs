@@ -30,7 +30,7 @@ const CACHED_SCHEMAS: usize = 2000;
 /// Writes change events as CloudEvents.
 #[derive(Debug)]
 pub struct CloudEventsConverter {
-    /// Writes the event, unless that is Avro too.
+    /// The JSON converter for the event. `None` if the event is written as Avro.
     event_json: Option<JsonConverter>,
     data: DataFormat,
     from_headers: FromHeaders,
@@ -48,7 +48,8 @@ enum DataFormat {
     Avro { converter: Box<AvroConverter>, registry_urls: String },
 }
 
-/// Schemas by their name and the identity of their origin, which is held to keep the identity unique.
+/// A cache of derived schemas, keyed by the original schema's identity and a name. Each entry keeps
+/// the original alive, so that its identity is not reused.
 #[derive(Debug)]
 struct DerivedSchemas(Mutex<Cache<(usize, String), [Schema; 2]>>);
 

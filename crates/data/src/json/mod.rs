@@ -18,28 +18,28 @@ use crate::error::DataError;
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
 
-/// How decimals are written.
+/// The output format of decimals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DecimalFormat {
-    /// Their bytes in base64.
+    /// The unscaled bytes in Base64.
     #[default]
     Base64,
     /// A JSON number.
     Numeric,
 }
 
-/// What a [`JsonConverter`] is told.
+/// The options of a [`JsonConverter`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JsonOptions {
-    /// Whether each value stands beside its schema, in an envelope.
+    /// Whether each value is wrapped in an envelope together with its schema.
     pub schemas_enable: bool,
-    /// How many schemas are remembered each way.
+    /// Number of schemas cached in each direction.
     pub schemas_cache_size: usize,
-    /// See [`DecimalFormat`].
+    /// The output format of decimals. See [`DecimalFormat`].
     pub decimal_format: DecimalFormat,
     /// Whether a null is read and written as the default of its schema.
     pub replace_null_with_default: bool,
-    /// The schema of every value that is read, as JSON; the values then come without.
+    /// The JSON schema of all values that are read. If set, the values have no envelope.
     pub schema_content: Option<String>,
 }
 
@@ -55,26 +55,27 @@ impl Default for JsonOptions {
     }
 }
 
-/// A schema and its text.
+/// A schema and its serialized JSON.
 type Written = (Schema, Arc<[u8]>);
 
-/// See the module.
+/// A converter between Connect values and JSON, compatible with Kafka Connect's JsonConverter.
 #[derive(Debug)]
 pub struct JsonConverter {
     options: JsonOptions,
     /// The schema of `schema.content`.
     fixed: Option<Schema>,
-    /// Schemas by their text.
+    /// Parsed schemas, by their JSON text.
     read: Mutex<Cache<Box<str>, Schema>>,
-    /// Texts by the identity of their schemas, which are held so that it stays theirs.
+    /// Serialized schemas, by schema identity. Each entry holds its schema, so that the identity
+    /// cannot be reused.
     written: Mutex<Cache<usize, Written>>,
 }
 
 impl JsonConverter {
-    /// A converter with these options.
+    /// Creates a converter with these options.
     ///
     /// # Errors
-    /// `schema.content` is no schema.
+    /// Fails if `schema.content` is not a valid schema.
     pub fn new(options: JsonOptions) -> Result<Self, DataError> {
         let fixed = match &options.schema_content {
             Some(text) if options.schemas_enable => {
@@ -87,10 +88,10 @@ impl JsonConverter {
         Ok(Self { options, fixed, read, written })
     }
 
-    /// The bytes of a value; `None` for null without schema.
+    /// Serializes a value. Returns `None` for a null without a schema.
     ///
     /// # Errors
-    /// The value does not fit its schema.
+    /// Fails if the value does not match its schema.
     pub fn from_connect(
         &self,
         schema: Option<&Schema>,
@@ -138,10 +139,10 @@ impl JsonConverter {
         Ok(text)
     }
 
-    /// The value of these bytes.
+    /// Deserializes a value.
     ///
     /// # Errors
-    /// They are no JSON, lack the envelope, or do not fit the schema.
+    /// Fails if the bytes are not JSON, lack the envelope, or do not match the schema.
     pub fn to_connect(&self, bytes: Option<&[u8]>) -> Result<SchemaAndValue, DataError> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::default()) };
         let (schema, payload) = if !self.options.schemas_enable {
@@ -170,16 +171,17 @@ impl JsonConverter {
     }
 }
 
-/// About how many bytes a value takes beside its schema: a text is most often copied once so.
+/// Estimates a value's serialized size without its schema, so that a string is usually copied only
+/// once.
 fn size_hint(value: &Value) -> usize {
     const ENVELOPE: usize = 32;
     ENVELOPE + if let Value::String(text) = value { text.len() } else { 96 }
 }
 
-/// Words that the parser keeps for itself, and would read as something else.
+/// Prefix of the keys that `serde_json` reserves, and would interpret specially.
 const RESERVED: &str = "$serde_json::private::";
 
-/// Nothing but space is null, as in Connect.
+/// Parses JSON. As in Connect, input that is only whitespace is null.
 fn parse(bytes: &[u8]) -> Result<Json, DataError> {
     let text = checked(bytes)?;
     if text.trim_matches([' ', '\t', '\r', '\n']).is_empty() {
@@ -194,7 +196,7 @@ fn checked(bytes: &[u8]) -> Result<&str, DataError> {
     if text.contains(RESERVED) {
         return Err(DataError::unfit(format!("JSON that contains {RESERVED:?} is not supported")));
     }
-    // A mark of the byte order says nothing of UTF-8.
+    // A byte order mark carries no information in UTF-8.
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
@@ -205,7 +207,7 @@ fn not_json(error: &serde_json::Error) -> DataError {
 const NO_ENVELOPE: &str = "schemas.enable=true requires JSON with only the fields schema and payload; set it \
      to false for plain JSON";
 
-/// The two members of an envelope as they stand.
+/// Returns the raw `schema` and `payload` members of an envelope.
 fn envelope(bytes: &[u8]) -> Result<(&RawValue, &RawValue), DataError> {
     let text = checked(bytes)?;
     let members: Vec<(Cow<'_, str>, &RawValue)> = members(text)?;
@@ -220,7 +222,8 @@ fn envelope(bytes: &[u8]) -> Result<(&RawValue, &RawValue), DataError> {
 
 fn members(text: &str) -> Result<Vec<(Cow<'_, str>, &RawValue)>, DataError> {
     use serde::de::{Deserializer, MapAccess, Visitor};
-    /// More members than an envelope has say already that it is none.
+    /// Maximum number of members kept. This many is enough to show that the object is not an
+    /// envelope.
     const ENOUGH: usize = 8;
     struct Members;
     #[derive(serde::Deserialize)]

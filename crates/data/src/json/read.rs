@@ -1,5 +1,5 @@
-//! Values from JSON. Where Connect would give another value than the one that stands there (300 as an
-//! int8, a text as a number), it is refused.
+//! Reads values from JSON. Input that Connect would silently change, such as 300 as an int8 or a
+//! string as a number, is rejected.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use crate::value::{Map, Struct, Value};
 
 type Read = Result<Value, DataError>;
 
-/// The value that stands there; nothing there is read as null.
+/// Converts JSON into a value. A missing value is read as null.
 pub(super) fn value(schema: Option<&Schema>, json: Option<&Json>, replace_null: bool) -> Read {
     match (schema, json) {
         (None, None | Some(Json::Null)) => Ok(Value::Null),
@@ -69,7 +69,7 @@ fn double(number: &Number) -> Result<f64, DataError> {
     if value.is_finite() { Ok(value) } else { Err(beyond("a double")) }
 }
 
-/// The number itself is not said: it is content.
+/// Returns an out-of-range error. It omits the number, which is row data.
 fn beyond(what: &str) -> DataError {
     DataError::unfit(format!("a number is out of range for {what}"))
 }
@@ -143,7 +143,7 @@ fn float(kind: &Type, text: &str) -> Option<Value> {
     }
 }
 
-/// What is written for numbers that JSON cannot say.
+/// Parses the strings that represent NaN and the infinities, which JSON numbers cannot express.
 fn not_finite(kind: &Type, text: &str) -> Option<Value> {
     let value = match text {
         "NaN" => f64::NAN,
@@ -196,7 +196,7 @@ fn row(
 ) -> Read {
     let mut row =
         Struct::new(schema).ok_or_else(|| DataError::unfit("the schema is not a struct schema"))?;
-    // A wide struct is not searched field by field.
+    // Index the members, to avoid a linear search per field in a wide struct.
     let by_name: HashMap<&str, &Json> =
         members.iter().map(|(name, json)| (name.as_str(), json)).collect();
     for (place, field) in fields.iter().enumerate() {

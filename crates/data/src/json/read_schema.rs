@@ -1,4 +1,4 @@
-//! Schemas from JSON.
+//! Reads schemas from JSON.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::read;
 use crate::error::DataError;
 use crate::schema::{Fields, Schema, Type};
 
-/// The schema that stands there; `None` for null.
+/// Converts JSON into a schema. Returns `None` for null.
 pub(super) fn schema(json: &Json, replace_null: bool) -> Result<Option<Schema>, DataError> {
     if json.is_null() {
         return Ok(None);

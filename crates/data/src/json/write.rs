@@ -1,4 +1,4 @@
-//! Values as JSON, byte for byte as Jackson writes them.
+//! Writes values as JSON, byte for byte as Jackson does.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -122,7 +122,7 @@ impl Writer {
         Ok(())
     }
 
-    /// An object where the keys are texts (`named`), else an array of pairs.
+    /// Writes a map as an object if its keys are strings (`named`), otherwise as an array of pairs.
     fn map(
         &self,
         out: &mut Vec<u8>,
@@ -180,7 +180,7 @@ pub(super) fn comma(out: &mut Vec<u8>, place: usize) {
     }
 }
 
-/// JSON has no number that is not finite; Jackson quotes them.
+/// Writes a float. Like Jackson, quotes NaN and the infinities, which JSON numbers cannot express.
 fn float(out: &mut Vec<u8>, finite: bool, number: &str) {
     if finite {
         out.extend_from_slice(number.as_bytes());
@@ -189,8 +189,8 @@ fn float(out: &mut Vec<u8>, finite: bool, number: &str) {
     }
 }
 
-/// A text with what must be escaped, in upper-case hexadecimal digits; Jackson escapes what UTF-16 takes
-/// two units for, too.
+/// Writes a JSON string with uppercase hexadecimal escapes. Like Jackson, also escapes characters
+/// that need a UTF-16 surrogate pair.
 pub(super) fn text(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     // Most strings need no escapes and are copied at once. 0xF0 starts a character above U+FFFF.

@@ -1,4 +1,4 @@
-//! Schemas as JSON.
+//! Writes schemas as JSON.
 
 use super::write::{Writer, comma, text};
 use crate::error::DataError;
@@ -6,7 +6,7 @@ use crate::schema::{Schema, Type};
 
 type Written = Result<(), DataError>;
 
-/// Writes a schema; of a field of a struct, with its name.
+/// Writes a schema. `field` is its field name if it belongs to a struct.
 pub(super) fn schema(
     writer: &Writer,
     out: &mut Vec<u8>,

@@ -35,7 +35,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// `trust` names a file of authorities that replace those of the operating system.
+    /// Creates a registry client. `trust` names a file of CA certificates that replace those of the
+    /// operating system.
     pub(crate) fn new(
         servers: Vec<Server>,
         policy: RequestPolicy,
@@ -49,7 +50,8 @@ impl Registry {
         Ok(Self { servers, client, retries, backoff })
     }
 
-    /// The id of a schema under a subject; registered there, or looked up.
+    /// Returns the id of a schema under a subject. Registers the schema if `register` is true, and
+    /// otherwise looks it up.
     pub(crate) async fn id_of(
         &self,
         subject: &str,
@@ -64,7 +66,7 @@ impl Registry {
         id.ok_or_else(|| strange(&path, "no id"))
     }
 
-    /// The text of the schema of an id.
+    /// Returns the text of the schema with this id.
     pub(crate) async fn schema_of(&self, id: u32) -> Result<String, DataError> {
         let path = format!("/schemas/ids/{id}");
         let answer = self.call(Method::GET, &path, None).await?;
@@ -82,7 +84,8 @@ impl Registry {
         text.map(ToOwned::to_owned).ok_or_else(|| strange(&path, "no schema"))
     }
 
-    /// The answer to a request: of one server after the other, and again, until one gives an answer.
+    /// Sends a request to each server in turn, with retries, and returns the first definite
+    /// response.
     async fn call(
         &self,
         method: Method,
@@ -123,13 +126,13 @@ impl Registry {
     }
 }
 
-/// Whether asking again may help.
+/// Returns true for a status that is worth retrying.
 fn passes(status: StatusCode) -> bool {
     status.is_server_error()
         || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT)
 }
 
-/// What an answer that is no success says, on one line.
+/// Formats an error response as one line.
 fn said(status: StatusCode, text: &[u8]) -> String {
     const LONGEST: usize = 300;
     let number = status.as_u16();
@@ -145,7 +148,7 @@ fn strange(path: &str, what: &str) -> DataError {
     DataError::RegistryRefused(format!("the schema registry responded to {path} with {what}"))
 }
 
-/// A part of a path, with what is no letter of one in percent form.
+/// Percent-encodes a path segment.
 fn escaped(text: &str) -> String {
     let mut path = String::new();
     for byte in text.bytes() {

@@ -1,4 +1,4 @@
-//! The address of a registry, and the login to it.
+//! The address and credentials of a registry server.
 
 use std::fmt;
 
@@ -6,12 +6,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use highwater_net::http::Uri;
 
-/// A login, as it is sent.
+/// Credentials, as the value of an `Authorization` header.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Login(String);
 
 impl Login {
-    /// `user:password`.
+    /// Creates basic credentials from `user:password`.
     pub(crate) fn new(user_info: &str) -> Self {
         Self(format!("Basic {}", STANDARD.encode(user_info)))
     }
@@ -21,26 +21,26 @@ impl Login {
     }
 }
 
-/// Nothing of it is shown.
+/// Hides the credentials.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Login")
     }
 }
 
-/// Where a server of a registry is.
+/// The address and login of one registry server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Server {
     secure: bool,
     pub(super) host: String,
     pub(super) port: u16,
-    /// What stands before each path.
+    /// The prefix of every request path.
     base: String,
     pub(super) login: Option<Login>,
 }
 
 impl Server {
-    /// Reads an address; a login in it counts where none is given.
+    /// Parses a URL. Credentials in the URL are used unless `login` is given.
     pub(crate) fn new(url: &str, login: Option<Login>) -> Result<Self, String> {
         let wrong = || "must be http://host:port or https://host:port".to_owned();
         let uri: Uri = url.trim().parse().map_err(|_| wrong())?;
@@ -65,7 +65,7 @@ impl Server {
     }
 }
 
-/// Without the login.
+/// Formats the URL without its credentials.
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.secure { "https" } else { "http" };

@@ -28,7 +28,7 @@ pub fn row_data(data: impl Display) -> String {
     format!("{ROW_DATA_START}{data}{ROW_DATA_END}")
 }
 
-/// Removes the marks and keeps the row data.
+/// Removes the markers around row data in a message, leaving the data visible.
 pub fn show_row_data(message: &str) -> String {
     replace(message, |data| data)
 }

@@ -1,5 +1,5 @@
-//! The AvroConverter against a registry that is played here: what it asks, what it remembers, and what
-//! it makes of refusals, silence and TLS.
+//! Tests the AvroConverter against a mock schema registry: requests, caching, error responses,
+//! timeouts and TLS.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,14 +13,15 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// Answers in order, the last one for ever: status and body, or silence.
+/// A scripted response: a status and body, or no response at all. The mock sends them in order and
+/// repeats the last one.
 #[derive(Clone)]
 pub(crate) enum Answer {
     Say(u16, &'static str),
     Silence,
 }
 
-/// A registry and the requests that came: the first line, the login, and the body.
+/// A mock schema registry that records the text of each request.
 pub(crate) struct Played {
     pub(crate) port: u16,
     pub(crate) asked: Arc<Mutex<Vec<String>>>,

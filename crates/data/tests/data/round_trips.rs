@@ -1,4 +1,4 @@
-//! Any value comes back from its bytes as it was.
+//! Property tests that values survive serialization and deserialization unchanged.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ fn any_value() -> impl Strategy<Value = SchemaAndValue> {
     })
 }
 
-/// A field in two is optional and null.
+/// Builds a struct. Fields whose flag is set are optional and null.
 fn row(fields: Vec<(String, SchemaAndValue, bool)>) -> SchemaAndValue {
     let fields: BTreeMap<_, _> =
         fields.into_iter().map(|(name, value, null)| (name, (value, null))).collect();
@@ -79,7 +79,8 @@ proptest! {
         let converter = JsonConverter::new(JsonOptions { decimal_format, ..Default::default() }).unwrap();
         let bytes = converter.from_connect(value.schema.as_ref(), &value.value).unwrap();
         let read = converter.to_connect(bytes.as_deref()).unwrap();
-        // A numeric decimal does not keep zeros before an exponent: the judge says that Connect's neither.
+        // A numeric decimal loses zeros before an exponent. The comparison with Kafka Connect shows
+        // the same behaviour there.
         if !numeric {
             prop_assert_eq!(&read, &value);
         }
@@ -88,7 +89,8 @@ proptest! {
 
     #[test]
     fn a_value_comes_back_from_avro(value in any_value()) {
-        // Structs without a name have one name in Avro: two of them with other fields have no schema.
+        // Unnamed structs all get the same name in Avro, so no Avro schema exists if two of them
+        // have different fields.
         if let Ok(avro) = AvroSchema::of(value.schema.as_ref().unwrap()) {
             let bytes = avro.encode(&value.value).unwrap();
             let again = AvroSchema::parse(avro.text()).unwrap();
@@ -139,7 +141,7 @@ fn nothing_nests_without_bound() {
     let deep = "[".repeat(200_000);
     assert!(json.to_connect(Some(deep.as_bytes())).is_err());
     assert_eq!(infer::parse(&deep).value, Value::text(deep.as_str()));
-    // Each level that is no map after all is read once more.
+    // Each level that turns out not to be a map is parsed again.
     let again = r#"{"a": "#.repeat(60);
     assert_eq!(infer::parse(&again).value, Value::text(again.as_str()));
     let deep = format!("{}1{}", "[".repeat(5000), "]".repeat(5000));

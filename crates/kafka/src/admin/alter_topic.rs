@@ -1,4 +1,4 @@
-//! Changing single settings of a topic (KIP-339).
+//! Changes individual topic settings (KIP-339).
 
 use highwater_protocol::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
 
@@ -6,24 +6,24 @@ use crate::admin::{TOPIC_RESOURCE, check_existing, silent};
 use crate::network::cluster::{Cluster, Failure};
 use crate::{Admin, KafkaError};
 
-/// Kafka's numbers for what is done to a setting.
+/// Values of `config_operation` in IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// A change of one setting.
+/// A change to one topic setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingChange {
-    /// Key.
+    /// Configuration key.
     pub name: String,
-    /// The new value; none takes the default again.
+    /// The new value; `None` restores the default.
     pub value: Option<String>,
 }
 
 impl Admin {
-    /// Changes settings of a topic, all or none; the others stay.
+    /// Changes the given topic settings atomically. Other settings keep their values.
     ///
     /// # Errors
-    /// When the cluster refuses or cannot be reached.
+    /// Fails if the cluster rejects the request or is unreachable.
     pub async fn alter_topic(
         &self,
         name: &str,

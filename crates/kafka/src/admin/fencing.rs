@@ -1,4 +1,4 @@
-//! Fencing producers: what they left open is aborted, and they are heard no more.
+//! Fences transactional producers: aborts their open transactions and rejects their later writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,15 +6,17 @@ use std::time::Duration;
 use crate::producer::transaction_coordinator::TransactionCoordinator;
 use crate::{Admin, KafkaError};
 
-/// No transaction is opened under the epoch that is taken here, so any time-out does.
+/// Transaction timeout sent when fencing. Any value works, because the new epoch opens no
+/// transaction.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Admin {
-    /// Fences whoever has these transactional ids. On return their open transactions are aborted,
-    /// and those that were being committed are.
+    /// Fences the producers that use these transactional ids. On return, their open transactions
+    /// are aborted, and commits that were in progress are complete.
     ///
     /// # Errors
-    /// When the cluster refuses or cannot be reached; some may be fenced then.
+    /// Fails if the cluster rejects a request or is unreachable. Some producers may already be
+    /// fenced.
     pub async fn fence_producers(&self, ids: &[String]) -> Result<(), KafkaError> {
         for id in ids {
             let cluster = Arc::clone(self.shared_cluster());

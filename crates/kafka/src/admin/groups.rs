@@ -1,4 +1,4 @@
-//! Groups, as an operator sees them: what they are, their offsets, and taking both away.
+//! Group administration: describes and deletes groups, and reads, sets and deletes their offsets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,37 +18,37 @@ use crate::network::cluster::{Failure, refused};
 use crate::network::coordinator::{Coordinator, KeyType};
 use crate::{Admin, KafkaError};
 
-/// What a cluster says of a group.
+/// The state and members of a group, as reported by DescribeGroups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     /// `Stable`, `PreparingRebalance`, `CompletingRebalance` or `Empty`.
     pub state: String,
-    /// What kind of group it is, `consumer` for consumers; empty where only offsets are kept.
+    /// Protocol type, such as `consumer`. Empty if the group only stores offsets.
     pub protocol_type: String,
-    /// Its members.
+    /// Current members of the group.
     pub members: Vec<GroupMemberDescription>,
 }
 
-/// What a cluster says of a member of a group.
+/// A group member, as reported by DescribeGroups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMemberDescription {
-    /// Its id.
+    /// Member id assigned by the coordinator.
     pub member_id: String,
-    /// The name of a static member.
+    /// `group.instance.id` of a static member; `None` for a dynamic member.
     pub instance_id: Option<String>,
-    /// What its client calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where it is connected from.
+    /// Host from which the member is connected.
     pub client_host: String,
-    /// The partitions of a consumer, while its group is stable.
+    /// Partitions assigned to a consumer. Filled only while the group is stable.
     pub partitions: BTreeSet<TopicPartition>,
 }
 
 impl Admin {
-    /// Describes a group; `None` when it does not exist.
+    /// Describes a group. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// When the cluster refuses or cannot be asked.
+    /// Fails if the cluster rejects the request or is unreachable.
     pub async fn describe_group(
         &self,
         group: &str,
@@ -57,18 +57,19 @@ impl Admin {
         coordinator.persist(|| describe(&coordinator, group)).await
     }
 
-    /// All offsets of a group; none of one that does not exist.
+    /// Returns all committed offsets of a group. The result is empty if the group does not exist.
     ///
     /// # Errors
-    /// When the cluster refuses or cannot be asked.
+    /// Fails if the cluster rejects the request or is unreachable.
     pub async fn group_offsets(&self, group: &str) -> Result<GroupOffsets, KafkaError> {
         offsets::fetch(&self.coordinator(group), group, None).await
     }
 
-    /// Sets offsets of a group without members; the others stay.
+    /// Sets committed offsets of a group that has no members. Other offsets are unchanged.
     ///
     /// # Errors
-    /// `NON_EMPTY_GROUP` when it has members; else when the cluster refuses or cannot be asked.
+    /// Fails with `NON_EMPTY_GROUP` if the group has members. Also fails if the cluster rejects the
+    /// request or is unreachable.
     pub async fn alter_group_offsets(
         &self,
         group: &str,
@@ -85,11 +86,11 @@ impl Admin {
         }
     }
 
-    /// Takes away offsets of a group, which then counts as not having read those partitions.
+    /// Deletes a group's committed offsets for these partitions.
     ///
     /// # Errors
-    /// `GROUP_SUBSCRIBED_TO_TOPIC` while its members read there; else when the cluster refuses or
-    /// cannot be asked.
+    /// Fails with `GROUP_SUBSCRIBED_TO_TOPIC` while members subscribe to one of the topics. Also
+    /// fails if the cluster rejects the request or is unreachable.
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -99,10 +100,11 @@ impl Admin {
         coordinator.persist(|| delete_offsets(&coordinator, group, partitions)).await
     }
 
-    /// Deletes a group with its offsets; `Ok(false)` when there is none.
+    /// Deletes a group and its offsets. Returns `Ok(false)` if the group does not exist.
     ///
     /// # Errors
-    /// `NON_EMPTY_GROUP` when it has members; else when the cluster refuses or cannot be asked.
+    /// Fails with `NON_EMPTY_GROUP` if the group has members. Also fails if the cluster rejects the
+    /// request or is unreachable.
     pub async fn delete_group(&self, group: &str) -> Result<bool, KafkaError> {
         let coordinator = self.coordinator(group);
         coordinator.persist(|| delete(&coordinator, group)).await
@@ -112,7 +114,7 @@ impl Admin {
     /// sessions to expire. The caller must know that their process has ended.
     ///
     /// # Errors
-    /// When the cluster refuses or cannot be asked.
+    /// Fails if the cluster rejects a request or is unreachable.
     pub async fn remove_own_members(&self, group: &str) -> Result<(), KafkaError> {
         let members = self.describe_group(group).await?.into_iter().flat_map(|it| it.members);
         for own in members.filter(|it| it.client_id == CLIENT_ID && it.instance_id.is_none()) {
@@ -141,7 +143,7 @@ async fn describe(
     let answer = coordinator.ask(&request).await?;
     let told = answer.groups.into_iter().find(|told| told.group_id == group);
     let told: DescribedGroup = told.ok_or_else(|| silent("DescribeGroups", group))?;
-    // Before version 6 one that does not exist is called dead.
+    // Before version 6, a group that does not exist is reported as `Dead`.
     if told.error_code == ErrorCode::GROUP_ID_NOT_FOUND || told.group_state == "Dead" {
         return Ok(None);
     }
@@ -160,7 +162,7 @@ fn member(told: DescribedGroupMember) -> GroupMemberDescription {
         instance_id: told.group_instance_id,
         client_id: told.client_id,
         client_host: told.client_host,
-        // Of a group of another kind nothing can be said.
+        // Assignments of other protocol types cannot be decoded.
         partitions: partitions(told.member_assignment).unwrap_or_default(),
     }
 }
@@ -186,7 +188,7 @@ async fn delete_offsets(
         coordinator.check(answer.error_code, what).await?;
     }
     for told in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-        // A topic that is gone has taken its offsets with it.
+        // The offsets of a deleted topic were deleted with it.
         if told.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
             coordinator.check(told.error_code, what).await?;
         }

@@ -1,4 +1,4 @@
-//! How many bytes topics take on the brokers' disks (KIP-113).
+//! Disk usage of topics on the brokers (KIP-113).
 
 use std::collections::BTreeMap;
 
@@ -8,24 +8,24 @@ use crate::Admin;
 use crate::KafkaError;
 use crate::network::cluster::{Failure, refused};
 
-/// A volume on which a broker keeps partitions.
+/// A volume on which a broker stores partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
     /// Address of the broker.
     pub broker: String,
-    /// A folder of the log that lies on it.
+    /// A log directory on this volume.
     pub folder: String,
-    /// Its size in bytes.
+    /// Total size in bytes.
     pub total: u64,
-    /// Bytes of it that are free.
+    /// Free space in bytes.
     pub free: u64,
 }
 
 impl Admin {
-    /// The volumes of all brokers, as far as they say (KIP-827): releases before 3.3 do not.
+    /// Returns the volumes of all brokers (KIP-827). Brokers before Kafka 3.3 report none.
     ///
     /// # Errors
-    /// When a broker refuses, or cannot be reached.
+    /// Fails if a broker rejects the request or is unreachable.
     pub async fn volumes(&self) -> Result<Vec<Volume>, KafkaError> {
         let answers = self.log_dirs().await?;
         for (_, answer) in &answers {
@@ -34,10 +34,11 @@ impl Admin {
         Ok(answers.iter().flat_map(|(broker, answer)| volumes(broker, answer)).collect())
     }
 
-    /// Bytes of each topic: those of its partitions together, each counted once, by its largest replica.
+    /// Returns the size of each topic in bytes. Each partition counts once, with the size of its
+    /// largest replica.
     ///
     /// # Errors
-    /// When a broker refuses, does not offer it, or cannot be reached.
+    /// Fails if a broker rejects the request, does not support it, or is unreachable.
     pub async fn topic_sizes(&self) -> Result<BTreeMap<String, u64>, KafkaError> {
         let mut sizes = BTreeMap::new();
         for ((topic, _), bytes) in self.partition_sizes().await? {
@@ -46,10 +47,10 @@ impl Admin {
         Ok(sizes)
     }
 
-    /// Bytes of each partition, by topic and index.
+    /// Returns the size of each partition in bytes, keyed by topic and partition index.
     ///
     /// # Errors
-    /// As [`Self::topic_sizes`].
+    /// See [`Self::topic_sizes`].
     pub async fn partition_sizes(&self) -> Result<BTreeMap<(String, i32), u64>, KafkaError> {
         let answers = self.log_dirs().await?;
         let mut largest = BTreeMap::new();
@@ -70,7 +71,7 @@ impl Admin {
     }
 }
 
-/// The folders of an answer whose volume is known.
+/// Returns the log directories of a response that report their volume's size.
 fn volumes(broker: &str, answer: &DescribeLogDirsResponse) -> Vec<Volume> {
     let known = answer.results.iter().filter_map(|folder| {
         Some(Volume {
@@ -83,7 +84,8 @@ fn volumes(broker: &str, answer: &DescribeLogDirsResponse) -> Vec<Volume> {
     known.collect()
 }
 
-/// Before version 3 the whole answer has no code: who may not ask is told of no folder.
+/// Checks a response for errors. Before version 3 there is no top-level error code, and an
+/// unauthorized client receives an empty list of directories.
 fn check(answer: &DescribeLogDirsResponse) -> Result<(), Failure> {
     let code = match answer.error_code {
         code if !code.is_ok() => code,
@@ -93,7 +95,8 @@ fn check(answer: &DescribeLogDirsResponse) -> Result<(), Failure> {
     Err(Failure::Final(refused("get topic sizes".to_owned(), code, None)))
 }
 
-/// Takes the partitions of an answer; those of a folder that a broker cannot read are not in it.
+/// Merges a response's partition sizes into `largest`. A response omits the partitions of
+/// unreadable directories.
 fn note(answer: &DescribeLogDirsResponse, largest: &mut BTreeMap<(String, i32), u64>) {
     for topic in answer.results.iter().flat_map(|folder| &folder.topics) {
         for partition in topic.partitions.iter().filter(|partition| !partition.is_future_key) {

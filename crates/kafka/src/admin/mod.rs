@@ -24,28 +24,29 @@ use uuid::Uuid;
 use crate::network::cluster::{Cluster, Failure, check, refused};
 use crate::{KafkaError, Reader};
 
-/// How long the cluster may take to make or delete a topic.
+/// Timeout for creating or deleting a topic, in milliseconds.
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
-/// How long we wait for a new topic to be led everywhere.
+/// Maximum wait for all partitions of a new topic to have a leader.
 const SETTLE: Duration = Duration::from_secs(10);
 
-/// Topic configuration of the embedded log that says when a write is safe, and its strictest value.
+/// Topic setting of the embedded log that controls when writes are synced. `DURABLE` is its
+/// strictest value.
 const FLUSH: &str = "highwater.flush";
-/// What all settings of the embedded log alone begin with.
+/// Prefix of the settings that only the embedded log supports.
 const OURS: &str = "highwater.";
 const DURABLE: &str = "durable";
 
-/// The kind of resource that a topic is, in DescribeConfigs.
+/// Resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 
-/// The source of a configuration entry that was set on the topic, in DescribeConfigs.
+/// `config_source` of a topic-level override in DescribeConfigs.
 const OF_THE_TOPIC: i8 = 1;
 
-/// A topic to be made.
+/// Specification of a topic to create.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
-    /// Name.
+    /// Topic name.
     pub name: String,
     /// Number of partitions; -1 for the cluster's own default.
     pub partitions: i32,
@@ -56,69 +57,70 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic of one partition, in everything else as the cluster makes them.
+    /// Returns a topic with one partition and the cluster's defaults for everything else.
     pub fn of_one(name: &str) -> Self {
         Self { name: name.to_owned(), partitions: 1, replication: -1, configs: BTreeMap::new() }
     }
 }
 
-/// What a cluster says of a topic.
+/// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Name.
+    /// Topic name.
     pub name: String,
-    /// The id that a topic of the same name made later does not have.
+    /// Topic id. A recreated topic with the same name has a different id.
     pub id: Uuid,
     /// Number of partitions.
     pub partitions: i32,
-    /// Whether the cluster calls it its own.
+    /// Whether the cluster marks the topic as internal.
     pub internal: bool,
 }
 
-/// What a cluster says of a partition.
+/// A partition's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Its index.
+    /// Partition index.
     pub index: i32,
-    /// The broker that leads it; none while it has no leader.
+    /// Broker id of the leader; `None` while there is no leader.
     pub leader: Option<i32>,
-    /// The leader's epoch, when the cluster says it.
+    /// Leader epoch; `None` if the cluster does not report it.
     pub leader_epoch: Option<i32>,
-    /// Brokers that hold it.
+    /// Broker ids of the replicas.
     pub replicas: Vec<i32>,
-    /// Those that are in sync.
+    /// Broker ids of the in-sync replicas.
     pub in_sync: Vec<i32>,
 }
 
 /// One entry of a topic's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicSetting {
-    /// Key.
+    /// Configuration key.
     pub name: String,
-    /// Value; none where it is a secret.
+    /// The value; `None` if it is sensitive.
     pub value: Option<String>,
-    /// Whether it was set on the topic itself.
+    /// Whether the value is a topic-level override.
     pub own: bool,
 }
 
-/// Asks a cluster for topics and changes them.
+/// The admin client for topics, groups and transactions.
 #[derive(Clone, Debug)]
 pub struct Admin {
     reader: Reader,
 }
 
 impl Admin {
-    /// An admin over the connections of `reader`.
+    /// Creates an admin client that shares the connections of `reader`.
     pub const fn new(reader: Reader) -> Self {
         Self { reader }
     }
 
-    /// Makes a topic and waits until it can be used; `Ok(false)` when it exists already.
+    /// Creates a topic and waits until its partitions have leaders. Returns `Ok(false)` if it
+    /// already exists.
     ///
-    /// The replication factor is the cluster's default (KIP-464).
+    /// A replication factor of -1 selects the cluster's default (KIP-464).
     ///
     /// # Errors
-    /// When the cluster refuses or cannot be reached.
+    /// Fails if the cluster rejects the request or is unreachable.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<bool, KafkaError> {
         let cluster = self.cluster();
         let made = cluster.persist(|| create(cluster, topic)).await?;
@@ -128,14 +130,14 @@ impl Admin {
         Ok(made)
     }
 
-    /// Makes a topic, unless it exists, on whose acknowledged writes one can rely (rule L1);
-    /// `Ok(false)` when it exists already.
+    /// Creates a topic whose acknowledged writes are durable (rule L1). Returns `Ok(false)` if it
+    /// already exists.
     ///
-    /// Apache Kafka does not know the embedded log's settings and refuses them: there the replicas make
-    /// a write safe, so the topic is then made without.
+    /// Apache Kafka rejects the embedded log's settings and relies on replication for durability.
+    /// In that case the topic is created without those settings.
     ///
     /// # Errors
-    /// When the cluster refuses or cannot be reached.
+    /// Fails if the cluster rejects the request or is unreachable.
     pub async fn create_durable_topic(&self, topic: &NewTopic) -> Result<bool, KafkaError> {
         let mut durable = topic.clone();
         durable.configs.insert(FLUSH.to_owned(), DURABLE.to_owned());
@@ -148,28 +150,28 @@ impl Admin {
         }
     }
 
-    /// Deletes a topic; `Ok(false)` when there is none.
+    /// Deletes a topic. Returns `Ok(false)` if it does not exist.
     ///
     /// # Errors
-    /// When the cluster refuses, does not offer it, or cannot be reached.
+    /// Fails if the cluster rejects the request, does not support it, or is unreachable.
     pub async fn delete_topic(&self, name: &str) -> Result<bool, KafkaError> {
         let cluster = self.cluster();
         cluster.persist(|| delete(cluster, name)).await
     }
 
-    /// Describes a topic; `None` when it does not exist.
+    /// Describes a topic. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// When the cluster cannot be asked.
+    /// Fails if the metadata request fails.
     pub async fn describe_topic(&self, name: &str) -> Result<Option<TopicDescription>, KafkaError> {
         let cluster = self.cluster();
         cluster.persist(|| describe(cluster, name)).await
     }
 
-    /// All topics.
+    /// Lists all topics.
     ///
     /// # Errors
-    /// When the cluster cannot be asked.
+    /// Fails if the metadata request fails.
     pub async fn topics(&self) -> Result<Vec<TopicDescription>, KafkaError> {
         let cluster = self.cluster();
         let answer = cluster.persist(|| cluster.metadata(None)).await?;
@@ -177,30 +179,29 @@ impl Admin {
         Ok(known.filter_map(description).collect())
     }
 
-    /// A topic's configuration as the cluster sees it, defaults included. Secret values are left
-    /// out.
+    /// Returns a topic's effective configuration, including defaults. Sensitive values are omitted.
     ///
     /// # Errors
-    /// When the topic does not exist or the cluster cannot be asked.
+    /// Fails if the topic does not exist or the request fails.
     pub async fn topic_config(&self, name: &str) -> Result<BTreeMap<String, String>, KafkaError> {
         let told = self.topic_settings(name).await?.into_iter();
         Ok(told.filter_map(|setting| Some((setting.name, setting.value?))).collect())
     }
 
-    /// A topic's configuration, with what was set on the topic itself told apart.
+    /// Returns a topic's settings, and marks those that are topic-level overrides.
     ///
     /// # Errors
-    /// When the topic does not exist or the cluster cannot be asked.
+    /// Fails if the topic does not exist or the request fails.
     pub async fn topic_settings(&self, name: &str) -> Result<Vec<TopicSetting>, KafkaError> {
         let cluster = self.cluster();
         let told = cluster.persist(|| describe_config(cluster, name)).await?;
         Ok(told.configs.into_iter().map(setting).collect())
     }
 
-    /// The partitions of a topic, in order; `None` when it does not exist.
+    /// Returns a topic's partitions in index order, or `None` if the topic does not exist.
     ///
     /// # Errors
-    /// When the cluster cannot be asked.
+    /// Fails if the metadata request fails.
     pub async fn partitions(
         &self,
         name: &str,
@@ -214,21 +215,22 @@ impl Admin {
         }))
     }
 
-    /// The cluster's id.
+    /// Returns the cluster id.
     ///
     /// # Errors
-    /// When the cluster cannot be asked.
+    /// Fails if the metadata request fails.
     pub async fn cluster_id(&self) -> Result<String, KafkaError> {
         let cluster = self.cluster();
         let answer = cluster.persist(|| cluster.metadata(Some(&[]))).await?;
         answer.cluster_id.ok_or_else(|| KafkaError::Unsupported { what: "cluster ids".to_owned() })
     }
 
-    /// Whether the cluster speaks all that reading and writing here need: topic ids, which positions
-    /// bear, make it Kafka 2.8 or later.
+    /// Checks that the cluster supports every API version that this client needs. Positions contain
+    /// topic ids, so the minimum is Kafka 2.8.
     ///
     /// # Errors
-    /// [`KafkaError::Unsupported`] names what is missing; else why it cannot be asked.
+    /// Returns [`KafkaError::Unsupported`] naming the missing feature, or the error of the failed
+    /// request.
     pub async fn check_release(&self) -> Result<(), KafkaError> {
         let cluster = self.cluster();
         cluster.persist(|| missing(cluster)).await
@@ -242,7 +244,8 @@ impl Admin {
         self.reader.shared_cluster()
     }
 
-    /// A cluster of several brokers tells them one after the other of a new topic.
+    /// Waits until the new topic's partitions have leaders. Brokers learn of a new topic at
+    /// different times.
     async fn settle(&self, topic: &NewTopic) -> Result<(), KafkaError> {
         let deadline = Instant::now() + SETTLE;
         while Instant::now() < deadline {
@@ -258,7 +261,7 @@ impl Admin {
     }
 }
 
-/// The first version of each API that there is no doing without.
+/// Checks the minimum required version of each API.
 async fn missing(cluster: &Cluster) -> Result<(), Failure> {
     const TOPIC_IDS: i16 = 10;
     const DEFAULT_REPLICATION: i16 = 4;
@@ -273,8 +276,8 @@ async fn missing(cluster: &Cluster) -> Result<(), Failure> {
     cluster.needs::<OffsetForLeaderEpochRequest>(2, "leader epochs").await
 }
 
-/// Whether as many partitions as were asked for have a leader; all there are, and one at least, where
-/// their number was left to the cluster.
+/// Returns true if at least `partitions` partitions have a leader. For -1 (the cluster's default),
+/// all partitions must have one, and there must be at least one partition.
 fn is_led(topic: &MetadataResponseTopic, partitions: i32) -> bool {
     let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0).count();
     led >= usize::try_from(partitions).unwrap_or_else(|_| topic.partitions.len().max(1))
@@ -328,7 +331,7 @@ async fn describe(cluster: &Cluster, name: &str) -> Result<Option<TopicDescripti
     Ok(told(cluster, name).await?.and_then(description))
 }
 
-/// What the metadata says of a topic; `None` when it does not exist.
+/// Returns a topic's metadata, or `None` if the topic does not exist.
 async fn told(cluster: &Cluster, name: &str) -> Result<Option<MetadataResponseTopic>, Failure> {
     let answer = cluster.metadata(Some(&[name])).await?;
     let told = answer.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));
@@ -389,7 +392,7 @@ fn check_existing(
     }
 }
 
-/// The failure for an answer that leaves out what was asked for.
+/// Returns the failure for a response that omits the requested resource.
 fn silent(api: &str, name: &str) -> Failure {
     let detail = format!("{name} is missing from the response");
     Failure::Final(KafkaError::Malformed { what: format!("the {api} response"), detail })

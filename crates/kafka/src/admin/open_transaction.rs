@@ -1,4 +1,4 @@
-//! Who holds the last stable offset of a partition back (rule L8, KIP-664).
+//! Finds the transaction that holds back a partition's last stable offset (rule L8, KIP-664).
 
 use highwater_protocol::{
     ActiveProducer, DescribeProducersRequest, DescribeProducersTopic, DescribeTransactionsRequest,
@@ -11,19 +11,20 @@ use crate::{Admin, KafkaError};
 /// A transaction that has written to a partition and not ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpenTransaction {
-    /// Its producer.
+    /// Id of the producer that owns the transaction.
     pub producer_id: i64,
-    /// `None` where no coordinator tells of it.
+    /// The transactional id; `None` if no coordinator reports the transaction.
     pub transactional_id: Option<String>,
-    /// When it began, in milliseconds since 1970; where no coordinator tells, when it wrote last.
+    /// Start time in milliseconds since the Unix epoch. If no coordinator reports the transaction,
+    /// this is the time of the producer's last write.
     pub since_ms: i64,
 }
 
 impl Admin {
-    /// The open transaction that has written to a partition first.
+    /// Returns the open transaction with the lowest start offset in a partition.
     ///
     /// # Errors
-    /// When a broker refuses, or cannot be reached.
+    /// Fails if a broker rejects the request or is unreachable.
     pub async fn oldest_open_transaction(
         &self,
         topic: &str,
@@ -62,7 +63,7 @@ async fn oldest(
     Ok(open.min_by_key(|it| it.current_txn_start_offset))
 }
 
-/// The transactional id of a producer, and when its transaction began.
+/// Returns a producer's transactional id and the start time of its transaction.
 async fn coordinated(cluster: &Cluster, producer_id: i64) -> Option<(String, i64)> {
     let request =
         ListTransactionsRequest { producer_id_filters: vec![producer_id], ..Default::default() };

@@ -10,16 +10,16 @@ use crate::security::{Pem, PemPlace, Tls, jaas};
 use crate::{Mechanism, Password, Sasl, Security};
 use highwater_config::{files, nearest};
 
-/// Largest file of settings that is read.
+/// Maximum size of a client properties file, in bytes.
 const FILE_LIMIT: u64 = 1 << 20;
 
-/// Longer than the name of any setting of a client.
+/// Upper bound on the length of a client setting's name.
 const LONGEST_NAME: usize = 64;
 
-/// Unknown settings that are named, each with its remedy.
+/// Maximum number of unknown settings that an error lists individually.
 const MOST_NAMED: usize = 20;
 
-/// Settings that say how a cluster is spoken to.
+/// The supported security settings.
 const KNOWN: [&str; 23] = [
     "security.protocol",
     "sasl.mechanism",
@@ -46,10 +46,10 @@ const KNOWN: [&str; 23] = [
     "ssl.key.pem",
 ];
 
-/// Settings of the same files that say something else, and are let stand.
+/// Settings that are unrelated to security and are accepted but ignored.
 const ELSEWHERE: [&str; 3] = ["bootstrap.servers", "client.id", "client.dns.lookup"];
 
-/// Our certificate and key where they do not lie in one file.
+/// Settings that supply the client certificate and key separately.
 const SEPARATE: [&str; 6] = [
     "ssl.keystore.certificate.chain",
     "ssl.certificate.location",
@@ -59,7 +59,7 @@ const SEPARATE: [&str; 6] = [
     "ssl.key.pem",
 ];
 
-/// Security protocols, whether they have TLS, and whether they have SASL.
+/// Security protocols as (name, uses TLS, uses SASL).
 const PROTOCOLS: [(&str, bool, bool); 4] = [
     ("PLAINTEXT", false, false),
     ("SSL", true, false),
@@ -67,11 +67,11 @@ const PROTOCOLS: [(&str, bool, bool); 4] = [
     ("SASL_SSL", true, true),
 ];
 
-/// Why client settings cannot be used: every problem at once, and no secret.
+/// All problems found in the client settings. Contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", problems.join("; "))]
 pub struct SecurityError {
-    /// Each names its setting.
+    /// One message per problem, each naming the setting.
     pub problems: Vec<String>,
 }
 
@@ -82,10 +82,10 @@ impl SecurityError {
 }
 
 impl Security {
-    /// Reads a file of client settings, and tries the files that it names.
+    /// Reads a client properties file and validates the files that it refers to.
     ///
     /// # Errors
-    /// When one of them cannot be read or used.
+    /// Fails if any of these files is unreadable or invalid.
     pub fn load(path: &Path) -> Result<Self, SecurityError> {
         let unreadable =
             |why: String| SecurityError::one(format!("{} cannot be read: {why}", path.display()));
@@ -101,10 +101,10 @@ impl Security {
         Ok(security)
     }
 
-    /// Reads client settings.
+    /// Parses client settings.
     ///
     /// # Errors
-    /// Names each setting that is unknown, wrong, missing, or without effect.
+    /// The error names each setting that is unknown, invalid, missing or without effect.
     pub fn parse(text: &str) -> Result<Self, SecurityError> {
         let values = properties::parse(text).map_err(SecurityError::one)?;
         let mut settings = Settings { values, problems: Vec::new() };
@@ -142,7 +142,7 @@ impl Settings {
         }
     }
 
-    /// A setting that is not empty.
+    /// Returns a setting's trimmed value, or `None` if it is unset or empty.
     fn given(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
@@ -164,7 +164,8 @@ impl Settings {
         Security { tls: tls.then(|| self.tls()), sasl: if sasl { self.sasl() } else { None } }
     }
 
-    /// Whoever sets a password expects that it counts.
+    /// Rejects settings with `prefix` if the protocol would ignore them. A user who sets a password
+    /// expects it to be used.
     fn refuse_idle(&mut self, protocol: &str, prefix: &str, counts: bool) {
         let idle = self.values.keys().find(|key| key.starts_with(prefix)).cloned();
         if let (Some(key), false) = (idle, counts) {
@@ -175,7 +176,7 @@ impl Settings {
         }
     }
 
-    /// Of two that say the same one would not count.
+    /// Rejects two settings that configure the same thing, because one would be ignored.
     fn refuse_both(&mut self, first: &str, second: &str) {
         if self.given(first).and(self.given(second)).is_some() {
             self.wrong(format!(
@@ -217,7 +218,7 @@ impl Settings {
         Some(Sasl { mechanism, username, password })
     }
 
-    /// User and password as librdkafka has them.
+    /// Returns the credentials from librdkafka's `sasl.username` and `sasl.password`.
     fn user(&mut self) -> Option<(String, Password)> {
         let username = self.given("sasl.username").map(str::to_owned);
         let password = self.values.get("sasl.password").cloned().map(Password::from);
@@ -258,7 +259,7 @@ impl Settings {
         }
     }
 
-    /// Our certificate and key: in one file or text, or one each.
+    /// Returns the client certificate and key, from one keystore file or from separate settings.
     fn identity(&mut self) -> Option<(Pem, Pem)> {
         if let Some(both) = self.pem(&[("ssl.keystore.location", true)]) {
             for other in SEPARATE {
@@ -295,7 +296,8 @@ impl Settings {
         chain.zip(key)
     }
 
-    /// The one of these settings that is given, and whether it names a file.
+    /// Returns the PEM source from whichever of `settings` is set. Each flag is true if the setting
+    /// is a file path.
     fn pem(&mut self, settings: &[(&'static str, bool)]) -> Option<Pem> {
         let given = settings.iter().filter_map(|(setting, is_file)| {
             let value = self.given(setting)?;
@@ -313,7 +315,8 @@ impl Settings {
         given.into_iter().next()
     }
 
-    /// Java's default is https; empty, or librdkafka's none, leaves the host name out.
+    /// Returns whether to verify the host name. The default is `https`, as in Java. An empty value
+    /// or librdkafka's `none` disables verification.
     fn verify_host(&mut self) -> bool {
         const SETTING: &str = "ssl.endpoint.identification.algorithm";
         match self.values.get(SETTING).map(|value| value.trim()) {
@@ -330,8 +333,8 @@ impl Settings {
     }
 }
 
-/// The name of an unknown setting, if it looks like one: a key or a password that runs over several
-/// lines reads as settings as well.
+/// Returns `key` for display only if it looks like a setting name. The lines of a multi-line
+/// private key or password also parse as settings and must not be shown.
 fn shown(key: &str) -> &str {
     let is_word = |sign: char| sign.is_ascii_lowercase() || matches!(sign, '.' | '-' | '_');
     let is_name = key.len() <= LONGEST_NAME && key.contains('.') && key.chars().all(is_word);

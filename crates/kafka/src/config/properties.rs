@@ -1,37 +1,37 @@
-//! Files in the format of Java's `Properties`.
+//! Parser for Java `Properties` files.
 
 use std::collections::BTreeMap;
 
-/// Blanks between the parts of a line. Others, such as a no-break space, are parts of a value.
+/// Whitespace characters of the format. Others, such as a no-break space, are part of the value.
 const BLANK: [char; 3] = [' ', '\t', '\u{c}'];
 
-/// Reads keys and values: `key=value`, `key: value` or `key value`, comments behind `#` or `!`, a
-/// backslash at a line's end joins the next line, `\n`, `\t`, `\uXXXX` and an escaped separator.
-/// A key that stands twice has its last value, as in Java. Files are UTF-8 here.
+/// Parses `key=value`, `key: value` and `key value` lines. Supports `#` and `!` comments, backslash
+/// line continuations, `\n`, `\t`, `\uXXXX` and escaped separators. The last value of a repeated
+/// key wins, as in Java. Files are UTF-8.
 ///
 /// # Errors
-/// Names the line whose `\u` is none. What else is strange reads as in Java.
+/// Names the line with an invalid `\u` escape. Other unusual input is read as Java reads it.
 pub fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(entries(text)?.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
-/// One key of a file, with its value.
+/// A key and its value in a properties file.
 #[derive(Debug)]
 pub struct Entry {
-    /// The line on which it begins, from 1.
+    /// One-based number of the line on which the entry starts.
     pub line: usize,
-    /// The key, without escapes.
+    /// The unescaped key.
     pub key: String,
-    /// The value, without escapes.
+    /// The unescaped value.
     pub value: String,
-    /// Whether a backslash was dropped that escapes nothing, as in `\d+` or `C:\data`.
+    /// Whether a backslash that escapes nothing was dropped, as in `\d+` or `C:\data`.
     pub lost_backslash: bool,
 }
 
-/// Like [`parse`], but returns every entry in the file's order.
+/// Like [`parse`], but returns every entry in file order.
 ///
 /// # Errors
-/// As [`parse`].
+/// See [`parse`].
 pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
     let mut entries = Vec::new();
     let text = text.replace("\r\n", "\n");
@@ -47,7 +47,7 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
             line.push_str(next.trim_start_matches(BLANK));
         }
         let (key, value) = split(&line);
-        // Not the text itself: it may be a password.
+        // The error omits the line's text, which may be a password.
         let wrong = || format!("line {number} has an invalid \\u escape");
         let is_lost = |after: &str| after.starts_with(|it| !"ntrfu=:#!\"' \t".contains(it));
         let lost_backslash = value.replace("\\\\", "").split('\\').skip(1).any(is_lost);
@@ -57,13 +57,13 @@ pub fn entries(text: &str) -> Result<Vec<Entry>, String> {
     Ok(entries)
 }
 
-/// Whether a line ends with a backslash that is not itself escaped.
+/// Returns true if the line ends with an unescaped backslash.
 fn goes_on(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// The key ends at the first `=`, `:` or blank that is not escaped; blanks around one separator
-/// belong to it.
+/// Splits a line into key and value at the first unescaped `=`, `:` or whitespace. Whitespace
+/// around the separator is skipped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.char_indices().find(|(_, char)| {
@@ -78,7 +78,7 @@ fn split(line: &str) -> (&str, &str) {
     (key, rest.trim_start_matches(BLANK))
 }
 
-/// None where a `\u` is no character.
+/// Resolves escapes. Returns `None` for an invalid `\u` escape.
 fn unescape(text: &str) -> Option<String> {
     let mut plain = String::with_capacity(text.len());
     let mut chars = text.chars();
@@ -100,7 +100,7 @@ fn unescape(text: &str) -> Option<String> {
     Some(plain)
 }
 
-/// The character of four hexadecimal digits, or of two such units of UTF-16.
+/// Decodes four hexadecimal digits, or a UTF-16 surrogate pair of two such escapes.
 fn unicode(chars: &mut std::str::Chars<'_>) -> Option<char> {
     let first = unit(chars)?;
     if let Some(char) = char::from_u32(first.into()) {
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(parse("a=b\\").unwrap()["a"], "b");
     }
 
-    /// As another character it would be another password.
+    /// Substituting another character would silently change a password.
     #[test]
     fn an_escape_that_is_no_character_is_refused_by_its_line() {
         assert_eq!(parse("a=\\ud83d\\ude00").unwrap()["a"], "\u{1f600}");

@@ -1,12 +1,11 @@
-//! Who reads what: the `range` assignor, as Kafka's Java client has it, so that a group may have
-//! members of both.
+//! The `range` assignor. It matches Kafka's Java client, so both clients can share a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Its name in a group.
+/// Protocol name of the assignor.
 pub(super) const RANGE: &str = "range";
 
-/// A member, and the topics that it wants.
+/// A group member and its subscribed topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Subscriber {
     pub(super) member_id: String,
@@ -15,18 +14,19 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
-    /// Static members come first, by their names, then the others by their ids.
+    /// Returns the sort key: static members first, by instance id, then dynamic members by member
+    /// id.
     fn place(&self) -> (bool, &str) {
         (self.instance_id.is_none(), self.instance_id.as_deref().unwrap_or(&self.member_id))
     }
 }
 
-/// The partitions of a member, by topic.
+/// The partitions assigned to one member, by topic.
 pub(super) type Share = BTreeMap<String, Vec<i32>>;
 
-/// Shares out the partitions of each topic in consecutive runs of about the same length; where it
-/// does not come out even, the first members have one more. `counts` are the partitions that topics
-/// have; one that it lacks does not exist.
+/// Assigns each topic's partitions in contiguous ranges of nearly equal length. If they do not
+/// divide evenly, the first members get one more. `counts` holds the partition count of each
+/// existing topic.
 pub(super) fn range(
     mut members: Vec<Subscriber>,
     counts: &BTreeMap<String, i32>,
@@ -46,9 +46,9 @@ pub(super) fn range(
     shares
 }
 
-/// The partitions `0..count` in as many consecutive runs.
+/// Splits `0..count` into one contiguous range per member.
 fn runs(count: i32, members: usize) -> impl Iterator<Item = std::ops::Range<i32>> {
-    // More members than there may be partitions get what that many would get.
+    // Clamping is harmless: there are never more than `i32::MAX` partitions.
     let members = i32::try_from(members).unwrap_or(i32::MAX).max(1);
     let (each, more) = (count.max(0) / members, count.max(0) % members);
     (0..members).map(move |index| {
@@ -75,7 +75,8 @@ mod tests {
         pairs.iter().map(|(topic, count)| ((*topic).to_owned(), *count)).collect()
     }
 
-    /// The example of the Java class's own documentation: two members, two topics of three partitions.
+    /// The example from the Java class's documentation: two members and two topics of three
+    /// partitions.
     #[test]
     fn the_first_members_have_one_more_of_each_topic() {
         let members = vec![member("c1", None, &["t0", "t1"]), member("c0", None, &["t0", "t1"])];

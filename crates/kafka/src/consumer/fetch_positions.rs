@@ -1,5 +1,5 @@
-//! The partitions that a consumer holds: where it stands in each, and what it has fetched and not
-//! given yet. Decides alone what is fetched next and what is given.
+//! Positions and buffered records of a consumer's assigned partitions. Decides, without I/O, what
+//! to fetch and what to return next.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -9,23 +9,23 @@ use tokio::sync::watch;
 
 use crate::reader::{Fetched, ReadRecord, Watermarks};
 
-/// Where a consumer stands in a partition.
+/// A consumer's position and buffer for one partition.
 #[derive(Debug)]
 struct FetchPosition {
     /// The next offset to fetch.
     next_fetch: i64,
-    /// Fetched and not given.
+    /// Records that were fetched but not yet returned by a poll.
     waiting: VecDeque<ReadRecord>,
     edges: watch::Receiver<Watermarks>,
-    /// Whether the log is still to say that it has this offset: after each move, and after each of its
-    /// own, since a log that was cut would otherwise grow past it unseen.
+    /// Whether a fetch must confirm that `next_fetch` is in range. Set after a seek and after each
+    /// watermark change, because a truncated log could otherwise grow past the offset unnoticed.
     unproven: bool,
     /// Whether the partition was deleted.
     gone: bool,
 }
 
 impl FetchPosition {
-    /// The next offset to give.
+    /// Returns the offset of the next record that a poll returns.
     fn position(&self) -> i64 {
         self.waiting.front().map_or(self.next_fetch, |record| record.offset)
     }
@@ -36,11 +36,11 @@ impl FetchPosition {
     }
 }
 
-/// See the module's text.
+/// The fetch state of all assigned partitions.
 #[derive(Debug, Default)]
 pub(super) struct FetchPositions {
     held: BTreeMap<TopicPartition, FetchPosition>,
-    /// Who was fetched last: the others come first, so that a busy partition starves none.
+    /// The partition fetched last. The others go first, so a busy partition cannot starve them.
     last: Option<TopicPartition>,
     records: usize,
     bytes: usize,
@@ -58,7 +58,7 @@ impl FetchPositions {
         self.held.insert(partition, place);
     }
 
-    /// Lets go of everything, and says of what.
+    /// Drops all partitions and their buffered records.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
@@ -71,13 +71,14 @@ impl FetchPositions {
         self.held.get(partition).map(FetchPosition::position)
     }
 
-    /// Offsets up to the ends of all partitions.
+    /// Returns the total lag behind the last stable offsets of all partitions.
     pub(super) fn lag(&self) -> i64 {
         let behind = |place: &FetchPosition| place.edges.borrow().last_stable - place.position();
         self.held.values().filter(|place| !place.gone).map(|place| behind(place).max(0)).sum()
     }
 
-    /// Goes on at another offset; false when the partition is not held.
+    /// Moves a partition to `offset` and drops its buffer. Returns false if the partition is not
+    /// assigned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let Some(place) = self.held.get_mut(partition) else { return false };
         self.records -= place.waiting.len();
@@ -87,7 +88,8 @@ impl FetchPositions {
         true
     }
 
-    /// What to fetch next, and from which offset, while less is waiting than these bounds.
+    /// Returns the next partition and offset to fetch. Returns `None` once the buffer reaches
+    /// `records` or `bytes`.
     pub(super) fn to_fetch(&self, records: usize, bytes: usize) -> Option<(TopicPartition, i64)> {
         if self.records >= records || self.bytes >= bytes {
             return None;
@@ -101,7 +103,7 @@ impl FetchPositions {
         Some((partition.clone(), place.next_fetch))
     }
 
-    /// Takes in what was fetched.
+    /// Buffers the result of a fetch.
     pub(super) fn fetched(&mut self, partition: &TopicPartition, fetched: Fetched) {
         let Some(place) = self.held.get_mut(partition) else { return };
         self.records += fetched.records.len();
@@ -111,14 +113,15 @@ impl FetchPositions {
         self.last = Some(partition.clone());
     }
 
-    /// Reads a partition no longer: it was deleted.
+    /// Stops fetching a deleted partition.
     pub(super) fn drop_out(&mut self, partition: &TopicPartition) {
         if let Some(place) = self.held.get_mut(partition) {
             place.gone = true;
         }
     }
 
-    /// Gives what waits, at most so many and about so many bytes, but at least one.
+    /// Takes up to `records` buffered records totalling about `bytes`. Returns at least one if any
+    /// is buffered.
     pub(super) fn give(
         &mut self,
         records: usize,
@@ -139,7 +142,8 @@ impl FetchPositions {
         given
     }
 
-    /// Waits until some partition may have more to fetch; for ever when none is held.
+    /// Waits until the watermarks of a partition change. Never completes if no partition is
+    /// assigned.
     pub(super) async fn changed(&mut self) {
         let open = self.held.values_mut().filter(|place| !place.gone);
         let changes = open.map(|place| {
@@ -158,7 +162,7 @@ impl FetchPositions {
     }
 }
 
-/// Bytes that a record takes, about.
+/// Returns the approximate size of a record in bytes.
 fn size(record: &ReadRecord) -> usize {
     const OVERHEAD: usize = 64;
     let [key, value] =
@@ -181,7 +185,7 @@ mod tests {
         Fetched { records, next_offset, watermarks: Watermarks::default() }
     }
 
-    /// Partitions of `t` that each have records up to 100.
+    /// Creates `count` partitions of topic `t`, each with end offset 100.
     fn places(count: i32) -> (FetchPositions, Vec<watch::Sender<Watermarks>>) {
         let mut places = FetchPositions::default();
         let senders = (0..count).map(|partition| {

@@ -23,35 +23,35 @@ use crate::{
 use fetch_positions::FetchPositions;
 use subscription::{Awaited, Subscribing, partitions};
 
-/// What [`Consumer::poll`] brings.
+/// The result of [`Consumer::poll`].
 #[derive(Debug)]
 pub enum Polled {
-    /// Records, those of a partition in order; none when nothing came in time.
+    /// Records, in order within each partition. Empty if the poll timed out.
     Records(Vec<(TopicPartition, ReadRecord)>),
-    /// These partitions are read from now on, from these offsets.
+    /// These partitions were assigned, and reading starts at these offsets.
     Assigned(GroupOffsets),
-    /// The group shares out anew. Until the next poll these partitions are still held and their
-    /// offsets can be committed; that poll gives them away. The group waits for it for
-    /// `max_poll_interval`.
+    /// The group is rebalancing. The consumer owns these partitions and can commit their offsets
+    /// until the next poll, which releases them. The group waits up to `max_poll_interval` for that
+    /// poll.
     Revoking(Vec<TopicPartition>),
-    /// These partitions may be somebody else's already, for this reason: nothing can be committed.
+    /// These partitions were lost for the given reason and may already have another owner. Their
+    /// offsets cannot be committed.
     Lost(Vec<TopicPartition>, String),
-    /// The log no longer has, or does not have yet, where a partition was read, so that it is read
-    /// elsewhere. What lies between is not given.
+    /// A partition's offset was out of range and has been reset. Records between the two offsets
+    /// are not returned.
     Moved {
-        /// Which.
+        /// The partition that was reset.
         partition: TopicPartition,
-        /// Where it should have been read.
+        /// The out-of-range offset.
         from: i64,
-        /// Where it is read now.
+        /// The offset at which reading continues.
         to: i64,
     },
 }
 
-/// Reads the partitions that its group gives it, read_committed. Offsets move by
-/// [`Self::commit`] alone.
+/// A `read_committed` group consumer. Only [`Self::commit`] stores offsets.
 ///
-/// Dropping it ends its membership as a crash does; [`Self::leave`] tells the group.
+/// Dropping it looks like a crash to the group. Use [`Self::leave`] to leave cleanly.
 #[derive(Debug)]
 pub struct Consumer {
     reader: Reader,
@@ -64,27 +64,28 @@ pub struct Consumer {
     awaited: Option<Awaited>,
 }
 
-/// Where a consumer stands with its group.
+/// The state of a consumer in its group.
 #[derive(Debug)]
 enum Phase {
-    /// Waits for its share.
+    /// Waiting for an assignment.
     Joining,
-    /// Has its share, but not yet where to begin.
+    /// Has an assignment, but has not yet looked up the start offsets.
     Assigned(Assigned),
-    /// Reads.
+    /// Reading the assigned partitions.
     Holding(Identity),
-    /// Has told that it lets go with the next poll.
+    /// Reports `Revoking` to the caller, and releases the partitions on the following poll.
     LettingGo(Identity),
-    /// Has lost its share and told so.
+    /// The assignment is lost, and the caller needs no further notice.
     Lost,
-    /// Has lost its share and not told so.
+    /// The assignment is lost, and the caller has not been notified yet.
     Losing(String),
-    /// Is out of the group for good.
+    /// Permanently out of the group.
     Failed(KafkaError),
 }
 
 impl Consumer {
-    /// Joins a group on the cluster of `reader`. Inside a Tokio runtime: it lives in a task.
+    /// Joins a group on the cluster of `reader`. Spawns a task, so it must be called within a Tokio
+    /// runtime.
     pub fn start(reader: &Reader, settings: ConsumerSettings) -> Self {
         let cluster = reader.shared_cluster();
         let coordinator = Coordinator::new(Arc::clone(cluster), KeyType::Group, &settings.group);
@@ -103,11 +104,11 @@ impl Consumer {
         }
     }
 
-    /// The next thing that happens, within about `patience`. May be dropped at any time: what it
-    /// would have brought is brought by the next.
+    /// Returns the next records or group event, waiting up to about `patience`. Cancel-safe: the
+    /// next poll returns what a dropped one would have returned.
     ///
     /// # Errors
-    /// When the consumer is out of its group, or a partition cannot be read.
+    /// Fails if the consumer is permanently out of its group or a partition cannot be read.
     pub async fn poll(&mut self, patience: Duration) -> Result<Polled, KafkaError> {
         let deadline = Instant::now() + patience;
         self.member.hear();
@@ -135,7 +136,7 @@ impl Consumer {
                 return Ok(polled);
             }
             if Instant::now() >= deadline {
-                // Who asks without patience, again and again, lets others run all the same.
+                // Yield, so that repeated polls with a zero timeout do not starve other tasks.
                 tokio::task::yield_now().await;
                 return Ok(Polled::Records(Vec::new()));
             }
@@ -143,7 +144,7 @@ impl Consumer {
         }
     }
 
-    /// What the caller has to be told before anything else.
+    /// Returns a pending revocation, loss or failure, which takes priority over records.
     fn told(&mut self) -> Result<Option<Polled>, KafkaError> {
         match &self.phase {
             Phase::LettingGo(_) => Ok(Some(Polled::Revoking(self.held()))),
@@ -162,11 +163,11 @@ impl Consumer {
         let phase = std::mem::replace(&mut self.phase, Phase::Joining);
         self.phase = match (event, phase) {
             (GroupEvent::Assigned(assigned), _) => Phase::Assigned(assigned),
-            // That was before it joined anew.
+            // The event predates the rejoin.
             (GroupEvent::Revoking | GroupEvent::Lost(_), Phase::Joining) => Phase::Joining,
             (GroupEvent::Revoking | GroupEvent::Lost(_), losing @ Phase::Losing(_)) => losing,
             (GroupEvent::Revoking, Phase::Holding(identity)) => Phase::LettingGo(identity),
-            // Nobody was told of what was assigned: there is nothing to flush.
+            // The caller never saw the assignment, so there is nothing to flush.
             (GroupEvent::Revoking, _) => Phase::Lost,
             (GroupEvent::Lost(reason), Phase::Holding(_) | Phase::LettingGo(_)) => {
                 Phase::Losing(reason)
@@ -176,13 +177,13 @@ impl Consumer {
         };
     }
 
-    /// Finds where to begin in each partition of a new share.
+    /// Looks up the start offset of each partition in a new assignment.
     async fn assign(&mut self, assigned: Assigned) -> Result<GroupOffsets, KafkaError> {
         let wanted = partitions(assigned.assignment)?;
         let group = &self.settings.group;
         let committed = offsets::fetch(&self.coordinator, group, Some(&wanted)).await?;
         let awaited = self.settings.subscription.awaited(self.reader.shared_cluster(), &wanted);
-        // It is only told of: the group's leader looks whether it is there.
+        // Informational only: the group leader checks for missing topics.
         self.awaited = awaited.await.unwrap_or(None);
         let (mut places, mut begins) = (FetchPositions::default(), GroupOffsets::new());
         for partition in wanted {
@@ -201,7 +202,7 @@ impl Consumer {
         Ok(begins)
     }
 
-    /// Where to begin in a partition, and its edges from now on.
+    /// Returns a partition's start offset and a watch on its watermarks.
     async fn begin(
         &self,
         partition: &TopicPartition,
@@ -221,7 +222,7 @@ impl Consumer {
         Ok((offset, edges))
     }
 
-    /// Where a partition is read that has no usable offset.
+    /// Returns the offset that `auto.offset.reset` selects for a partition without a usable offset.
     async fn reset(
         &self,
         partition: &TopicPartition,
@@ -237,8 +238,8 @@ impl Consumer {
         found.map(|found| found.offset).ok_or_else(otherwise)
     }
 
-    /// Gives what has been fetched, having fetched what may be; `None` when nothing is there, or the
-    /// group has news.
+    /// Fills the buffer and returns records from it. Returns `None` if there are no records or a
+    /// group event arrived.
     async fn read(&mut self) -> Result<Option<Polled>, KafkaError> {
         let ConsumerSettings { max_poll_records, max_poll_bytes, max_fetch_bytes, .. } =
             self.settings;
@@ -257,7 +258,7 @@ impl Consumer {
                 Err(error) if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                     return self.move_on(partition, offset, error).await.map(Some);
                 }
-                // Its watch ends, and the group's leader shares out anew.
+                // The partition's watch ends, and the group leader starts a rebalance.
                 Err(KafkaError::UnknownPartition { .. }) => self.places.drop_out(&partition),
                 Err(error) => return Err(error),
             }
@@ -266,7 +267,7 @@ impl Consumer {
         Ok((!given.is_empty()).then_some(Polled::Records(given)))
     }
 
-    /// Reads a partition on where the log has records, as the settings say.
+    /// Resets an out-of-range partition according to `auto.offset.reset`.
     async fn move_on(
         &mut self,
         partition: TopicPartition,
@@ -278,7 +279,7 @@ impl Consumer {
         Ok(Polled::Moved { partition, from, to })
     }
 
-    /// Waits for news of the group or the partitions.
+    /// Waits for a group event, a watermark change or the deadline.
     async fn wait(&mut self, deadline: Instant) {
         let reads = matches!(self.phase, Phase::Holding(_)) && !self.paused;
         tokio::select! {
@@ -292,46 +293,50 @@ impl Consumer {
         self.places.partitions().cloned().collect()
     }
 
-    /// The next offset that a poll would give of a partition; `None` when it is not held.
+    /// Returns the next offset that a poll would return for a partition, or `None` if it is not
+    /// assigned.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.places.position(partition)
     }
 
-    /// Offsets between what the next polls would give and the ends of the partitions that it holds, as
-    /// they were seen last; `None` before it has its share.
+    /// Returns the total lag of the assigned partitions, based on their last known end offsets.
+    /// Returns `None` while there is no assignment.
     pub fn lag(&self) -> Option<i64> {
         self.is_assigned().then(|| self.places.lag())
     }
 
-    /// Reads a partition on from `offset`; false when it is not held.
+    /// Moves a partition's position to `offset`. Returns false if the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         self.places.seek(partition, offset)
     }
 
-    /// Gives no records until [`Self::resume`]. It stays in its group and must be polled as before.
+    /// Stops returning records until [`Self::resume`]. The consumer stays in its group and must
+    /// still be polled.
     pub const fn pause(&mut self) {
         self.paused = true;
     }
 
-    /// Gives records again.
+    /// Resumes returning records after a pause.
     pub const fn resume(&mut self) {
         self.paused = false;
     }
 
-    /// What it waited for when it got its share; it gets another one once that exists.
+    /// Returns the subscribed topics that were missing at the last assignment. The group rebalances
+    /// once they exist.
     pub const fn awaited(&self) -> Option<&Awaited> {
         self.awaited.as_ref()
     }
 
-    /// Whether it has its share of the group.
+    /// Returns true if the consumer currently has an assignment.
     pub const fn is_assigned(&self) -> bool {
         matches!(self.phase, Phase::Holding(_) | Phase::LettingGo(_))
     }
 
-    /// Stores offsets of partitions that it holds. Once they are lost, nothing is stored.
+    /// Commits offsets of assigned partitions. Stores nothing once the assignment is lost.
     ///
     /// # Errors
-    /// When the cluster refuses or does not answer; they may be stored all the same.
+    /// Fails if the cluster rejects the commit or does not respond. The offsets may still have been
+    /// stored.
     pub async fn commit(&mut self, offsets: &GroupOffsets) -> Result<Commit, KafkaError> {
         self.member.hear();
         let (Phase::Holding(identity) | Phase::LettingGo(identity)) = &self.phase else {
@@ -348,8 +353,7 @@ impl Consumer {
         Ok(committed)
     }
 
-    /// Leaves the group, which then shares out anew without it. What was not committed is read again
-    /// by the others.
+    /// Leaves the group, which triggers a rebalance. Other members read uncommitted records again.
     pub async fn leave(self) {
         self.member.leave().await;
     }

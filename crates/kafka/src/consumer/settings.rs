@@ -1,55 +1,55 @@
-//! What a consumer runs with.
+//! Consumer settings.
 
 use std::time::Duration;
 
 use crate::Subscription;
 use crate::group::member::MemberSettings;
 
-/// Where reading begins at a partition whose group has no offset, or one that the log lacks.
+/// The start position for a partition whose committed offset is missing or out of range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetReset {
-    /// At the log start.
+    /// Start at the log start offset.
     Earliest,
-    /// Behind the last record.
+    /// Start after the last record.
     Latest,
-    /// Nowhere: that is an error.
+    /// Fail with an error.
     None,
 }
 
-/// Bounds of a consumer; the defaults are those of Kafka's own.
+/// Consumer settings. The defaults match Kafka's Java consumer.
 #[derive(Clone, Debug)]
 pub struct ConsumerSettings {
     /// `group.id`.
     pub group: String,
-    /// `group.instance.id`: a static member, which finds its partitions again when it is back within
-    /// its session time-out (KIP-345).
+    /// `group.instance.id`. A static member keeps its partitions if it returns within its session
+    /// timeout (KIP-345).
     pub instance_id: Option<String>,
-    /// Which topics.
+    /// The topics to read.
     pub subscription: Subscription,
     /// `auto.offset.reset`.
     pub reset: OffsetReset,
-    /// `session.timeout.ms`: after how long a silence others get the partitions.
+    /// `session.timeout.ms`: the time without a heartbeat after which the partitions are
+    /// reassigned.
     pub session_timeout: Duration,
     /// `heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
-    /// `max.poll.interval.ms`: how long the group waits for the consumer to let go of partitions, and
-    /// how long the consumer may not be polled.
+    /// `max.poll.interval.ms`: the maximum time between polls, and the time that a rebalance waits
+    /// for this consumer to release its partitions.
     pub max_poll_interval: Duration,
-    /// `metadata.max.age.ms`: how often it is looked for new topics and partitions.
+    /// `metadata.max.age.ms`: the interval between checks for new topics and partitions.
     pub metadata_max_age: Duration,
-    /// `max.poll.records`: of one poll.
+    /// `max.poll.records`: the maximum number of records per poll.
     pub max_poll_records: usize,
-    /// `fetch.max.bytes`: about how many bytes of records a poll gives at most, and how many are
-    /// fetched and not given.
+    /// `fetch.max.bytes`: the approximate byte limit of one poll and of the fetch buffer.
     pub max_poll_bytes: usize,
-    /// `max.partition.fetch.bytes`: of one fetch.
+    /// `max.partition.fetch.bytes`: the byte limit of one fetch.
     pub max_fetch_bytes: u32,
-    /// How long joining goes on while the cluster does not answer.
+    /// Maximum time to retry joining while the cluster does not respond.
     pub join_timeout: Duration,
 }
 
 impl ConsumerSettings {
-    /// The defaults for a member of `group`.
+    /// Returns the default settings for a member of `group`.
     pub fn new(group: &str, subscription: Subscription) -> Self {
         Self {
             group: group.to_owned(),

@@ -1,4 +1,4 @@
-//! What the members of a consumer group share out: the partitions of the topics that they want.
+//! Topic subscriptions and the `consumer` group protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,32 +14,33 @@ use crate::KafkaError;
 use crate::group::member::{GroupMember, GroupProtocol};
 use crate::network::cluster::Cluster;
 
-/// Which topics a consumer wants.
+/// The topics that a consumer reads.
 #[derive(Clone, Debug)]
 pub enum Subscription {
-    /// Those of these names. One that does not exist is read once it does.
+    /// Topics listed by name. A missing topic is read once it is created.
     Topics(BTreeSet<String>),
-    /// All whose whole name matches, save the cluster's own; also those that are made later. Made by
+    /// All non-internal topics whose whole name matches, including those created later. Built with
     /// [`Subscription::pattern`].
     Pattern {
-        /// For whole names.
+        /// Regular expression, anchored at both ends.
         pattern: Regex,
-        /// Topics whose name begins so are left out.
+        /// Prefix of topics to exclude; empty to exclude none.
         except: &'static str,
     },
 }
 
 impl Subscription {
-    /// A pattern for whole names, as Java's `matches`.
+    /// Creates a subscription whose pattern must match the whole name, like Java's `matches`.
     ///
     /// # Errors
-    /// When it is no regular expression, or one with look-around or back references, which take
+    /// Fails if the pattern is invalid or uses look-around or backreferences, which can take
     /// unbounded time.
     pub fn pattern(pattern: &str, except: &'static str) -> Result<Self, regex::Error> {
         Ok(Self::Pattern { pattern: Regex::new(&format!("^(?:{pattern})$"))?, except })
     }
 
-    /// The topics that it wants now, whether those that it names exist or not.
+    /// Returns the currently subscribed topics. Topics listed by name are included even if they do
+    /// not exist.
     async fn topics(&self, cluster: &Cluster) -> Result<BTreeSet<String>, KafkaError> {
         let (pattern, except) = match self {
             Self::Topics(names) => return Ok(names.clone()),
@@ -53,7 +54,8 @@ impl Subscription {
         Ok(known.filter_map(|topic| topic.name).filter(fits).collect())
     }
 
-    /// What of it does not exist for a consumer that has these partitions.
+    /// Returns the part of the subscription that does not exist yet, given the assigned partitions
+    /// in `share`.
     pub(crate) async fn awaited(
         &self,
         cluster: &Cluster,
@@ -78,16 +80,16 @@ impl Subscription {
     }
 }
 
-/// What a consumer waits for, since it does not exist.
+/// The part of a subscription that does not exist yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Awaited {
-    /// These of the topics that it names.
+    /// Topics that are listed by name but missing.
     Topics(BTreeSet<String>),
-    /// Any topic that its pattern matches.
+    /// No topic matches the pattern.
     Match,
 }
 
-/// How many partitions each of these has; without those that do not exist.
+/// Returns the partition count of each topic. Missing topics are omitted.
 async fn counts(
     cluster: &Cluster,
     topics: &BTreeSet<String>,
@@ -104,15 +106,15 @@ async fn counts(
     Ok(counted.collect())
 }
 
-/// The `consumer` protocol of a group, by the range assignor.
+/// The `consumer` group protocol with the range assignor.
 pub(crate) struct Subscribing {
     cluster: Arc<Cluster>,
     subscription: Subscription,
-    /// What the group was told that we want.
+    /// Topics sent in the last JoinGroup request.
     told: BTreeSet<String>,
-    /// How many partitions the topics of the whole group had when we shared them out.
+    /// Partition counts of the group's topics when this member last computed the assignment.
     shared: BTreeMap<String, i32>,
-    /// Topics of the whole group.
+    /// Topics to which any member of the group subscribes.
     wanted: BTreeSet<String>,
 }
 
@@ -161,7 +163,7 @@ impl GroupProtocol for Subscribing {
         if self.subscription.topics(&self.cluster).await? != self.told {
             return Ok(true);
         }
-        // The leader looks after the topics of all.
+        // Only the leader watches the partition counts of the whole group's topics.
         Ok(leads && counts(&self.cluster, &self.wanted).await? != self.shared)
     }
 }
@@ -180,7 +182,7 @@ fn assignment(share: Share) -> Bytes {
     ConsumerAssignment { assigned_partitions, user_data: None }.to_assignment()
 }
 
-/// The partitions of an assignment.
+/// Decodes the partitions of an assignment.
 pub(crate) fn partitions(assignment: Bytes) -> Result<BTreeSet<TopicPartition>, KafkaError> {
     let assignment = ConsumerAssignment::from_assignment(assignment)
         .map_err(|error| malformed("the assignment from the group leader".to_owned(), &error))?;
@@ -205,8 +207,8 @@ mod tests {
         [&length.to_be_bytes(), text.as_bytes()].concat()
     }
 
-    /// As Java's consumer of Kafka 4 writes it: version 3, with what it owned, a generation and no
-    /// rack behind the fields that we read.
+    /// Kafka 4's Java consumer writes version 3. Owned partitions, a generation and a null rack
+    /// follow the fields that this client reads.
     #[test]
     fn what_java_members_say_is_read() {
         let topics = [text("orders"), text("shop.items")].concat();

@@ -1,5 +1,5 @@
-//! A member of a group: joins it, lives in it, leaves it, in a task of its own, so that it beats
-//! whatever its owner does. Knows nothing of what the group shares out.
+//! Group membership: joins, sends heartbeats and leaves. Runs in its own task, so heartbeats
+//! continue while the owner is busy. It is independent of what the group assigns.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,101 +24,106 @@ use crate::network::cluster::Failure;
 use crate::network::coordinator::{Coordinator, KeyType, is_elsewhere};
 use crate::{Lease, Reader};
 
-/// How much longer than the rebalance time-out a coordinator may take to answer.
+/// Time allowed for the coordinator's response in addition to the rebalance timeout.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// How long leaving may take; who does not get through is missed after its session time-out.
+/// Timeout of LeaveGroup. If the request fails, the member is removed after its session timeout.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Events that may wait: no more come before the owner has answered the last.
+/// Capacity of the event channel. It can be small, because the member waits for the owner to
+/// respond to events.
 const EVENTS: usize = 4;
 
-/// How often it is looked for what is missing, as Java's consumer looks for a topic that it was told.
+/// Interval between checks for missing topics. Java's consumer similarly polls for a subscribed
+/// topic.
 const MISSING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Pause between two joins that both were answered.
+/// Delay before joining again after the coordinator responded without an assignment.
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
 
-/// Bounds of a member.
+/// Identity and timeouts of a group member.
 #[derive(Clone, Debug)]
 pub struct MemberSettings {
-    /// Its group.
+    /// Group id.
     pub group: String,
-    /// The name of a static member (KIP-345).
+    /// `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<String>,
-    /// After how long a silence the coordinator gives what it held to others.
+    /// Time without a heartbeat after which the coordinator removes the member.
     pub session_timeout: Duration,
-    /// How often it is heard of.
+    /// Interval between heartbeats.
     pub heartbeat_interval: Duration,
-    /// How long the others wait for it to let go, and how long its owner may not be heard of.
+    /// Maximum time that a rebalance waits for this member. It also limits the time between the
+    /// owner's liveness signals.
     pub rebalance_timeout: Duration,
-    /// How often it is looked whether what was shared out is out of date.
+    /// Interval between checks for a stale assignment.
     pub refresh_interval: Duration,
-    /// How long joining goes on while nobody answers.
+    /// Maximum time to retry joining while the coordinator does not respond.
     pub join_timeout: Duration,
 }
 
-/// Another member, as its leader sees it.
+/// A member as described to the group leader in the JoinGroup response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupMember {
-    /// Its id in this generation.
+    /// Member id in this generation.
     pub member_id: String,
-    /// Its name, if it is a static member.
+    /// Instance id, if the member is static.
     pub instance_id: Option<String>,
-    /// What it tells of itself.
+    /// The member's protocol metadata, such as its subscription.
     pub metadata: Bytes,
 }
 
-/// What a group shares out, and how.
+/// A group protocol: the metadata that members send, and the leader's assignment strategy.
 #[async_trait]
 pub trait GroupProtocol: Send + Sync + 'static {
-    /// What kind of group it is, such as `consumer`.
+    /// Returns the protocol type, such as `consumer`.
     fn kind(&self) -> &'static str;
 
-    /// The protocols that the member knows, the preferred one first, each with what the leader is
-    /// to know of the member.
+    /// Returns the supported protocols in order of preference, each with this member's metadata for
+    /// the leader.
     async fn protocols(&mut self) -> Result<Vec<(String, Bytes)>, KafkaError>;
 
-    /// As the leader: what each member gets.
+    /// Computes each member's assignment. Called only on the leader.
     async fn assign(
         &mut self,
         protocol: &str,
         members: Vec<GroupMember>,
     ) -> Result<Vec<(String, Bytes)>, KafkaError>;
 
-    /// Whether something that is to be shared out is not there yet, so that it is looked for soon.
+    /// Returns true if a resource to be assigned does not exist yet. Staleness is then checked more
+    /// often.
     fn waits(&self) -> bool {
         false
     }
 
-    /// Whether the group must share out anew. `leads` says whether the member assigned last.
+    /// Returns true if the group must rebalance. `leads` is true if this member computed the
+    /// current assignment.
     async fn is_stale(&mut self, leads: bool) -> Result<bool, KafkaError>;
 }
 
-/// What a member was assigned.
+/// A member's assignment in one generation.
 #[derive(Clone, Debug)]
 pub struct Assigned {
-    /// Who the member is in this generation.
+    /// The member's id and generation.
     pub identity: Identity,
-    /// Whether it is the leader that shared out.
+    /// Whether this member is the group leader.
     pub leads: bool,
-    /// What the leader said.
+    /// The encoded assignment from the leader.
     pub assignment: Bytes,
-    /// How long that holds without another word of the group. It is the same one until what was
-    /// held is lost.
+    /// Lease that limits how long the assignment is valid without a response from the coordinator.
+    /// The same lease is kept across rebalances until the assignment is lost.
     pub lease: Lease,
 }
 
-/// What happens to a member. After each but `Assigned` it waits for [`Member::join`].
+/// A membership event. After any event except `Assigned`, the member waits for [`Member::join`].
 #[derive(Debug)]
 pub enum GroupEvent {
-    /// It has its share.
+    /// The member received its assignment.
     Assigned(Assigned),
-    /// The group shares out anew once the member joins: what it holds is its own until then.
+    /// A rebalance has started. The member keeps its assignment until it rejoins.
     Revoking,
-    /// What it held may be somebody else's, for this reason.
+    /// The assignment was lost for the given reason and may already have another owner.
     Lost(String),
-    /// It is out of the group, for good.
+    /// The member is permanently out of the group.
     Failed(KafkaError),
 }
 
@@ -127,8 +132,8 @@ enum Order {
     Leave(oneshot::Sender<()>),
 }
 
-/// The owner's hold on a member. Dropping it ends the member without a word to the group, which then
-/// waits for its session time-out.
+/// Handle to a group member's task. Dropping it stops the member without LeaveGroup, so the group
+/// waits for the session timeout.
 #[derive(Debug)]
 pub struct Member {
     events: mpsc::Receiver<GroupEvent>,
@@ -144,7 +149,8 @@ impl Drop for Member {
 }
 
 impl Member {
-    /// Joins a group on the cluster of `reader`. Inside a Tokio runtime: it lives in a task.
+    /// Joins a group on the cluster of `reader`. Spawns a task, so it must be called within a Tokio
+    /// runtime.
     pub fn join_group(
         reader: &Reader,
         settings: MemberSettings,
@@ -155,7 +161,7 @@ impl Member {
         Self::start(Arc::new(coordinator), settings, protocol)
     }
 
-    /// Joins a group.
+    /// Spawns the task that joins the group through `coordinator`.
     pub(crate) fn start(
         coordinator: Arc<Coordinator>,
         settings: MemberSettings,
@@ -181,7 +187,7 @@ impl Member {
         Self { events, orders, heard, life }
     }
 
-    /// What happened, waiting for it. Nothing comes after `Failed`.
+    /// Waits for the next event. No event follows `Failed`.
     pub async fn event(&mut self) -> GroupEvent {
         match self.events.recv().await {
             Some(event) => event,
@@ -189,24 +195,24 @@ impl Member {
         }
     }
 
-    /// What happened already.
+    /// Returns a pending event without waiting.
     pub(crate) fn try_event(&mut self) -> Option<GroupEvent> {
         self.events.try_recv().ok()
     }
 
-    /// Says that the owner lives.
+    /// Signals that the owner is alive.
     pub fn hear(&self) {
         *self.heard.lock() = Instant::now();
     }
 
-    /// Lets go of everything that was assigned and joins anew.
+    /// Releases the whole assignment and rejoins the group.
     pub async fn join(&self) {
-        // A member that has ended says so by an event.
+        // A member that has stopped reports this with an event.
         let _ = self.orders.send(Order::Join).await;
     }
 
-    /// Leaves the group. A static member does not say so, to find its share again when it is back
-    /// within its session time-out.
+    /// Leaves the group. A static member sends no LeaveGroup, so it keeps its assignment if it
+    /// returns within its session timeout.
     pub async fn leave(self) {
         let (left, has_left) = oneshot::channel();
         if self.orders.send(Order::Leave(left)).await.is_ok() {
@@ -220,12 +226,13 @@ struct Life<P> {
     settings: MemberSettings,
     protocol: P,
     identity: Identity,
-    /// Whether it assigned last.
+    /// Whether this member is the leader of the current generation.
     leads: bool,
-    /// The coordinator on another connection: it takes nothing on one on which it holds back a join.
+    /// A second coordinator connection for heartbeats. The broker processes no other request on a
+    /// connection with a pending JoinGroup.
     beats: Arc<Coordinator>,
     lease: Lease,
-    /// When the owner was heard of last.
+    /// Time of the owner's last liveness signal.
     owner: Arc<Mutex<Instant>>,
     events: mpsc::Sender<GroupEvent>,
 }
@@ -236,7 +243,8 @@ impl<P: GroupProtocol> Life<P> {
             let joined = tokio::select! {
                 joined = self.join() => joined,
                 order = next_leave(&mut orders) => {
-                    // The broker takes nothing on a connection on which it holds back a join.
+                    // The broker processes no other request on a connection with a pending
+                    // JoinGroup.
                     self.coordinator.forget().await;
                     return self.leave(order).await;
                 }
@@ -251,7 +259,7 @@ impl<P: GroupProtocol> Life<P> {
         }
     }
 
-    /// Joins, however often that takes.
+    /// Joins the group, retrying until it succeeds, fails permanently or exceeds `join_timeout`.
     async fn join(&mut self) -> Result<Assigned, KafkaError> {
         let (mut backoff, mut silent_since) = (Backoff::default(), Instant::now());
         loop {
@@ -274,18 +282,18 @@ impl<P: GroupProtocol> Life<P> {
         }
     }
 
-    /// Joins once; `None` when that has to be done again.
+    /// Makes one attempt to join. Returns `None` if it must be repeated.
     async fn try_join(&mut self) -> Result<Option<Assigned>, Failure> {
         let protocols = self.protocol.protocols().await.map_err(Failure::Final)?;
         let was_known = !self.identity.member_id.is_empty();
         let mut answer = self.beating(self.ask_to_join(&protocols)).await?;
         let mut next = self.identity.joined(&answer);
         if was_known && self.identity.member_id.is_empty() {
-            // The group has given to others what it held.
+            // The coordinator removed this member, so its assignment may have other owners.
             self.lease.end();
         }
         if next == Next::Rejoin && !self.identity.member_id.is_empty() {
-            // Only its id was missing.
+            // The coordinator has just supplied the member id (`MEMBER_ID_REQUIRED`).
             answer = self.beating(self.ask_to_join(&protocols)).await?;
             next = self.identity.joined(&answer);
         }
@@ -361,8 +369,8 @@ impl<P: GroupProtocol> Life<P> {
         }
     }
 
-    /// Waits for an answer that may be held back until others have come, and beats meanwhile: what
-    /// it holds stays its own.
+    /// Sends heartbeats while awaiting `asking`, which may block until other members join. This
+    /// keeps the current assignment valid.
     async fn beating<T>(&self, asking: impl Future<Output = T>) -> T {
         tokio::select! {
             answer = asking => answer,
@@ -370,7 +378,7 @@ impl<P: GroupProtocol> Life<P> {
         }
     }
 
-    /// As the leader: what each member gets. It beats meanwhile.
+    /// Computes the assignments as the leader, sending heartbeats meanwhile.
     async fn assign(
         &mut self,
         protocol: &str,
@@ -383,7 +391,7 @@ impl<P: GroupProtocol> Life<P> {
         }
     }
 
-    /// Lives with its share until it has let go of it (`None`), or shall leave.
+    /// Keeps the assignment alive. Returns `None` to rejoin, or `Some` to leave.
     async fn hold(&mut self, orders: &mut mpsc::Receiver<Order>) -> Option<Option<Order>> {
         let Self { coordinator, settings, protocol, identity, lease, owner, .. } = self;
         let (leads, longest) = (self.leads, settings.rebalance_timeout);
@@ -391,7 +399,7 @@ impl<P: GroupProtocol> Life<P> {
             event = beat(coordinator, settings, identity, lease, Holding::On) => event,
             () = stale(protocol, settings, leads) => GroupEvent::Revoking,
             silence = owner_silent(owner, longest) => {
-                // Others can have what nobody works on.
+                // The owner is stalled, so release the assignment to other members.
                 lease.end();
                 self.tell(GroupEvent::Lost(silence));
                 self.say_goodbye().await;
@@ -404,7 +412,7 @@ impl<P: GroupProtocol> Life<P> {
         if revoking { self.let_go(orders).await } else { after(orders.recv().await) }
     }
 
-    /// Beats on while the owner flushes what it holds.
+    /// Continues heartbeats while the owner flushes before a rebalance.
     async fn let_go(&mut self, orders: &mut mpsc::Receiver<Order>) -> Option<Option<Order>> {
         let Self { coordinator, settings, identity, lease, .. } = self;
         let holding = Holding::LettingGo(Instant::now() + time_to_let_go(settings));
@@ -447,7 +455,7 @@ impl<P: GroupProtocol> Life<P> {
         }
     }
 
-    /// What the coordinator's error means, having looked for another where it says so.
+    /// Checks a coordinator error code, and rediscovers the coordinator if it has moved.
     async fn checked(
         &self,
         code: highwater_protocol::ErrorCode,
@@ -463,12 +471,12 @@ impl<P: GroupProtocol> Life<P> {
     }
 
     fn tell(&self, event: GroupEvent) {
-        // There is room for it, unless the owner is gone.
+        // The channel has room, so this fails only if the owner is gone.
         let _ = self.events.try_send(event);
     }
 }
 
-/// What an order means to one who holds something: `None` to join anew.
+/// Interprets a command from the owner: `None` to rejoin, `Some` to leave.
 fn after(order: Option<Order>) -> Option<Option<Order>> {
     match order {
         Some(Order::Join) => None,
@@ -476,7 +484,7 @@ fn after(order: Option<Order>) -> Option<Option<Order>> {
     }
 }
 
-/// Waits until it shall leave; `None` when the owner is gone.
+/// Waits for a command to leave. Returns `None` if the owner is gone.
 async fn next_leave(orders: &mut mpsc::Receiver<Order>) -> Option<Order> {
     loop {
         match orders.recv().await {
@@ -486,17 +494,18 @@ async fn next_leave(orders: &mut mpsc::Receiver<Order>) -> Option<Order> {
     }
 }
 
-/// Whether what is held is still used, or flushed to be given away.
+/// Whether the assignment is in use or is being released.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holding {
     On,
-    /// Until then: whoever has not joined anew by the rebalance time-out is put out of the group,
-    /// however often it beats.
+    /// Being released, with a deadline. A member that has not rejoined by the rebalance timeout is
+    /// removed despite its heartbeats.
     LettingGo(Instant),
 }
 
 impl Holding {
-    /// From when on an answer to what is asked now lengthens a lease of `span`.
+    /// Returns the start time for renewing a lease of `span` with a heartbeat sent at `asked`. The
+    /// lease never extends past the release deadline.
     fn counted(self, asked: Instant, span: Duration) -> Instant {
         match self {
             Self::On => asked,
@@ -505,18 +514,20 @@ impl Holding {
     }
 }
 
-/// The group began to share out anew within a session time-out before that was heard.
+/// Returns the time available to release an assignment. The rebalance may have started up to one
+/// session timeout before the member learned of it.
 fn time_to_let_go(settings: &MemberSettings) -> Duration {
     let rebalance = settings.rebalance_timeout;
     rebalance.saturating_sub(settings.session_timeout).max(rebalance / 2)
 }
 
-/// Time is left to stop before the coordinator gives what is held to others.
+/// Returns the lease duration. It is shorter than the session timeout, which leaves time to stop
+/// before the work is reassigned.
 fn lease_span(settings: &MemberSettings) -> Duration {
     settings.session_timeout * 2 / 3
 }
 
-/// Beats, and does not mind what that says.
+/// Sends heartbeats forever. Responses only renew the lease, and errors are ignored.
 async fn beat_on(
     coordinator: &Coordinator,
     settings: &MemberSettings,
@@ -536,7 +547,7 @@ async fn beat_on(
     }
 }
 
-/// Beats until that says something new.
+/// Sends heartbeats until a response or the lease's expiry produces a group event.
 async fn beat(
     coordinator: &Coordinator,
     settings: &MemberSettings,
@@ -589,7 +600,7 @@ async fn beat_once(
         member_id: identity.member_id.clone(),
         group_instance_id: identity.instance_id.clone(),
     };
-    // A connection that hangs leaves time for a second attempt.
+    // A short timeout leaves time for a second attempt if the connection hangs.
     let patience = settings.session_timeout / 3;
     let code = coordinator.ask_within(&request, patience).await?.error_code;
     match identity.held(code) {
@@ -601,7 +612,7 @@ async fn beat_once(
     }
 }
 
-/// Ends when the group must share out anew.
+/// Completes when the assignment is stale and the group must rebalance.
 async fn stale(protocol: &mut impl GroupProtocol, settings: &MemberSettings, leads: bool) {
     loop {
         let wait = if protocol.waits() { MISSING_INTERVAL } else { settings.refresh_interval };
@@ -616,7 +627,7 @@ async fn stale(protocol: &mut impl GroupProtocol, settings: &MemberSettings, lea
     }
 }
 
-/// Ends when the owner has not been heard of for too long.
+/// Completes when the owner has sent no liveness signal for `longest`.
 async fn owner_silent(owner: &Mutex<Instant>, longest: Duration) -> String {
     loop {
         let due = *owner.lock() + longest;

@@ -1,40 +1,41 @@
-//! What a member of a group does on which answer (KIP-62, KIP-345, KIP-394): decisions alone.
+//! Decides a member's next step from a coordinator response (KIP-62, KIP-345, KIP-394). Performs no
+//! I/O.
 
 use highwater_protocol::{ErrorCode, JoinGroupResponse};
 
-/// What an answer asks for.
+/// The action that a coordinator response requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    /// Nothing: it is as it should be.
+    /// Continue; the request succeeded.
     Go,
-    /// The same question, after a pause.
+    /// Retry the same request after a backoff.
     Again,
-    /// To join anew. What is held stays the member's until then.
+    /// Rejoin the group. The member keeps its assignment until then.
     Rejoin,
-    /// To join anew. What was held may be somebody else's already.
+    /// Rejoin the group. The assignment may already have another owner.
     Lost,
-    /// To stop: the same question gets the same answer.
+    /// Stop; the error is not retriable.
     Stop,
 }
 
-/// Who a member is in its group, as the coordinator has said.
+/// A member's id and generation, as assigned by the coordinator.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
-    /// Empty until the coordinator has given one.
+    /// Member id; empty until the coordinator assigns one.
     pub member_id: String,
-    /// -1 outside of a generation.
+    /// Generation id; -1 if the member belongs to no generation.
     pub generation: i32,
-    /// The name of a static member (KIP-345).
+    /// `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<String>,
 }
 
 impl Identity {
-    /// Somebody who has not joined yet.
+    /// Returns the identity of a member that has not joined yet.
     pub(crate) const fn new(instance_id: Option<String>) -> Self {
         Self { member_id: String::new(), generation: NONE, instance_id }
     }
 
-    /// After an answer to JoinGroup.
+    /// Applies a JoinGroup response and returns the next step.
     pub(crate) fn joined(&mut self, answer: &JoinGroupResponse) -> Next {
         match answer.error_code {
             ErrorCode::NONE => {
@@ -42,7 +43,7 @@ impl Identity {
                 self.generation = answer.generation_id;
                 Next::Go
             }
-            // Whoever asks again under this id is no stranger that died meanwhile (KIP-394).
+            // Rejoining with this id shows that the client is still alive (KIP-394).
             ErrorCode::MEMBER_ID_REQUIRED => {
                 self.member_id.clone_from(&answer.member_id);
                 Next::Rejoin
@@ -52,16 +53,16 @@ impl Identity {
         }
     }
 
-    /// After an answer to SyncGroup: nothing is held yet that could be lost.
+    /// Applies a SyncGroup error code. Never returns `Lost`, because nothing is assigned yet.
     pub(crate) fn synced(&mut self, code: ErrorCode) -> Next {
         match self.after(code, Next::Rejoin) {
-            // The generation may be another by the time of the next question.
+            // The generation may change before a retry.
             Next::Again => Next::Rejoin,
             next => next,
         }
     }
 
-    /// After an answer to Heartbeat or OffsetCommit.
+    /// Applies a Heartbeat or OffsetCommit error code and returns the next step.
     pub(crate) fn held(&mut self, code: ErrorCode) -> Next {
         self.after(code, Next::Lost)
     }
@@ -80,13 +81,13 @@ impl Identity {
                 unknown
             }
             code if code.is_retriable() => Next::Again,
-            // FENCED_INSTANCE_ID among them: another has taken the static member's place.
+            // Includes `FENCED_INSTANCE_ID`: another process has taken over the static member's id.
             _ => Next::Stop,
         }
     }
 }
 
-/// No generation.
+/// Generation id of a member that belongs to no generation.
 const NONE: i32 = -1;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Committed offsets of a group: asking its coordinator for them, and storing them there.
+//! Fetches and commits a group's offsets through its coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use crate::network::coordinator::Coordinator;
 /// The next offset to read, by partition.
 pub type GroupOffsets = BTreeMap<TopicPartition, i64>;
 
-/// Whether offsets were stored.
+/// The outcome of an offset commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Commit {
-    /// All of them.
+    /// All offsets were stored.
     Stored,
-    /// None: the group has given the partitions to others.
+    /// No offsets were stored, because the member no longer owns the partitions.
     Lost,
 }
 
-/// Asks for the offsets of these partitions, or of all that the group has some of. Left out is what
-/// has none.
+/// Fetches the committed offsets of `partitions`, or of all partitions if `None`. Partitions
+/// without an offset are omitted.
 pub(crate) async fn fetch(
     coordinator: &Coordinator,
     group: &str,
@@ -50,7 +50,8 @@ async fn fetch_once(
     for OffsetFetchResponseTopic { name, partitions } in topics {
         let topic: Arc<str> = name.into();
         for told in partitions {
-            // UNSTABLE_OFFSET_COMMIT among them: a transaction is about to change it.
+            // Includes `UNSTABLE_OFFSET_COMMIT`: a pending transaction is about to change the
+            // offset.
             coordinator.check(told.error_code, what).await?;
             if told.committed_offset >= 0 {
                 let partition = told.partition_index;
@@ -81,7 +82,7 @@ fn fetch_request(group: &str, partitions: Option<&BTreeSet<TopicPartition>>) -> 
     }
 }
 
-/// From version 8 the answer is a list of groups.
+/// Extracts the error code and topics. From version 8, the response contains a list of groups.
 fn fetched(answer: OffsetFetchResponse) -> (ErrorCode, Vec<OffsetFetchResponseTopic>) {
     match answer.groups.into_iter().next() {
         Some(group) => (group.error_code, group.topics),
@@ -89,7 +90,7 @@ fn fetched(answer: OffsetFetchResponse) -> (ErrorCode, Vec<OffsetFetchResponseTo
     }
 }
 
-/// Stores offsets as this member, or as nobody in particular.
+/// Commits offsets as `identity`, which may be a member or an empty identity outside the group.
 pub(crate) async fn commit(
     coordinator: &Coordinator,
     group: &str,
@@ -111,7 +112,7 @@ async fn commit_once(
         match identity.clone().held(code) {
             Next::Go => {}
             Next::Lost | Next::Rejoin => return Ok(Commit::Lost),
-            // Another has taken the static member's place, and its partitions.
+            // Another process has taken over the static member's id and partitions.
             Next::Stop if code == ErrorCode::FENCED_INSTANCE_ID => return Ok(Commit::Lost),
             Next::Stop => return Err(Failure::Final(refused(what(), code, None))),
             Next::Again => coordinator.check(code, what).await?,
@@ -120,7 +121,7 @@ async fn commit_once(
     Ok(Commit::Stored)
 }
 
-/// What became of each offset.
+/// Returns the error code for each partition of a commit response.
 fn committed(answer: OffsetCommitResponse) -> Vec<(Arc<str>, i32, ErrorCode)> {
     let of_topic = |told: OffsetCommitResponseTopic| {
         let topic: Arc<str> = told.name.into();
@@ -153,7 +154,7 @@ fn commit_request(group: &str, identity: &Identity, offsets: &GroupOffsets) -> O
     }
 }
 
-/// Requests name a topic once.
+/// Groups values by topic, because a request lists each topic once.
 pub(crate) fn by_topic<'a, T>(
     partitions: impl Iterator<Item = (&'a TopicPartition, T)>,
 ) -> BTreeMap<String, Vec<T>> {

@@ -1,4 +1,4 @@
-//! What is known of a cluster: its brokers, and who leads which partition.
+//! Cached cluster metadata (brokers and partition leaders), request routing and retries.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::KafkaError;
 use crate::error::told;
 use crate::security::Bootstrap;
 
-/// Why an attempt failed, and whether another is worth its while.
+/// A failed attempt, classified by whether a retry can succeed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Connections, leaders and brokers come back.
+    /// A retriable failure, such as a lost connection or a leader change.
     Transient(KafkaError),
-    /// The same question gets the same answer.
+    /// A failure that a retry would repeat.
     Final(KafkaError),
 }
 
@@ -35,16 +35,16 @@ impl Failure {
     }
 }
 
-/// The broker that leads a partition, as far as known.
+/// The cached leader of a partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     pub(crate) topic: String,
     pub(crate) address: String,
-    /// Which answer said so.
+    /// Sequence number of the metadata response that named this leader.
     lesson: u64,
 }
 
-/// A cluster, reached through any of its brokers. All readers share one.
+/// The connections and metadata of one cluster, shared by all readers.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     bootstrap: Bootstrap,
@@ -52,23 +52,24 @@ pub(crate) struct Cluster {
     pub(crate) limits: Limits,
     retry_for: Duration,
     known: Mutex<Known>,
-    /// Held while asking for metadata, so that one answer serves all who wait for it.
+    /// Held during a metadata request, so that concurrent lookups share one response.
     asking: tokio::sync::Mutex<()>,
 }
 
-/// What brokers have said of the cluster.
+/// The metadata cache.
 #[derive(Debug, Default)]
 struct Known {
     brokers: HashMap<i32, String>,
     controller: Option<i32>,
     topics: HashMap<String, Topic>,
-    /// Answers learnt from, so that a leader that proved wrong is forgotten once.
+    /// Number of metadata responses applied. It keeps a stale leader from invalidating newer
+    /// metadata.
     lessons: u64,
 }
 
 #[derive(Debug)]
 struct Topic {
-    /// Broker by partition.
+    /// Leader's broker id, by partition.
     leaders: HashMap<i32, i32>,
     lesson: u64,
 }
@@ -89,7 +90,7 @@ impl Cluster {
         &self.bootstrap
     }
 
-    /// Attempts until one succeeds, fails for good, or time runs out.
+    /// Retries `attempt` with backoff until it succeeds, fails permanently or `retry_for` elapses.
     pub(crate) async fn persist<T, F>(
         &self,
         mut attempt: impl FnMut() -> F,
@@ -115,7 +116,7 @@ impl Cluster {
         }
     }
 
-    /// Who leads a partition, asking the cluster when that is not known.
+    /// Returns a partition's leader, fetching metadata if it is not cached.
     pub(crate) async fn leader(&self, topic: &str, partition: i32) -> Result<Leader, Failure> {
         if let Some(leader) = self.known.lock().leader(topic, partition) {
             return Ok(leader);
@@ -129,7 +130,7 @@ impl Cluster {
         self.known.lock().leader(topic, partition).ok_or_else(|| no_leader(topic, partition, told))
     }
 
-    /// Forgets who leads a topic, if nothing newer was learnt meanwhile.
+    /// Invalidates a topic's cached leaders, unless newer metadata has arrived.
     pub(crate) fn forget(&self, leader: &Leader) {
         let mut known = self.known.lock();
         if known.topics.get(&leader.topic).is_some_and(|topic| topic.lesson == leader.lesson) {
@@ -137,7 +138,7 @@ impl Cluster {
         }
     }
 
-    /// Asks a partition's leader. A broken connection makes the next attempt look for the leader.
+    /// Sends a request to a partition's leader. A connection failure invalidates the cached leader.
     pub(crate) async fn ask<R: Request>(
         &self,
         leader: &Leader,
@@ -147,13 +148,13 @@ impl Cluster {
         asked.await.map_err(|error| self.failed(leader, error))
     }
 
-    /// A connection to a partition's leader.
+    /// Returns a connection to a partition's leader.
     pub(crate) async fn connection(&self, leader: &Leader) -> Result<Arc<Connection>, Failure> {
         let connection = self.pool.connection(&leader.address).await;
         connection.map_err(|error| self.failed(leader, error))
     }
 
-    /// How many partitions a topic has.
+    /// Fetches a topic's partition count.
     pub(crate) async fn partition_count(&self, topic: &str) -> Result<i32, Failure> {
         let answer = self.metadata(Some(&[topic])).await?;
         let told = answer.topics.iter().find(|told| told.name.as_deref() == Some(topic));
@@ -163,20 +164,20 @@ impl Cluster {
         }
     }
 
-    /// The version that a leader would be asked at.
+    /// Returns the API version negotiated with the leader for request `R`.
     pub(crate) async fn version<R: Request>(&self, leader: &Leader) -> Result<i16, Failure> {
         let connection = self.pool.connection(&leader.address).await;
         let version = connection.and_then(|connection| connection.version::<R>());
         version.map_err(|error| self.failed(leader, error))
     }
 
-    /// A leader that cannot be asked may have been followed by another.
+    /// Converts a call error and invalidates the cached leader, which may have changed.
     fn failed(&self, leader: &Leader, error: CallError) -> Failure {
         self.forget(leader);
         self.failure(error)
     }
 
-    /// What a leader's error code means: for some the leader has to be looked for again.
+    /// Checks a leader's error code. A retriable code invalidates the cached leader.
     pub(crate) fn check(
         &self,
         leader: &Leader,
@@ -189,7 +190,7 @@ impl Cluster {
         check(code, None, what)
     }
 
-    /// Brokers and the named topics; all topics without names.
+    /// Fetches and caches metadata for `topics`, or for all topics if `None`.
     pub(crate) async fn metadata(
         &self,
         topics: Option<&[&str]>,
@@ -208,7 +209,8 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// Asks the controller, where one is named; only it changes topics on an old cluster.
+    /// Sends a request to the controller, or to any broker if none is known. On old clusters only
+    /// the controller changes topics.
     pub(crate) async fn ask_controller<R: Request>(
         &self,
         request: &R,
@@ -221,13 +223,13 @@ impl Cluster {
         asked.await.map_err(|error| self.failure(error))
     }
 
-    /// Asks any broker.
+    /// Sends a request to any reachable broker.
     pub(crate) async fn ask_any<R: Request>(&self, request: &R) -> Result<R::Response, Failure> {
         let asked = async { self.any_connection().await?.call(request).await };
         asked.await.map_err(|error| self.failure(error))
     }
 
-    /// Asks every broker that the cluster has named; each address with its answer.
+    /// Sends a request to every known broker. Returns each address with its response.
     pub(crate) async fn ask_each<R: Request>(
         &self,
         request: &R,
@@ -242,7 +244,7 @@ impl Cluster {
         Ok(answers)
     }
 
-    /// Fails where the broker that is asked first does not speak `least` of an API.
+    /// Fails if the first reachable broker does not support at least version `least` of the API.
     pub(crate) async fn needs<R: Request>(&self, least: i16, why: &str) -> Result<(), Failure> {
         let connection = self.any_connection().await.map_err(|error| self.failure(error))?;
         match connection.version::<R>() {
@@ -254,14 +256,14 @@ impl Cluster {
         }
     }
 
-    /// A connection to the first broker that can be reached: those given at first, then those
-    /// that the cluster has named.
+    /// Connects to the first reachable broker. Tries the bootstrap addresses, then those from
+    /// metadata.
     async fn any_connection(&self) -> Result<Arc<Connection>, CallError> {
         let mut last = CallError::Lost("no broker address is configured".to_owned());
         for address in self.addresses() {
             match self.pool.connection(&address).await {
                 Ok(connection) => return Ok(connection),
-                // Nobody is asked with a password that one broker does not take.
+                // Do not send rejected credentials to further brokers.
                 Err(denied @ CallError::Denied(_)) => return Err(denied),
                 Err(error) => last = error,
             }
@@ -335,7 +337,7 @@ pub(crate) fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Why a topic's metadata names no leader for a partition.
+/// Returns the failure that explains why metadata has no leader for a partition.
 fn no_leader(topic: &str, partition: i32, told: Option<&MetadataResponseTopic>) -> Failure {
     let unknown = || KafkaError::UnknownPartition { topic: topic.to_owned(), partition };
     let code = told.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |told| told.error_code);
@@ -366,7 +368,7 @@ pub(crate) fn check(
     Err(if code.is_retriable() { Failure::Transient(error) } else { Failure::Final(error) })
 }
 
-/// The error for a code that a broker answered with.
+/// Builds the error for a broker's error code.
 pub(crate) fn refused(what: String, code: ErrorCode, message: Option<&str>) -> KafkaError {
     KafkaError::Refused {
         what,

@@ -1,4 +1,4 @@
-//! One connection to one broker: requests go out as they come, answers come back in that order.
+//! A pipelined connection to one broker. Responses arrive in request order.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -22,61 +22,61 @@ use super::lease::{Lease, Leased};
 use super::{sasl, tls};
 use crate::security::{Sasl, Security};
 
-/// Requests that may wait for their answers on one connection.
+/// Maximum number of in-flight requests per connection.
 const IN_FLIGHT: usize = 64;
 
-/// Memory set aside for an answer before its bytes have arrived.
+/// Maximum number of bytes allocated for a response before they arrive.
 const BELIEVED: usize = 1 << 20;
 
-/// The part of a login's life after which it is renewed, as Kafka's clients do it: between these, so
-/// that not all come together.
+/// Fraction of the SASL session lifetime after which to reauthenticate, as in Kafka's clients. The
+/// value is random within this range, so connections do not all reauthenticate at once.
 const RENEWED: std::ops::Range<f64> = 0.85..0.95;
 
-/// Before the broker's versions are known. Version 3 names the client (KIP-511).
+/// Version of the initial ApiVersions request. Version 3 carries the client's name (KIP-511).
 const API_VERSIONS: i16 = 3;
 
-/// Bounds of a connection.
+/// Timeouts and size limits of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) connect: Duration,
     pub(crate) request: Duration,
     pub(crate) max_frame: usize,
-    /// While it holds, requests are sent; none: always.
+    /// If set, requests are sent only while this lease is valid.
     pub(crate) lease: Option<Lease>,
 }
 
-/// Why a request has no answer.
+/// The reason that a request has no usable response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    /// The connection could not be made, ended, or was too slow. Another attempt may succeed.
+    /// The connection could not be opened, was closed or timed out. A retry may succeed.
     #[error("{0}")]
     Lost(String),
-    /// The answer is not what it should be.
+    /// The response cannot be decoded.
     #[error("the response from {address} to {what} cannot be read: {detail}")]
     Malformed { address: Arc<str>, what: String, detail: String },
-    /// The broker does not speak an API in a version that we speak.
+    /// The broker and this client have no common version of an API.
     #[error("{0}")]
     Unsupported(String),
-    /// The broker does not let us in, or is not whom it should be. Another attempt ends likewise.
+    /// The broker rejected the login or failed identity verification. A retry would fail too.
     #[error("{0}")]
     Denied(String),
 }
 
-/// Whether others may ask meanwhile.
+/// Whether a request shares the connection with other requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Line {
     Shared,
-    /// While logging in, a broker takes nothing else.
+    /// Exclusive use, because a broker accepts no other request during authentication.
     Alone,
 }
 
-/// A request on its way out.
+/// A request queued for sending.
 struct Outgoing {
     frame: Bytes,
     asked: Asked,
 }
 
-/// A request that waits for its answer.
+/// A request that awaits its response.
 struct Asked {
     correlation_id: i32,
     answer: oneshot::Sender<Bytes>,
@@ -89,15 +89,15 @@ pub(crate) struct Connection {
     outgoing: mpsc::Sender<Outgoing>,
     next_id: AtomicI32,
     task: AbortHandle,
-    /// Lowest and highest version the broker speaks, by API key.
+    /// Minimum and maximum version that the broker supports, by API key.
     versions: HashMap<i16, (i16, i16)>,
     request_timeout: Duration,
     sasl: Option<Sasl>,
-    /// When to log in again; none where that is for good.
+    /// Time at which to reauthenticate; `None` if the session does not expire.
     renew_at: Mutex<Option<Instant>>,
-    /// Held alone while logging in again, shared while a request joins those on their way.
+    /// Locked exclusively during reauthentication, and shared while a request is enqueued.
     line: RwLock<()>,
-    /// Why it ended, where that says more than that it did.
+    /// The error that closed the connection, if a specific one is known.
     ended: Arc<OnceLock<CallError>>,
 }
 
@@ -108,7 +108,7 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Connects, asks for the broker's versions, and logs in.
+    /// Connects, negotiates API versions and authenticates.
     pub(crate) async fn open(
         address: &str,
         limits: &Limits,
@@ -134,7 +134,7 @@ impl Connection {
         opened
     }
 
-    /// Speaks over a stream that is connected, and encrypted where it shall be.
+    /// Creates a connection over a stream that is already connected and, if configured, encrypted.
     fn over(
         io: impl AsyncRead + AsyncWrite + Send + 'static,
         address: &str,
@@ -157,7 +157,7 @@ impl Connection {
         }
     }
 
-    /// Logs in, where we have somebody to log in as.
+    /// Authenticates, if SASL is configured.
     async fn log_in(&self) -> Result<(), CallError> {
         let Some(sasl) = &self.sasl else { return Ok(()) };
         let lifetime = sasl::log_in(self, sasl).await?;
@@ -170,7 +170,8 @@ impl Connection {
         self.renew_at.lock().is_some_and(|at| at <= Instant::now())
     }
 
-    /// Logs in again before the broker ends a connection whose login has run out (KIP-368).
+    /// Reauthenticates before the SASL session expires and the broker closes the connection
+    /// (KIP-368).
     async fn renew(&self) -> Result<(), CallError> {
         if !self.is_to_renew() {
             return Ok(());
@@ -183,12 +184,12 @@ impl Connection {
         self.log_in().await.inspect_err(|_| self.task.abort())
     }
 
-    /// Whether it has ended.
+    /// Returns true if the connection is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.outgoing.is_closed()
     }
 
-    /// The highest version of a request that both sides speak.
+    /// Returns the highest version of request `R` that both sides support.
     pub(crate) fn version<R: Request>(&self) -> Result<i16, CallError> {
         let ours = R::VERSIONS;
         let common = self.versions.get(&(R::KEY as i16)).and_then(|(lowest, highest)| {
@@ -198,12 +199,12 @@ impl Connection {
         common.ok_or_else(|| CallError::Unsupported(format!("{:?} versions {ours:?}", R::KEY)))
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) async fn call<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {
         self.call_within(request, self.request_timeout).await
     }
 
-    /// As [`Self::call`], for a request that the broker may hold for a while.
+    /// Like [`Self::call`], with a custom timeout for requests that the broker may hold.
     pub(crate) async fn call_within<R: Request>(
         &self,
         request: &R,
@@ -215,7 +216,8 @@ impl Connection {
         self.read::<R>(answer, version)
     }
 
-    /// As [`Self::call`], while nobody else asks: a part of logging in.
+    /// Like [`Self::call`], for authentication requests, during which the caller has exclusive use
+    /// of the connection.
     pub(crate) async fn call_alone<R: Request>(
         &self,
         request: &R,
@@ -225,8 +227,8 @@ impl Connection {
         self.read::<R>(answer, version)
     }
 
-    /// Queues a request at once, so that requests go out in the order of these calls; what comes
-    /// back waits for the answer. `None` while too many requests wait, or the login is renewed.
+    /// Enqueues a request immediately, so requests are sent in call order. Returns a future for the
+    /// response, or `None` if the queue is full or reauthentication is due or in progress.
     pub(crate) fn begin<R: Request>(
         self: &Arc<Self>,
         request: &R,
@@ -257,14 +259,15 @@ impl Connection {
         }))
     }
 
-    /// Bytes behind the body are let pass, as Kafka's own clients do: some brokers send them.
+    /// Decodes a response. Trailing bytes are ignored, as in Kafka's clients, because some brokers
+    /// send them.
     fn read<R: Request>(&self, mut answer: Bytes, version: i16) -> Result<R::Response, CallError> {
         ResponseHeader::decode(&mut answer, R::KEY, version)
             .and_then(|_| R::Response::decode(&mut Reader::new(answer), version))
             .map_err(|error| self.malformed::<R>(&error))
     }
 
-    /// A request as it goes out, and where its answer comes.
+    /// Encodes a request and returns it with the receiver for its response.
     fn question<R: Request>(
         &self,
         request: &R,
@@ -278,7 +281,7 @@ impl Connection {
         (Outgoing { frame: frame.freeze(), asked }, answered)
     }
 
-    /// Sends a request at a version and waits for the frame that answers it.
+    /// Sends a request at `version` and waits for the response frame.
     async fn exchange<R: Request>(
         &self,
         request: &R,
@@ -299,7 +302,8 @@ impl Connection {
         self.in_time::<R>(timeout(patience, exchange).await.ok(), patience)
     }
 
-    /// What a wait for an answer gave: nothing in time, or the end of the connection, or the answer.
+    /// Converts the result of waiting for a response. `None` is a timeout, and `Some(None)` is a
+    /// closed connection.
     fn in_time<R: Request>(
         &self,
         answer: Option<Option<Bytes>>,
@@ -311,7 +315,7 @@ impl Connection {
                 Err(self.why_ended("the connection was closed before the response arrived"))
             }
             None => {
-                // Answers come in order, so whatever is asked behind this one would be late too.
+                // Responses arrive in order, so all later requests would time out too.
                 self.task.abort();
                 counters::unanswered();
                 let waited = patience.as_millis();
@@ -336,8 +340,8 @@ impl Connection {
         Ok(usable_versions(&answer))
     }
 
-    /// `None` when the broker does not speak the version. Such an answer is in version 0 (KIP-511),
-    /// but not everywhere, and says nothing that is needed.
+    /// Sends ApiVersions. Returns `None` if the broker does not support `version`. That error
+    /// response should use version 0 (KIP-511), but brokers differ, so its body is not decoded.
     async fn try_versions(
         &self,
         request: &ApiVersionsRequest,
@@ -352,12 +356,12 @@ impl Connection {
         ApiVersionsResponse::decode_body(answer, version).map(Some).map_err(malformed)
     }
 
-    /// Why the broker does not let us in.
+    /// Builds an authentication error that names the broker.
     pub(crate) fn denied(&self, why: &str) -> CallError {
         CallError::Denied(format!("{}: {why}", self.address))
     }
 
-    /// Why it ended, as far as that is known.
+    /// Returns the error that closed the connection, or a `Lost` error with the text `otherwise`.
     fn why_ended(&self, otherwise: &str) -> CallError {
         self.ended.get().cloned().unwrap_or_else(|| self.lost(otherwise))
     }
@@ -366,7 +370,8 @@ impl Connection {
         CallError::Lost(format!("{}: {detail}", self.address))
     }
 
-    /// What follows an answer that cannot be read cannot be trusted: the connection ends.
+    /// Builds a decoding error and closes the connection, because later responses cannot be
+    /// trusted.
     fn malformed<R: Request>(&self, error: &highwater_protocol::DecodeError) -> CallError {
         self.task.abort();
         CallError::Malformed {
@@ -400,8 +405,8 @@ async fn dial(address: &str) -> std::io::Result<TcpStream> {
     Ok(io)
 }
 
-/// Moves requests and answers until either side ends; then all that waits is told by its dropped
-/// channel, which happens once it is known why.
+/// Writes requests and reads responses until either direction ends. Records the cause before it
+/// drops the response channels, so waiting callers see that cause.
 async fn run(
     io: impl AsyncRead + AsyncWrite + Send,
     mut queue: mpsc::Receiver<Outgoing>,
@@ -419,7 +424,7 @@ async fn run(
     if let Err(error) = ended {
         tracing::debug!(%error, "connection closed");
         if let denied @ CallError::Denied(_) = tls::failure(&address, &error) {
-            // It ends once.
+            // A connection ends only once, so the cell is empty.
             let _ = why.set(denied);
         }
     }
@@ -456,12 +461,12 @@ async fn read_answers(
                 "received a response that does not match the oldest pending request",
             ));
         }
-        // A caller that gave up does not read its answer.
+        // The caller may have stopped waiting.
         let _ = asked.answer.send(answer);
     }
 }
 
-/// Reads one frame. Memory grows with what arrives, not with what the length claims.
+/// Reads one frame. The buffer grows with the received bytes, not with the declared length.
 async fn read_frame(
     read: &mut (impl AsyncRead + Unpin),
     max_frame: usize,

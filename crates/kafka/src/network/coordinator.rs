@@ -1,5 +1,5 @@
-//! The broker that looks after a group or a transactional id: finding it, and asking it on a
-//! connection of its own, since a broker holds back all of a connection while somebody joins on it.
+//! Discovers and calls the coordinator of a group or transactional id. Uses a dedicated connection,
+//! because a pending JoinGroup blocks all other requests on its connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use super::cluster::{Cluster, Failure, address, check};
 use super::connection::{CallError, Connection};
 use crate::KafkaError;
 
-/// What is looked after.
+/// The kind of key in a FindCoordinator request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum KeyType {
     Group = 0,
     Transaction = 1,
 }
 
-/// See the module's text.
+/// A lazily opened connection to the coordinator of one group or transactional id.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     cluster: Arc<Cluster>,
     key_type: KeyType,
     key: String,
-    /// Held while looking, so that one answer serves all who wait for it.
+    /// The connection. Locked during discovery, so that concurrent callers share one lookup.
     link: Mutex<Option<Arc<Connection>>>,
 }
 
@@ -33,17 +33,17 @@ impl Coordinator {
         Self { cluster, key_type, key: key.to_owned(), link: Mutex::default() }
     }
 
-    /// The same one on a connection of its own.
+    /// Returns a handle to the same coordinator that uses a separate connection.
     pub(crate) fn apart(&self) -> Self {
         Self::new(Arc::clone(&self.cluster), self.key_type, &self.key)
     }
 
-    /// Asks it once. One that cannot be asked is looked for the next time.
+    /// Sends a request once. After a lost connection, the next request rediscovers the coordinator.
     pub(crate) async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, Failure> {
         self.ask_within(request, self.cluster.limits.request).await
     }
 
-    /// As [`Self::ask`], for a request that it may hold for a while.
+    /// Like [`Self::ask`], with a custom timeout for requests that the coordinator may hold.
     pub(crate) async fn ask_within<R: Request>(
         &self,
         request: &R,
@@ -61,7 +61,7 @@ impl Coordinator {
         }
     }
 
-    /// Asks until it answers, for as long as the cluster's own calls are tried again.
+    /// Retries `attempt` under the cluster's retry policy.
     pub(crate) async fn persist<T, F>(&self, attempt: impl FnMut() -> F) -> Result<T, KafkaError>
     where
         F: Future<Output = Result<T, Failure>>,
@@ -69,7 +69,7 @@ impl Coordinator {
         self.cluster.persist(attempt).await
     }
 
-    /// What its error code means: for some it has to be looked for again.
+    /// Checks an error code, and drops the connection if the coordinator has moved.
     pub(crate) async fn check(
         &self,
         code: ErrorCode,
@@ -81,7 +81,8 @@ impl Coordinator {
         check(code, None, what)
     }
 
-    /// Looks for it the next time it is asked. What is on its way is answered to nobody.
+    /// Drops the connection, so the next request rediscovers the coordinator. Responses to
+    /// abandoned requests are discarded.
     pub(crate) async fn forget(&self) {
         *self.link.lock().await = None;
     }
@@ -112,12 +113,12 @@ impl Coordinator {
     }
 }
 
-/// Whether another broker has to be asked.
+/// Returns true if the error code means that the coordinator must be rediscovered.
 pub(crate) fn is_elsewhere(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 
-/// From version 4 the answer is a list.
+/// Extracts the error, host and port. From version 4, the response contains a list.
 fn found(answer: FindCoordinatorResponse) -> (ErrorCode, Option<String>, String, i32) {
     match answer.coordinators.into_iter().next() {
         Some(told) => (told.error_code, told.error_message, told.host, told.port),

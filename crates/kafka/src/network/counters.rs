@@ -1,5 +1,5 @@
-//! What the client counts, through the `metrics` facade. Readers, writers and admins of a process are
-//! counted together.
+//! Client metrics, reported through the `metrics` facade. They cover all readers, writers and admin
+//! clients of the process.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
@@ -9,7 +9,7 @@ const CONNECTIONS: &str = "highwater_kafka_client_connections";
 const CONNECTS: &str = "highwater_kafka_client_connects_total";
 const UNANSWERED: &str = "highwater_kafka_client_unanswered_total";
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the client's metrics.
 pub fn describe_metrics() {
     describe_gauge!(
         CONNECTIONS,
@@ -26,14 +26,14 @@ pub fn describe_metrics() {
         "Requests from the server's internal clients to Kafka that timed out; each timeout closes its \
          connection"
     );
-    // There from the start, so that the first of them is an increase.
+    // Start the counters at zero, so that the first event shows as an increase.
     for outcome in ["done", "lost", "denied"] {
         counter!(CONNECTS, "outcome" => outcome).absolute(0);
     }
     counter!(UNANSWERED).absolute(0);
 }
 
-/// How an attempt to connect went.
+/// Counts a connection attempt by outcome.
 pub(super) fn connect(outcome: &Result<Connection, CallError>) {
     let outcome = match outcome {
         Ok(_) => "done",
@@ -43,12 +43,12 @@ pub(super) fn connect(outcome: &Result<Connection, CallError>) {
     counter!(CONNECTS, "outcome" => outcome).increment(1);
 }
 
-/// A request had no answer in time.
+/// Counts a request timeout.
 pub(super) fn unanswered() {
     counter!(UNANSWERED).increment(1);
 }
 
-/// A connection that is counted as open until dropped.
+/// Guard that counts a connection as open until it is dropped.
 pub(super) struct OpenConnection(());
 
 impl OpenConnection {

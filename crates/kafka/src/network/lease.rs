@@ -1,8 +1,9 @@
-//! How long a member of a group may count on what it holds.
+//! The lease that limits how long a group member may act on its assignment.
 //!
-//! The group gives it to others once it has not heard of the member for the session time-out. A
-//! lease is shorter, counts from the moment of the last question that was answered, and never comes
-//! back: what a process began before it was held up is not finished behind the back of the new owner.
+//! The coordinator reassigns a member's work after a session timeout without heartbeats. The lease
+//! is shorter than that timeout and counts from the send time of the last answered request. An
+//! expired lease cannot be renewed, so a stalled process cannot finish its writes after a new owner
+//! has taken over.
 
 use std::io;
 use std::pin::Pin;
@@ -14,21 +15,21 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-/// See the module's text. Clones are the same lease.
+/// A time limit on a group member's assignment. Clones share the same lease.
 #[derive(Clone, Debug)]
 pub struct Lease {
     span: Duration,
-    /// `None` once it has ended.
+    /// Expiry time; `None` once the lease has ended.
     until: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Lease {
-    /// A lease of `span` from `asked` on.
+    /// Creates a lease that lasts `span` from `asked`.
     pub(crate) fn from(asked: Instant, span: Duration) -> Self {
         Self { span, until: Arc::new(Mutex::new(Some(asked + span))) }
     }
 
-    /// Whether it holds now. Once it does not, it never will again.
+    /// Returns true if the lease is valid. An expired lease never becomes valid again.
     pub fn holds(&self) -> bool {
         let mut until = self.until.lock();
         if until.is_some_and(|until| Instant::now() >= until) {
@@ -37,7 +38,8 @@ impl Lease {
         until.is_some()
     }
 
-    /// Lengthens it after an answer to what was asked at `asked`; whether it holds.
+    /// Extends the lease after a response to a request sent at `asked`. Returns false if it had
+    /// already ended.
     pub(crate) fn renew(&self, asked: Instant) -> bool {
         if !self.holds() {
             return false;
@@ -47,20 +49,20 @@ impl Lease {
         until.is_some()
     }
 
-    /// What is left of it.
+    /// Returns the remaining time.
     pub(crate) fn left(&self) -> Duration {
         let until = *self.until.lock();
         until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
-    /// Ends it.
+    /// Ends the lease permanently.
     pub fn end(&self) {
         *self.until.lock() = None;
     }
 }
 
-/// A stream that takes nothing more once its lease has ended. It is asked at each write to the
-/// socket, so that also what waited in a queue stays unsent.
+/// A stream that rejects writes once its lease has ended. The lease is checked at every socket
+/// write, so queued requests are not sent either.
 #[derive(Debug)]
 pub(crate) struct Leased<S> {
     io: S,

@@ -1,4 +1,4 @@
-//! The connections that all readers share.
+//! The connection pool that all readers share.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use super::connection::{CallError, Connection, Limits};
 use crate::security::Security;
 
-/// Connections a broker. A broker works on one request of a connection at a time, so one alone
-/// would put a quick question behind a large fetch.
+/// Connections per broker. A broker processes one request per connection at a time, so with a
+/// single connection a quick request would wait for a large fetch.
 const WIDTH: usize = 2;
 
-/// A few connections to each broker, made when needed and made again when lost.
+/// A few connections to each broker, opened on demand and reopened when lost.
 #[derive(Debug)]
 pub(crate) struct Pool {
     limits: Limits,
@@ -24,14 +24,15 @@ pub(crate) struct Pool {
     brokers: Mutex<HashMap<String, [Arc<Slot>; WIDTH]>>,
 }
 
-/// A place for one connection. Its lock is held while connecting, so that one attempt serves all.
+/// A slot for one connection. Locked while connecting, so that concurrent callers share one
+/// attempt.
 type Slot = tokio::sync::Mutex<Link>;
 
 #[derive(Debug, Default)]
 struct Link {
     connection: Option<Arc<Connection>>,
     backoff: Backoff,
-    /// The last failure, and until when it answers for a new attempt.
+    /// The end of the backoff and the last error, which is returned until then.
     failed: Option<(Instant, CallError)>,
 }
 
@@ -40,7 +41,7 @@ impl Pool {
         Self { limits, security, next: AtomicUsize::new(0), brokers: Mutex::default() }
     }
 
-    /// A connection to the broker at `address`.
+    /// Returns a connection to the broker at `address`.
     pub(crate) async fn connection(&self, address: &str) -> Result<Arc<Connection>, CallError> {
         let slot = self.slot(address);
         slot.lock().await.connection(address, &self.limits, &self.security).await

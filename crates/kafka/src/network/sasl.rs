@@ -1,4 +1,4 @@
-//! Logging in at a broker (KIP-43, KIP-152), and how long that lasts (KIP-368).
+//! SASL authentication (KIP-43, KIP-152) and session lifetimes (KIP-368).
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use super::connection::{CallError, Connection};
 use crate::error::told;
 use crate::security::{Mechanism, Sasl, scram};
 
-/// Bytes of a nonce: as many as nobody guesses.
+/// Length of the random SCRAM nonce in bytes.
 const NONCE: usize = 24;
 
-/// Logs in over a connection on which nothing else is asked meanwhile. Returns how long it lasts,
-/// where it ends.
+/// Authenticates on a connection that carries no other requests meanwhile. Returns the session
+/// lifetime, or `None` if it is unlimited.
 pub(super) async fn log_in(
     connection: &Connection,
     sasl: &Sasl,
@@ -50,13 +50,13 @@ async fn choose(connection: &Connection, mechanism: Mechanism) -> Result<(), Cal
     }
 }
 
-/// Shows the password itself (RFC 4616).
+/// Authenticates with PLAIN, which sends the password itself (RFC 4616).
 async fn show(connection: &Connection, sasl: &Sasl) -> Result<SaslAuthenticateResponse, CallError> {
     let message = format!("\0{}\0{}", sasl.username, sasl.password.reveal());
     say(connection, sasl, message.into_bytes()).await
 }
 
-/// Proves to know the password, and has the broker prove that it does.
+/// Authenticates with SCRAM, and verifies that the broker also knows the password.
 async fn prove(
     connection: &Connection,
     sasl: &Sasl,
@@ -65,7 +65,7 @@ async fn prove(
     let (begun, first) = scram::begin(sasl.mechanism, &sasl.username, &nonce);
     let told = text(say(connection, sasl, first.into_bytes()).await?.auth_bytes);
     let password = sasl.password.clone();
-    // The rounds take milliseconds and more, which other connections shall not wait for.
+    // Key derivation takes milliseconds or more and must not block other connections.
     let proved = tokio::task::spawn_blocking(move || begun.prove(password.reveal(), &told)).await;
     let proved = proved.map_err(|error| CallError::Lost(error.to_string()))?;
     let (proved, proof) = proved.map_err(|error| refused(connection, sasl, &error.to_string()))?;

@@ -10,13 +10,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::connection::CallError;
 use crate::security::Tls;
 
-/// Encrypts a connection to `address`.
+/// Performs the TLS handshake on a connection to `address`.
 pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     tls: &Tls,
     address: &str,
     tcp: S,
 ) -> Result<TlsStream<S>, CallError> {
-    // The files were good when the settings were read: they are being renewed.
+    // The files were valid when the settings were read, so assume that they are being rotated.
     let renewed = |why: String| CallError::Lost(format!("{address}: {why}"));
     let config = Arc::new(tls.config().map_err(renewed)?);
     let unusable = |why: String| CallError::Denied(format!("{address}: {why}"));
@@ -27,10 +27,10 @@ pub(super) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
     connected.map_err(|error| failure(address, &error))
 }
 
-/// Encrypts a connection to `host` for another protocol than Kafka's.
+/// Performs a TLS handshake with `host`, for protocols other than Kafka's.
 ///
 /// # Errors
-/// When the settings cannot be used, or the handshake fails.
+/// Fails if the settings are invalid or the handshake fails.
 pub async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
     tls: &Tls,
     host: &str,
@@ -39,7 +39,7 @@ pub async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
     tls.encrypt(host, tcp).await
 }
 
-/// What the failure of a handshake, or of a read behind it, means.
+/// Classifies an error from the handshake or a later read as permanent or retriable.
 pub(super) fn failure(address: &str, error: &std::io::Error) -> CallError {
     let lasting = match tls::cause(error) {
         Some(Error::InvalidCertificate(why)) => certificate(why),

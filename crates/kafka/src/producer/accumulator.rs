@@ -1,9 +1,9 @@
-//! What the writers share: takes records in, and tells of acknowledgements.
+//! The core of both writers: accepts records and reports acknowledgements.
 //!
-//! Records are encoded into their batch as they come, and a [`Sender`] sends the batches. Order in
-//! the log must have no hole, even when a record fails: a reader that drops repeats by order (rule
-//! P5) would drop the repeat of a record that lies behind a later one. So a failure that does not
-//! pass breaks the writer as a whole, and the time-out is the writer's, not a record's.
+//! Records are encoded into batches on arrival, and a [`Sender`] sends the batches. A failed record
+//! must not leave a gap in the log: a reader that drops duplicates by order (rule P5) would drop
+//! the record when it is written again after a later one. A permanent failure therefore fails the
+//! whole writer, and so does the delivery timeout.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,31 +21,32 @@ use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::Limits;
 use crate::{Acknowledgement, KafkaError, OutgoingRecord, WriterSettings};
 
-/// How long a full writer waits before it looks again, when nobody wakes it.
+/// Maximum time that a blocked writer waits before it checks the state again.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Bytes of a batch at most, unless one record has more: where more would not make it cheaper.
+/// Maximum batch size in bytes, unless a single record is larger. Larger batches are no more
+/// efficient.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// How old the knowledge of a topic's partitions may be, since partitions can be added.
+/// Lifetime of a cached partition count. It is limited because partitions can be added.
 const PARTITIONS_HOLD: Duration = Duration::from_secs(300);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_ANSWER: usize = 16 << 20;
 
-/// See the module's text.
+/// Batches records for the sender task and tracks their acknowledgements.
 pub(super) struct Accumulator {
     shared: Arc<SharedState>,
     cluster: Arc<Cluster>,
     sender: JoinHandle<()>,
-    /// Partitions by topic, and when they were counted.
+    /// Partition count of each topic, with the time of the lookup.
     partitions: HashMap<Arc<str>, (i32, Instant)>,
     delivery_timeout: Duration,
     max_request_bytes: usize,
 }
 
-/// The cluster, as a writer speaks to it.
+/// Creates a cluster handle with a writer's limits and lease.
 pub(super) fn cluster(settings: &WriterSettings) -> Arc<Cluster> {
     let limits = Limits {
         connect: CONNECT_TIMEOUT,
@@ -57,7 +58,7 @@ pub(super) fn cluster(settings: &WriterSettings) -> Arc<Cluster> {
 }
 
 impl Accumulator {
-    /// Starts sending: in transactions, where there is a coordinator of them.
+    /// Starts the sender task. The writer is transactional if `transactions` is set.
     pub(super) fn start(
         settings: &WriterSettings,
         cluster: Arc<Cluster>,
@@ -84,14 +85,14 @@ impl Accumulator {
         }
     }
 
-    /// The state, with what is overdue counted as failed.
+    /// Locks the state after checking the delivery timeout and the lease.
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.shared.state();
         state.expire(Instant::now(), self.delivery_timeout);
         state
     }
 
-    /// The failure, if there is one.
+    /// Returns the writer's error, if it has failed.
     pub(super) fn check(&self) -> Result<(), KafkaError> {
         self.state().check()
     }
@@ -120,7 +121,7 @@ impl Accumulator {
         Err(KafkaError::Write { topic, code: None, detail, fatal: false })
     }
 
-    /// The partition of a record, as far as it is known without asking.
+    /// Returns a record's partition, or `None` if a metadata request is needed.
     fn known_partition(&self, record: &OutgoingRecord, now: Instant) -> Option<i32> {
         record.partition.or_else(|| {
             let (count, at) = self.partitions.get(&record.topic)?;
@@ -129,7 +130,7 @@ impl Accumulator {
         })
     }
 
-    /// Puts a record into its batch; `None` while the bounds are reached.
+    /// Appends a record to its batch. Returns `None` while the in-flight limits are reached.
     fn try_enqueue(
         &self,
         book: Book,
@@ -150,7 +151,7 @@ impl Accumulator {
         Ok(entered.map(|(sequence, _)| sequence))
     }
 
-    /// How many partitions a topic has.
+    /// Returns a topic's partition count, from the cache if it is fresh.
     async fn count(&mut self, topic: &Arc<str>) -> Result<i32, KafkaError> {
         if let Some((count, at)) = self.partitions.get(topic)
             && at.elapsed() < PARTITIONS_HOLD
@@ -181,7 +182,7 @@ impl Accumulator {
     /// See [`Writer::try_send`](crate::Writer::try_send).
     pub(super) fn try_send(&self, record: &OutgoingRecord) -> Result<Option<u64>, KafkaError> {
         self.check_size(record)?;
-        // Read once for both: a record costs little else here.
+        // Read the clock only once, because it is a notable part of the cost per record.
         let now = Instant::now();
         match self.known_partition(record, now) {
             Some(partition) => self.try_enqueue(Book::Records, record, partition, now),
@@ -223,12 +224,12 @@ impl Accumulator {
         Ok(())
     }
 
-    /// Waits for news, for a while.
+    /// Waits for progress from the sender, for at most `LOOK_AGAIN`.
     pub(super) async fn progress(&self) {
         self.shared.progress(LOOK_AGAIN).await;
     }
 
-    /// Waits until everything in a book is safe.
+    /// Waits until all records in `book` are acknowledged.
     pub(super) async fn settle(&self, book: Book) -> Result<(), KafkaError> {
         loop {
             {
@@ -245,7 +246,7 @@ impl Accumulator {
     }
 }
 
-/// The partition of a record that names none: its key chooses, or chance does.
+/// Chooses a partition by the key's hash, or at random if there is no key.
 fn chosen(key: Option<&[u8]>, count: i32) -> i32 {
     match key {
         Some(key) => partition_of(key, count),

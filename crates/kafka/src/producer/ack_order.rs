@@ -1,7 +1,7 @@
-//! The order of acknowledgements: what was sent, what came back, what may be reported.
+//! Reports acknowledgements in send order.
 //!
-//! A pure state machine. Deliveries come back in any order; they are reported in the order of
-//! sending and without gaps, so that a record is called safe only when all before it are (rule P1).
+//! A pure state machine. Acknowledgements arrive in any order. They are reported in send order and
+//! without gaps, so a record is reported as durable only when all earlier records are (rule P1).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use crate::Acknowledgement;
 
-/// How much may wait for acknowledgement.
+/// Limits on unacknowledged records and bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) records: usize,
     pub(super) bytes: usize,
 }
 
-/// A record that was sent, and where it is stored once that is known.
+/// A sent record and, once acknowledged, its location.
 #[derive(Debug)]
 struct Sent {
     topic: Arc<str>,
@@ -25,21 +25,21 @@ struct Sent {
     stored: Option<StoredAt>,
 }
 
-/// Where a record is stored.
+/// The partition and offset of a stored record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredAt {
     pub(super) partition: i32,
     pub(super) offset: i64,
 }
 
-/// Records sent and not yet reported, in the order of sending.
+/// Records that were sent but not yet reported, in send order.
 #[derive(Debug)]
 pub(super) struct AckOrder {
     bounds: Bounds,
-    /// Sequence of the first of `sent`.
+    /// Sequence number of the first entry in `sent`.
     first: u64,
     sent: VecDeque<Sent>,
-    /// How many at the front of `sent` are stored: what may be reported.
+    /// Number of leading entries in `sent` that are acknowledged and can be reported.
     reportable: usize,
     waiting_records: usize,
     waiting_bytes: usize,
@@ -57,15 +57,16 @@ impl AckOrder {
         }
     }
 
-    /// Whether a record of this size may be sent now. One record may always be in flight, whatever
-    /// its size: otherwise one above the bound could never be sent.
+    /// Returns true if a record of this size may be sent now. One record is always allowed, so that
+    /// a record above the byte limit can still be sent.
     fn has_room(&self, bytes: usize) -> bool {
         self.waiting_records == 0
             || (self.waiting_records < self.bounds.records
                 && self.waiting_bytes.saturating_add(bytes) <= self.bounds.bytes)
     }
 
-    /// Enters a record that is about to be sent and returns its sequence; `None` when there is no room.
+    /// Registers a record to be sent and returns its sequence number, or `None` if there is no
+    /// room.
     pub(super) fn enter(&mut self, topic: &Arc<str>, bytes: usize, at: Instant) -> Option<u64> {
         if !self.has_room(bytes) {
             return None;
@@ -77,7 +78,7 @@ impl AckOrder {
         Some(sequence)
     }
 
-    /// The sequence of the record to be entered next.
+    /// Returns the sequence number of the next record.
     fn next(&self) -> u64 {
         self.first + self.sent.len() as u64
     }
@@ -87,8 +88,8 @@ impl AckOrder {
         self.waiting_bytes -= bytes;
     }
 
-    /// Notes where a record is stored. What is not waiting for it is left alone, so that nothing
-    /// is reported twice.
+    /// Marks a record as stored. Ignores unknown and already acknowledged records, so nothing is
+    /// reported twice.
     pub(super) fn store(&mut self, sequence: u64, place: StoredAt) {
         let Some(index) = sequence.checked_sub(self.first) else { return };
         let Some(sent) = usize::try_from(index).ok().and_then(|index| self.sent.get_mut(index))
@@ -110,7 +111,7 @@ impl AckOrder {
         }
     }
 
-    /// Takes what may be reported.
+    /// Removes and returns the acknowledgements that can be reported.
     pub(super) fn report(&mut self) -> Vec<Acknowledgement> {
         let first = self.first;
         self.first += self.reportable as u64;
@@ -118,17 +119,17 @@ impl AckOrder {
         (first..).zip(reported).filter_map(|(sequence, sent)| acknowledge(sequence, sent)).collect()
     }
 
-    /// Whether [`Self::report`] would bring something.
+    /// Returns true if [`Self::report`] would return an acknowledgement.
     pub(super) const fn has_news(&self) -> bool {
         self.reportable > 0
     }
 
-    /// Whether nothing waits for acknowledgement.
+    /// Returns true if no record awaits acknowledgement.
     pub(super) const fn is_settled(&self) -> bool {
         self.waiting_records == 0
     }
 
-    /// The topic that has waited longer than `patience`, if any has.
+    /// Returns the topic of the oldest unacknowledged record if it has waited at least `patience`.
     pub(super) fn overdue(&self, now: Instant, patience: Duration) -> Option<Arc<str>> {
         let oldest = self.sent.get(self.reportable)?;
         (now.saturating_duration_since(oldest.at) >= patience).then(|| Arc::clone(&oldest.topic))
@@ -203,7 +204,7 @@ mod tests {
         );
     }
 
-    /// One step of a history of a writer.
+    /// One operation in a generated test history.
     #[derive(Clone, Debug)]
     enum Step {
         Send(usize),
@@ -222,8 +223,8 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// Any order of deliveries, duplicates included: reports count up by one from 1, name only
-        /// what was delivered, and the bounds hold at every step.
+        /// For any order of acknowledgements, including duplicates, reports count up from 1 and
+        /// cover only acknowledged records. The limits hold at every step.
         #[test]
         fn reports_are_in_order_without_gaps_and_once(
             steps in prop::collection::vec(step(), 1..300),

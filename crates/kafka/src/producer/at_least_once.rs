@@ -1,4 +1,4 @@
-//! The writer behind [`at_least_once`](crate::producer::at_least_once).
+//! Implementation of [`at_least_once`](crate::producer::at_least_once).
 
 use async_trait::async_trait;
 
@@ -6,7 +6,7 @@ use super::accumulator::{self, Accumulator};
 use super::shared_state::Book;
 use crate::{Acknowledgement, KafkaError, OutgoingRecord, Writer, WriterSettings};
 
-/// See the module's text.
+/// An idempotent writer without transactions.
 pub(crate) struct AtLeastOnce(Accumulator);
 
 impl AtLeastOnce {

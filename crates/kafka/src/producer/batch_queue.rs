@@ -1,9 +1,9 @@
-//! The batches of one partition on their way: being filled, waiting, in flight.
+//! The batches of one partition: filling, waiting or in flight.
 //!
-//! A pure state machine for an idempotent producer (KIP-98): each batch bears the sequence number of
-//! its first record, the broker takes a batch only behind the one before it, and knows one that it
-//! has already. So a batch whose fate is unknown is sent again as it was, and nothing is sent past
-//! a batch that failed.
+//! A pure state machine for an idempotent producer (KIP-98). Each batch carries the sequence number
+//! of its first record. The broker accepts batches only in sequence and recognizes duplicates. A
+//! batch with an unknown outcome is therefore resent unchanged, and no later batch is sent while a
+//! failed one is pending.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use highwater_protocol::records::{
 use super::shared_state::Book;
 use crate::OutgoingRecord;
 
-/// From the oldest batch that is not known to be stored to the newest that was sent: brokers remember
-/// as many of a producer (KIP-98), and what one of them was sent again must still be among them.
+/// Maximum number of batches from the oldest unacknowledged one to the newest sent. Brokers
+/// remember this many per producer (KIP-98), and a resent batch must still be among them.
 const IN_FLIGHT: usize = 5;
 
 /// Room for the lengths in a batch's last record, which [`OutgoingRecord::size`] does not count.
 const FRAMING: usize = 1 << 10;
 
-/// A partition that acknowledged nothing for so long begins with one batch alone: a broker that has
-/// forgotten the producer takes any sequence number, and so would take what follows a batch that it
-/// refuses.
+/// Time without an acknowledgement after which a partition sends only one batch at first. A broker
+/// that has forgotten the producer accepts any sequence number, so it could accept the successor of
+/// a rejected batch.
 const WARM: Duration = Duration::from_secs(60);
 
 /// The longest linger that an idle writer skips. A longer one was chosen to save requests.
@@ -39,27 +39,27 @@ const EAGER_BATCHES: usize = 2;
 /// After a batch of this size the flow is heavy, and lingering saves enough to be worth its delay.
 const HEAVY_BYTES: usize = 32 << 10;
 
-/// The size of an older batch says nothing about the next one.
+/// Time for which the last batch's size is used to predict the next one's.
 const RECENT: Duration = Duration::from_millis(100);
 
-/// Who the broker takes us for.
+/// The producer id and epoch assigned by the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producer {
     pub(super) id: i64,
     pub(super) epoch: i16,
-    /// Whether what it sends is part of transactions.
+    /// Whether the producer's batches belong to transactions.
     pub(super) transactional: bool,
 }
 
 impl Producer {
-    /// Finishes a batch as this producer's.
+    /// Finishes a batch with this producer's id and epoch and the given sequence number.
     fn seal(self, batch: BatchBuilder, sequence: i32) -> Result<Bytes, BatchError> {
         let batch = batch.producer(self.id, self.epoch, sequence);
         if self.transactional { batch.transactional() } else { batch }.build()
     }
 }
 
-/// Records of one book whose sequences follow each other.
+/// A range of consecutive sequence numbers in one `Book`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Run {
     pub(super) book: Book,
@@ -67,33 +67,33 @@ pub(super) struct Run {
     pub(super) count: u64,
 }
 
-/// A batch that is being filled, or full.
+/// A batch that has not been sealed yet.
 #[derive(Debug)]
 struct Filling {
     builder: BatchBuilder,
     runs: Vec<Run>,
-    /// Timestamp of its records, in milliseconds since 1970.
+    /// Timestamp of the batch's records, in milliseconds since the Unix epoch.
     time: i64,
     began: Instant,
 }
 
-/// A batch as it is sent, however often.
+/// An encoded batch, which every retry resends unchanged.
 #[derive(Debug)]
 struct Sealed {
     sequence: i32,
     bytes: Bytes,
     runs: Vec<Run>,
-    /// In flight, and since stored.
+    /// Whether the batch is in flight or already stored.
     sent: bool,
     stored: bool,
 }
 
-/// See the module's text.
+/// The queue of batches for one partition.
 #[derive(Debug)]
 pub(super) struct BatchQueue {
     pub(super) topic: Arc<str>,
     pub(super) partition: i32,
-    /// Bytes of a batch at most, unless one record has more.
+    /// Maximum batch size in bytes, unless a single record is larger.
     limit: usize,
     /// The size of the last batch that was sent.
     last_size: usize,
@@ -102,18 +102,19 @@ pub(super) struct BatchQueue {
     /// Sequence number of the next batch.
     sequence: i32,
     in_flight: usize,
-    /// A batch failed: nothing more is sent until the fate of all in flight is known.
+    /// Whether a batch failed. Nothing more is sent until no batch is in flight.
     disturbed: bool,
     stored_at: Option<Instant>,
-    /// The offset of a batch that lies before all that are not known to be stored.
+    /// Offset of a stored batch that precedes all unacknowledged batches. A search of the log
+    /// starts here.
     pub(super) landmark: Option<i64>,
-    /// What is being filled goes out at once.
+    /// Whether the filling batches are sent without lingering.
     hurried: bool,
-    /// Whether the open transaction has its partition.
+    /// Whether the partition has been added to the open transaction.
     pub(super) enlisted: bool,
-    /// Whether it has taken offset records: each transaction ends with one.
+    /// Whether the queue has ever received offset records. Every transaction ends with one.
     takes_offsets: bool,
-    /// What keeps its batches from being stored, as far as that passes.
+    /// The latest retriable error, for the delivery timeout's message.
     pub(super) trouble: Option<String>,
 }
 
@@ -138,7 +139,7 @@ impl BatchQueue {
         }
     }
 
-    /// Adds a record. Returns whether the sender has to look: a batch began or became full.
+    /// Appends a record. Returns true if this started a new batch, so the sender must be woken.
     pub(super) fn push(
         &mut self,
         record: &OutgoingRecord,
@@ -166,12 +167,13 @@ impl BatchQueue {
         !fits
     }
 
-    /// What is being filled goes out without waiting to grow.
+    /// Makes the filling batches due immediately.
     pub(super) fn hurry(&mut self) {
         self.hurried = !self.filling.is_empty();
     }
 
-    /// Returns true if the next batch would gain little from lingering: the flow is light, and little is in flight.
+    /// Returns true if the next batch would gain little from lingering, because throughput is low
+    /// and few batches are in flight.
     pub(super) fn is_idle(&self, linger: Duration) -> bool {
         let is_light = self.filling.is_empty() || self.last_size < HEAVY_BYTES;
         linger <= SKIPPED_LINGER && self.sealed.len() < EAGER_BATCHES && is_light
@@ -186,41 +188,43 @@ impl BatchQueue {
         }
     }
 
-    /// Whether anything waits to be sent or is in flight.
+    /// Returns true if any batch is waiting or in flight.
     pub(super) fn is_busy(&self) -> bool {
         !self.filling.is_empty() || !self.sealed.is_empty()
     }
 
-    /// Whether it shall join the open transaction: it has something to send, or will have.
+    /// Returns true if the partition must be added to the open transaction: it has records to send
+    /// or expects offset records.
     pub(super) fn is_to_enlist(&self) -> bool {
         !self.enlisted && (self.is_busy() || self.takes_offsets)
     }
 
-    /// When the batch that is being filled has waited long enough; `None` without one.
+    /// Returns the time at which the oldest filling batch is due, or `None` if there is none.
     pub(super) fn due(&self, linger: Duration) -> Option<Instant> {
         let first = self.filling.front()?;
         let now = self.hurried || self.filling.len() > 1;
         Some(if now { first.began } else { first.began + linger })
     }
 
-    /// Whether the next batch may go out now, as far as those before it are concerned.
+    /// Returns true if the in-flight window allows another batch.
     fn has_room(&self, now: Instant) -> bool {
         let warm = self.stored_at.is_some_and(|at| now.saturating_duration_since(at) < WARM);
-        // Stored ones between those that are not count too: the broker remembers them as well.
+        // Stored batches after an unacknowledged one count too, because they occupy the broker's
+        // window.
         let next = self.sealed.iter().position(|batch| !batch.sent).unwrap_or(self.sealed.len());
         !self.disturbed && if warm { next < IN_FLIGHT } else { self.in_flight == 0 }
     }
 
-    /// Whether [`Self::next`] would give a batch.
+    /// Returns true if [`Self::next`] would return a batch.
     pub(super) fn is_ready(&self, now: Instant, linger: Duration) -> bool {
         let waits = self.sealed.iter().any(|batch| !batch.sent);
         self.has_room(now) && (waits || self.due(linger).is_some_and(|due| due <= now))
     }
 
-    /// The next batch to send, with its sequence number.
+    /// Returns the next batch to send, with its sequence number.
     ///
     /// # Errors
-    /// When a batch cannot be made.
+    /// Fails if the batch cannot be encoded.
     pub(super) fn next(
         &mut self,
         producer: Producer,
@@ -245,7 +249,7 @@ impl BatchQueue {
         Ok(Some((batch.sequence, batch.bytes.clone())))
     }
 
-    /// A batch is stored. Gives its records once.
+    /// Marks a batch as stored. Returns its records on the first call only.
     pub(super) fn stored(&mut self, sequence: i32, now: Instant) -> Vec<Run> {
         let Some(batch) = self.answered(sequence) else { return Vec::new() };
         batch.stored = true;
@@ -259,27 +263,26 @@ impl BatchQueue {
         runs
     }
 
-    /// A batch failed in a way that passes, or its fate is unknown: it is sent again, and so are
-    /// those behind it.
+    /// Marks a batch for a retry after a retriable error or an unknown outcome. Later
+    /// unacknowledged batches are resent too.
     pub(super) fn failed(&mut self, sequence: i32) {
         self.answered(sequence);
         self.disturbed = true;
         self.settle();
     }
 
-    /// A batch that [`Self::next`] gave did not go out, and is the next one still.
+    /// Puts back a batch that [`Self::next`] returned but that was not sent.
     pub(super) fn unsent(&mut self, sequence: i32) {
         if let Some(batch) = self.answered(sequence) {
             batch.sent = false;
         }
     }
 
-    /// A batch has more bytes than its topic takes: nothing of it is stored, and it is sent again in
-    /// halves. Its records keep their sequence numbers, and so do those behind it. Returns whether
-    /// it has halves: a single record has none.
+    /// Splits a batch that the broker rejected as too large, and retries both halves. All records
+    /// keep their sequence numbers. Returns false if the batch has only one record.
     ///
     /// # Errors
-    /// When a half cannot be made.
+    /// Fails if a half cannot be encoded.
     pub(super) fn halve(&mut self, sequence: i32) -> Result<bool, BatchError> {
         let its = |batch: &Sealed| batch.sequence == sequence && !batch.stored;
         let Some(at) = self.sealed.iter().position(its) else { return Ok(true) };
@@ -296,12 +299,13 @@ impl BatchQueue {
         Ok(true)
     }
 
-    /// Whether a batch before this one is not stored, so that the broker may rightly miss it.
+    /// Returns true if an earlier batch is unacknowledged, which explains an out-of-order error for
+    /// this one.
     pub(super) fn is_behind(&self, sequence: i32) -> bool {
         self.sealed.front().is_some_and(|first| first.sequence != sequence)
     }
 
-    /// Whether the fate of a batch in flight is known no longer, and none is in flight any more.
+    /// Returns true if no batch is in flight.
     pub(super) const fn is_quiet(&self) -> bool {
         self.in_flight == 0
     }
@@ -313,7 +317,8 @@ impl BatchQueue {
         Some(batch)
     }
 
-    /// Once nothing is in flight, what is not stored goes out again, the first of it alone.
+    /// After a failure, once nothing is in flight, marks all unacknowledged batches for resending.
+    /// The first is sent alone.
     fn settle(&mut self) {
         if self.disturbed && self.in_flight == 0 {
             self.disturbed = false;
@@ -372,7 +377,7 @@ impl Sealed {
         ])
     }
 
-    /// A batch in the place of one in flight.
+    /// Builds a batch that replaces part of one in flight.
     fn anew(
         records: &[Record],
         runs: Vec<Run>,
@@ -388,7 +393,7 @@ impl Sealed {
     }
 }
 
-/// The first `count` records, and the rest.
+/// Splits `runs` into the first `count` records and the rest.
 fn split(runs: &[Run], count: u64) -> [Vec<Run>; 2] {
     let (mut before, mut behind, mut left) = (Vec::new(), Vec::new(), count);
     for Run { book, first, count } in runs.iter().cloned() {
@@ -404,7 +409,7 @@ fn split(runs: &[Run], count: u64) -> [Vec<Run>; 2] {
     [before, behind]
 }
 
-/// The sequence number `records` further on; after the greatest comes 0.
+/// Advances a sequence number by `records`, wrapping to 0 after `i32::MAX`.
 fn after(sequence: i32, records: u64) -> i32 {
     const NUMBERS: u64 = 1 << 31;
     i32::try_from((sequence.unsigned_abs() as u64 + records) % NUMBERS).unwrap_or(0)

@@ -25,22 +25,22 @@ use transactional::Transactional;
 /// One record to write.
 #[derive(Clone, Debug)]
 pub struct OutgoingRecord {
-    /// Topic.
+    /// Destination topic.
     pub topic: Arc<str>,
-    /// Partition; `None` lets the key choose (murmur2, as Java clients do).
+    /// Destination partition; `None` selects one by the key's murmur2 hash, as Java clients do.
     pub partition: Option<i32>,
-    /// Key.
+    /// Record key; `None` for a null key.
     pub key: Option<Bytes>,
-    /// Value.
+    /// Record value; `None` for a tombstone.
     pub value: Option<Bytes>,
     /// Headers, in order.
     pub headers: Vec<(Cow<'static, str>, Bytes)>,
 }
 
 impl OutgoingRecord {
-    /// Bytes it takes in memory and, about, on the wire.
+    /// Returns the approximate size in bytes, in memory and on the wire.
     pub(crate) fn size(&self) -> usize {
-        /// Length fields, offset and timestamp of a record, and of a batch's share.
+        /// Allowance for a record's length fields, offset, timestamp and share of the batch header.
         const OVERHEAD: usize = 64;
         let headers = self.headers.iter().map(|(name, value)| name.len() + value.len());
         let [key, value] = [&self.key, &self.value].map(|part| part.as_ref().map_or(0, Bytes::len));
@@ -48,51 +48,52 @@ impl OutgoingRecord {
     }
 }
 
-/// The log holds a record safely (acks=all).
+/// Confirmation that a record is durably stored (`acks=all`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Acknowledgement {
-    /// What [`Writer::send`] returned for it.
+    /// The sequence number that [`Writer::send`] returned for the record.
     pub sequence: u64,
-    /// Topic.
+    /// Topic that stores the record.
     pub topic: Arc<str>,
-    /// Partition it went to.
+    /// Partition that stores the record.
     pub partition: i32,
-    /// Offset it has.
+    /// Offset assigned to the record.
     pub offset: i64,
 }
 
-/// Who a transactional writer is.
+/// The id and timeout of a transactional writer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionSettings {
-    /// The transactional id: whoever takes it fences the one who had it.
+    /// The transactional id. A new writer with the same id fences the previous one.
     pub id: String,
-    /// How long a transaction may be open before the cluster aborts it.
+    /// Maximum time that a transaction may stay open before the cluster aborts it.
     pub timeout: Duration,
 }
 
-/// Bounds of a writer, and its delivery contract.
+/// The limits and delivery guarantee of a writer.
 #[derive(Clone, Debug)]
 pub struct WriterSettings {
     /// Brokers, as for [`crate::Reader::new`].
     pub bootstrap: Bootstrap,
-    /// Records that may wait for acknowledgement.
+    /// Maximum number of unacknowledged records.
     pub max_in_flight_records: usize,
-    /// Bytes that may wait for acknowledgement.
+    /// Maximum number of unacknowledged bytes.
     pub max_in_flight_bytes: usize,
-    /// How long a record may stay unacknowledged before the writer fails.
+    /// Maximum time that a record may stay unacknowledged before the writer fails.
     pub delivery_timeout: Duration,
-    /// How long a batch may wait to grow. An idle writer without transactions skips a wait of up to 5 ms.
+    /// Maximum time that a batch waits for more records. An idle writer without transactions skips
+    /// a wait of up to 5 ms.
     pub linger: Duration,
-    /// Largest request; a record above the topic's limit fails with its own error.
+    /// Maximum request size in bytes. A record above the topic's limit fails with a separate error.
     pub max_request_bytes: usize,
-    /// With it the writer writes in transactions; else at least once.
+    /// Enables transactions. If `None`, delivery is at least once.
     pub transactions: Option<TransactionSettings>,
-    /// With it nothing is sent once it has ended, and the writer breaks.
+    /// If set, the writer sends nothing after this lease ends, and fails.
     pub lease: Option<Lease>,
 }
 
 impl WriterSettings {
-    /// The defaults for the cluster at `bootstrap`.
+    /// Returns the default settings for the cluster at `bootstrap`.
     pub fn new(bootstrap: impl Into<Bootstrap>) -> Self {
         Self {
             bootstrap: bootstrap.into(),
@@ -107,67 +108,70 @@ impl WriterSettings {
     }
 }
 
-/// Writes records, and the offsets behind them, under one delivery contract.
+/// Writes records and then their offsets, either at least once or in transactions.
 ///
-/// Order of use: `begin`, any number of `send`, `offsets` with the offset records of what was
-/// acknowledged, `commit`. At-least-once: `begin` opens nothing, `offsets` sends and waits, `commit`
-/// waits until all that was sent is acknowledged. In transactions: `begin` waits until the
-/// transactional id is this writer's, which fences another one that had it; the first record opens
-/// the transaction; only `commit` makes anything of it visible. After an error, save one with
-/// `fatal: false`, the writer must be dropped: the fate of what was in flight is unknown and nothing
-/// of it may be reported as safe.
+/// Call `begin`, then `send` any number of times, then `offsets` with the offset records for the
+/// acknowledged records, then `commit`.
+///
+/// - At least once: `begin` opens nothing, `offsets` sends and waits, and `commit` waits until
+///   everything sent is acknowledged.
+/// - In transactions: `begin` waits until this writer owns the transactional id, which fences the
+///   previous owner. The first record opens the transaction, and only `commit` makes it visible.
+///
+/// Drop the writer after any error except one with `fatal: false`. The outcome of in-flight records
+/// is unknown, and none of them may be reported as durable.
 #[async_trait]
 pub trait Writer: Send + Sync {
-    /// Makes ready for a transaction, where the contract has one; else does nothing.
+    /// Prepares for a transaction. An at-least-once writer only checks that it has not failed.
     async fn begin(&mut self) -> Result<(), KafkaError>;
 
-    /// Takes a record, in order, waiting while the bounds are reached; returns its sequence,
-    /// which counts up by one from 1.
+    /// Enqueues a record in order, waiting while the in-flight limits are reached. Returns its
+    /// sequence number, which counts up from 1.
     async fn send(&mut self, record: OutgoingRecord) -> Result<u64, KafkaError>;
 
-    /// As [`Self::send`], at once: `None` where that is not possible, and [`Self::send`] has to be
-    /// used. For the many records of a busy source, each of which would pay for a future.
+    /// Like [`Self::send`], but never waits. Returns `None` if the caller must use [`Self::send`].
+    /// This saves a busy source the cost of one future per record.
     fn try_send(&mut self, record: &OutgoingRecord) -> Result<Option<u64>, KafkaError> {
         let _ = record;
         Ok(None)
     }
 
-    /// Acknowledgements since the last call, in the order of `send` and without gaps: a record is
-    /// reported only when all before it are safe. Does not wait.
+    /// Returns the acknowledgements since the last call, without waiting. They are in `send` order
+    /// and have no gaps: a record is reported only when all earlier ones are durable.
     fn acknowledged(&mut self) -> Result<Vec<Acknowledgement>, KafkaError>;
 
-    /// Waits until [`Self::acknowledged`] has something to say, or everything sent was reported.
+    /// Waits until [`Self::acknowledged`] has something to return, or no record is outstanding.
     async fn ready(&mut self) -> Result<(), KafkaError>;
 
     /// Writes offset records and waits for their acknowledgement (inside the transaction, where
     /// there is one).
     async fn offsets(&mut self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError>;
 
-    /// Ends the transaction; on return everything is safe. An error leaves the outcome unknown
-    /// unless it says otherwise.
+    /// Commits the transaction. On return, all records are durable. After an error the outcome is
+    /// unknown, unless the error states it.
     async fn commit(&mut self) -> Result<(), KafkaError>;
 
-    /// Gives up what was sent since the last `commit`: nothing of it becomes visible, although it is
-    /// reported as acknowledged. At-least-once has nothing to take back: it does nothing.
+    /// Aborts the transaction. Records sent since the last `commit` never become visible, although
+    /// they are reported as acknowledged. Does nothing for an at-least-once writer.
     async fn abort(&mut self) -> Result<(), KafkaError> {
         Ok(())
     }
 }
 
-/// An at-least-once writer: idempotent producer, acks=all. To be made inside a Tokio runtime, where
-/// it sends from a task of its own.
+/// Creates an at-least-once writer: an idempotent producer with `acks=all`. Spawns a task, so it
+/// must be called within a Tokio runtime.
 ///
 /// # Errors
-/// None at present: a writer that cannot reach its cluster says so when it is used.
+/// Currently never fails. An unreachable cluster is reported when the writer is used.
 pub fn at_least_once(settings: &WriterSettings) -> Result<Box<dyn Writer>, KafkaError> {
     Ok(Box::new(AtLeastOnce::start(settings)))
 }
 
-/// A writer under the delivery contract that its settings name: in transactions where they do, else
+/// Creates a transactional writer if the settings enable transactions, and otherwise calls
 /// [`at_least_once`].
 ///
 /// # Errors
-/// As [`at_least_once`].
+/// See [`at_least_once`].
 pub fn writer(settings: &WriterSettings) -> Result<Box<dyn Writer>, KafkaError> {
     match &settings.transactions {
         None => at_least_once(settings),

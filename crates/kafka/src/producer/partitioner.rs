@@ -1,13 +1,13 @@
-//! Which partition a key chooses, as Kafka's Java clients and Debezium choose it.
+//! Key-based partitioning, compatible with Kafka's Java clients and Debezium.
 
-/// The partition of a key among `partitions`: murmur2 without its sign, as the Java client's
-/// `BuiltInPartitioner.partitionForKey`. 0 where there are no partitions.
+/// Returns a key's partition from its murmur2 hash without the sign bit, like the Java client's
+/// `BuiltInPartitioner.partitionForKey`. Returns 0 if `partitions` is 0.
 pub fn partition_of(key: &[u8], partitions: i32) -> i32 {
     let positive = (murmur2(key) & 0x7fff_ffff) as i32;
     positive.checked_rem(partitions).unwrap_or_default()
 }
 
-/// Austin Appleby's MurmurHash2 with the seed that Kafka took (`org.apache.kafka.common.utils.Utils`).
+/// Computes Austin Appleby's MurmurHash2 with Kafka's seed (`org.apache.kafka.common.utils.Utils`).
 fn murmur2(bytes: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;

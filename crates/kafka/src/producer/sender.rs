@@ -1,4 +1,4 @@
-//! Sends a writer's batches: finds leaders, keeps the window, takes the answers, tries again.
+//! A writer's sender task: finds leaders, sends batches, handles responses and retries.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,32 +21,32 @@ use crate::network::cluster::{Cluster, Failure, Leader, check};
 use crate::network::connection::{CallError, Connection};
 use crate::reader::fetch;
 
-/// How long a broker may wait for its replicas or its disk, in milliseconds; below the time that the
-/// connection waits for the answer.
+/// Time that a broker may wait for its replicas or disk, in milliseconds. It is shorter than the
+/// connection's request timeout.
 const BROKER_TIMEOUT_MS: i32 = 25_000;
 
-/// A topic that the cluster does not know is waited for, since one just made is told to one broker
-/// after the other; but not for long, or a deleted one would go unnoticed.
+/// Maximum wait for an unknown topic. Brokers learn of a new topic at different times, but a long
+/// wait would hide a deleted topic.
 pub(super) const PROPAGATION: Duration = Duration::from_secs(5);
 
-/// How often what is overdue is looked for, when nothing else happens.
+/// Interval between checks of a blocked queue when no event arrives.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// acks=all.
+/// The `acks` value that waits for all in-sync replicas (`acks=all`).
 const ALL: i16 = -1;
 
-/// Where a queue's batches go.
+/// The state of a queue's connection to its partition leader.
 #[derive(Debug)]
 enum Route {
     Unknown,
-    /// It proved wrong: once the fate of all in flight is known it is looked for anew.
+    /// The leader or connection failed. It is looked up again once no batch is in flight.
     Wrong,
-    /// It is looked for, or a pause is kept before it is.
+    /// A lookup, or the backoff before one, is in progress.
     Sought,
     Known(Leader, Arc<Connection>),
 }
 
-/// What the sender waits for, with the index of its queue.
+/// The result of one of the sender's background operations. Each `usize` is a queue index.
 enum Event {
     Introduced(Result<Producer, Failure>),
     Enlisted(Vec<usize>, Result<(), NotAdded>),
@@ -56,32 +56,33 @@ enum Event {
     Searched { queue: usize, sequence: i32, verdict: Verdict },
 }
 
-/// What an answer means for its batch.
+/// The outcome of a Produce request for one batch.
 #[derive(PartialEq, Eq, Debug)]
 enum Verdict {
     Stored(i64),
     Again(String),
-    /// It has more bytes than the topic takes.
+    /// The batch exceeds the topic's size limit.
     TooLarge(ErrorCode, String),
-    /// It may be stored at an offset that the broker does not tell; else the writer is broken.
+    /// The batch may be stored at an offset that the broker did not report. If a search does not
+    /// find it, the writer fails.
     Unplaced(Option<ErrorCode>, String),
     Broken(Option<ErrorCode>, String),
 }
 
-/// See the module's text.
+/// The background task that sends a writer's batches.
 pub(super) struct Sender {
     pub(super) shared: Arc<SharedState>,
     pub(super) cluster: Arc<Cluster>,
-    /// Whom a transactional producer asks; none without transactions.
+    /// The transaction coordinator; `None` without transactions.
     transactions: Option<Arc<TransactionCoordinator>>,
     pub(super) linger: Duration,
     pub(super) delivery_timeout: Duration,
     routes: Vec<(Route, Backoff)>,
     introduction: Backoff,
     enlistment: Backoff,
-    /// Queues are on their way into the transaction.
+    /// Whether an AddPartitionsToTxn request is in progress.
     enlisting: bool,
-    /// Since when the partitions of queues are unknown to the cluster.
+    /// Time at which the cluster first reported each queue's partition as unknown.
     unknown: HashMap<usize, Instant>,
     /// The first queue that found its connection full: it is served first when there is room.
     passed_over: Option<usize>,
@@ -112,8 +113,8 @@ impl Sender {
         }
     }
 
-    /// Sends until the writer breaks. What is in flight then is forgotten: nothing follows a record
-    /// that failed.
+    /// Sends batches until the writer fails. In-flight batches are then abandoned, because nothing
+    /// may follow a failed record.
     pub(super) async fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         self.introduce(Duration::ZERO);
@@ -132,7 +133,8 @@ impl Sender {
         shared.progress.notify_one();
     }
 
-    /// Sends all that may be sent, and says when to look again; `None` once the writer is broken.
+    /// Sends all batches that are due. Returns the next wake-up time, or `None` once the writer has
+    /// failed.
     fn send_what_is_due(&mut self) -> Option<Instant> {
         let now = Instant::now();
         let shared = Arc::clone(&self.shared);
@@ -157,7 +159,7 @@ impl Sender {
         shared.state().check().ok().map(|()| wake)
     }
 
-    /// Moves one queue on; says when it wants to be looked at again.
+    /// Sends one queue's due batches. Returns the time at which to check the queue again.
     fn advance(&mut self, queue: usize, now: Instant) -> Option<Instant> {
         let shared = Arc::clone(&self.shared);
         loop {
@@ -202,7 +204,8 @@ impl Sender {
         }
     }
 
-    /// Returns whether the connection had room: it has again when an answer has come.
+    /// Enqueues a Produce request. Returns false if the connection has no room, which a later
+    /// response frees.
     fn send(
         &mut self,
         queue: usize,
@@ -272,8 +275,9 @@ impl Sender {
         }
     }
 
-    /// Looks for a batch in the log, while it stays in flight. Apache Kafka's snapshot of a producer holds its
-    /// last batch alone: after a restart it calls the repeat of an earlier one out of order.
+    /// Searches the log for a batch, which stays in flight meanwhile. Apache Kafka's producer
+    /// snapshot holds only the last batch, so after a restart the broker rejects a retry of an
+    /// earlier one as out of order.
     fn look_for(
         &mut self,
         queue: usize,
@@ -344,7 +348,7 @@ impl Sender {
         shared.progress.notify_one();
     }
 
-    /// Asks who we are to the brokers, after a pause.
+    /// Requests a producer id after `pause`.
     fn introduce(&mut self, pause: Duration) {
         let (cluster, transactions) = (Arc::clone(&self.cluster), self.transactions.clone());
         self.events.spawn(async move {
@@ -356,7 +360,7 @@ impl Sender {
         });
     }
 
-    /// Makes the partitions of what waits to be sent part of the transaction, after a pause.
+    /// Adds the partitions with pending records to the transaction after `pause`.
     fn enlist(&mut self, pause: Duration) {
         let Some(transactions) = &self.transactions else { return };
         let state = self.shared.state();
@@ -402,7 +406,7 @@ impl Sender {
         }
     }
 
-    /// Looks for the leader of a queue's partition.
+    /// Starts a lookup of the leader of a queue's partition.
     fn seek(&mut self, queue: usize, topic: Arc<str>, partition: i32) {
         self.set(queue, Route::Sought);
         let cluster = Arc::clone(&self.cluster);
@@ -416,7 +420,7 @@ impl Sender {
         });
     }
 
-    /// Keeps a pause before the leader is looked for again.
+    /// Backs off before the next leader lookup.
     fn rest(&mut self, queue: usize) {
         self.set(queue, Route::Sought);
         let pause = self.routes.get_mut(queue).map(|(_, backoff)| backoff.next_delay());
@@ -426,7 +430,7 @@ impl Sender {
         });
     }
 
-    /// The leader proved wrong, or its connection did.
+    /// Invalidates a queue's route after its leader or connection failed.
     fn forget(&mut self, queue: usize) {
         if let Some((Route::Known(leader, _), _)) = self.routes.get(queue) {
             self.cluster.forget(leader);
@@ -440,7 +444,7 @@ impl Sender {
         }
     }
 
-    /// Notes why something did not work; says whether another attempt is worth its while.
+    /// Records a failure. Returns true if it is retriable; otherwise fails the writer.
     fn note(&mut self, queue: Option<usize>, failure: Failure) -> bool {
         let passes = match (&failure, queue) {
             (Failure::Transient(_), _) => true,
@@ -496,7 +500,7 @@ fn request(
     }
 }
 
-/// What an answer means for a batch, which may stand behind another that is not stored.
+/// Classifies a Produce response. `is_behind` is true if an earlier batch is unacknowledged.
 fn verdict(
     answer: Result<ProduceResponse, CallError>,
     topic: &str,
@@ -521,7 +525,7 @@ fn verdict(
             None,
             "the records were stored, but the broker did not return their offset".to_owned(),
         ),
-        // It follows a batch that failed in a way that passes.
+        // An earlier batch failed with a retriable error.
         ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if is_behind => Verdict::Again(said(&told)),
         code @ ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
             Verdict::Unplaced(Some(code), said(&told))

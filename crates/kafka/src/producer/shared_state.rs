@@ -1,4 +1,4 @@
-//! What a writer and its sender share: the queues, what was sent and what came back.
+//! State shared by a writer and its sender task: batch queues and acknowledgements.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,32 +11,32 @@ use super::ack_order::{AckOrder, Bounds, StoredAt};
 use super::batch_queue::{BatchQueue, Producer, Run};
 use crate::{KafkaError, Lease, OutgoingRecord};
 
-/// Which of a writer's two ledgers a record stands in.
+/// One of a writer's two independently acknowledged record sequences.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Book {
-    /// What was given to `send`, reported by its sequence.
+    /// Records passed to `send`, which are reported by sequence number.
     Records,
-    /// What was given to `offsets`, waited for there.
+    /// Records passed to `offsets`, which waits for them itself.
     Offsets,
 }
 
-/// The two ledgers, the queues behind them, and what broke the writer.
+/// A writer's acknowledgement state, batch queues and first failure.
 #[derive(Debug)]
 pub(super) struct State {
     records: AckOrder,
     offsets: AckOrder,
     pub(super) queues: Vec<BatchQueue>,
     places: HashMap<(Arc<str>, i32), usize>,
-    /// The queue of the record before: mostly the next one's too.
+    /// Index of the previous record's queue, which is usually also the next record's.
     last: usize,
     batch_limit: usize,
-    /// Who we are, once the cluster has said it.
+    /// The producer id and epoch; `None` until the cluster assigns them.
     pub(super) producer: Option<Producer>,
-    /// What keeps the writer from being known to its cluster, as far as that passes.
+    /// The latest retriable error that concerns no single queue, such as a failed InitProducerId.
     pub(super) trouble: Option<String>,
-    /// While it holds, records are sent; none: always.
+    /// If set, records are sent only while this lease is valid.
     lease: Option<Lease>,
-    /// The first failure. Once it is set nothing that still waits will ever be called safe.
+    /// The first failure. Once it is set, no pending record is ever reported as durable.
     failure: Option<KafkaError>,
 }
 
@@ -48,12 +48,12 @@ impl State {
         }
     }
 
-    /// The failure, if the writer is broken.
+    /// Returns the writer's error, if it has failed.
     pub(super) fn check(&self) -> Result<(), KafkaError> {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Breaks the writer when a record has waited for longer than `patience`, or its lease has ended.
+    /// Fails the writer if a record has waited longer than `patience` or the lease has ended.
     pub(super) fn expire(&mut self, now: Instant, patience: Duration) {
         if self.lease.as_ref().is_some_and(|lease| !lease.holds()) {
             self.failure.get_or_insert(KafkaError::LeaseEnded);
@@ -70,7 +70,7 @@ impl State {
         }
     }
 
-    /// Breaks the writer; `code` is what the cluster refused with.
+    /// Fails the writer. `code` is the cluster's error code, if any.
     pub(super) fn fail(&mut self, topic: &str, code: Option<i16>, detail: String) {
         if self.failure.is_none() {
             tracing::warn!(topic, detail, "the producer failed");
@@ -79,7 +79,8 @@ impl State {
         }
     }
 
-    /// Takes a record; `None` while the bounds are reached. Says whether the sender has to look.
+    /// Enqueues a record. Returns its sequence number and whether to wake the sender, or `None`
+    /// while the in-flight limits are reached.
     pub(super) fn enter(
         &mut self,
         book: Book,
@@ -105,8 +106,8 @@ impl State {
         self.last
     }
 
-    /// Notes where records are stored. After a failure nothing counts any more: a record that
-    /// arrives at the log then is delivered again by the writer's successor.
+    /// Records the offsets of stored records. Does nothing after a failure; the next writer
+    /// delivers those records again.
     pub(super) fn settle(&mut self, runs: &[Run], partition: i32, base_offset: i64) {
         if self.failure.is_some() {
             return;
@@ -120,7 +121,7 @@ impl State {
         }
     }
 
-    /// Whether the transaction that is open has anything.
+    /// Returns true if any partition has been added to the open transaction.
     pub(super) fn has_transaction(&self) -> bool {
         self.queues.iter().any(|queue| queue.enlisted)
     }
@@ -137,7 +138,7 @@ impl State {
         self.producer = next.or(self.producer);
     }
 
-    /// Everything goes out without waiting to grow.
+    /// Makes all filling batches due immediately.
     pub(super) fn hurry(&mut self) {
         for queue in &mut self.queues {
             queue.hurry();
@@ -145,7 +146,7 @@ impl State {
     }
 }
 
-/// See the module's text.
+/// A writer's state, with the notifications between the writer and its sender.
 #[derive(Debug)]
 pub(super) struct SharedState {
     state: Mutex<State>,
@@ -176,9 +177,9 @@ impl SharedState {
         self.state.lock()
     }
 
-    /// Waits for news since the last call, but no longer than `at_most`.
+    /// Waits up to `at_most` for progress since the last call.
     pub(super) async fn progress(&self, at_most: Duration) {
-        // Running out of time is no error: the caller looks at the state in any case.
+        // A timeout is harmless, because the caller checks the state either way.
         let _ = tokio::time::timeout(at_most, self.progress.notified()).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Writing records of state, and waiting until the log holds them.
+//! Writes state records and waits until they are durable.
 
 use tokio::sync::Mutex;
 
@@ -6,7 +6,7 @@ use crate::{KafkaError, OutgoingRecord, Writer};
 
 type Make = Box<dyn Fn() -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
 
-/// The writer behind configurations, statuses, streams and edited offsets. One write at a time.
+/// A writer for configurations, statuses, streams and edited offsets. Writes are serialized.
 pub struct SyncWriter {
     make: Make,
     writer: Mutex<Option<Box<dyn Writer>>>,
@@ -19,17 +19,17 @@ impl std::fmt::Debug for SyncWriter {
 }
 
 impl SyncWriter {
-    /// A journal whose writer is made by `make` when first needed, and again after an error.
+    /// Creates a synchronous writer. `make` is called on first use and again after an error.
     pub fn new(
         make: impl Fn() -> Result<Box<dyn Writer>, KafkaError> + Send + Sync + 'static,
     ) -> Self {
         Self { make: Box::new(make), writer: Mutex::default() }
     }
 
-    /// Writes `records` in order; on return the log holds all of them.
+    /// Writes `records` in order. On return, all of them are durable.
     ///
     /// # Errors
-    /// The outcome is then unknown, and the next write uses a new writer.
+    /// After an error the outcome is unknown, and the next write uses a new writer.
     pub async fn write(&self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError> {
         let mut slot = self.writer.lock().await;
         let mut writer = match slot.take() {
@@ -41,13 +41,13 @@ impl SyncWriter {
             writer.send(record).await?;
         }
         writer.commit().await?;
-        // Nobody else takes them, and they must not pile up.
+        // Drain the acknowledgements, which would otherwise accumulate.
         writer.acknowledged()?;
         *slot = Some(writer);
         Ok(())
     }
 
-    /// Closes the connection to the log. A write that comes later opens another one.
+    /// Closes the connection to the log. A later write opens a new one.
     pub async fn close(&self) {
         self.writer.lock().await.take();
     }

@@ -1,10 +1,11 @@
-//! What a transactional producer asks its coordinator (KIP-98).
+//! A transactional producer's requests to its coordinator (KIP-98).
 //!
-//! On a cluster with `transaction.version` 2, each EndTxn raises the epoch (KIP-890, part 2), so a delayed copy
-//! of a request cannot affect the next transaction. On other clusters the epoch stays the same.
+//! On a cluster with `transaction.version` 2, each EndTxn raises the epoch (KIP-890, part 2), so a
+//! delayed copy of a request cannot affect the next transaction. On other clusters the epoch stays
+//! the same.
 //!
-//! Partitions are added with AddPartitionsToTxn on both. One request adds many of them, whereas adding them
-//! through Produce would cost the coordinator one synced write per partition.
+//! Partitions are added with AddPartitionsToTxn on both. One request adds many of them, whereas
+//! adding them through Produce would cost the coordinator one synced write per partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +20,10 @@ use crate::KafkaError;
 use crate::network::cluster::{Cluster, Failure};
 use crate::network::coordinator::{Coordinator, KeyType};
 
-/// Why partitions are not in the transaction, and which of them is in the way, if one is.
+/// An AddPartitionsToTxn failure, with the index of the offending partition if there is one.
 pub(crate) type NotAdded = (Option<usize>, Failure);
 
-/// See the module's text.
+/// A client for the coordinator of one transactional id.
 #[derive(Debug)]
 pub(crate) struct TransactionCoordinator {
     coordinator: Coordinator,
@@ -36,7 +37,7 @@ impl TransactionCoordinator {
         Self { coordinator, id: id.to_owned(), timeout }
     }
 
-    /// Asks until it answers, for as long as the cluster's own calls are tried again.
+    /// Retries `attempt` under the cluster's retry policy.
     pub(crate) async fn persist<T, F>(&self, attempt: impl FnMut() -> F) -> Result<T, KafkaError>
     where
         F: Future<Output = Result<T, Failure>>,
@@ -44,8 +45,8 @@ impl TransactionCoordinator {
         self.coordinator.persist(attempt).await
     }
 
-    /// Takes the transactional id: whoever had it before is fenced, and what that one left open is
-    /// aborted when this is answered.
+    /// Sends InitProducerId for the transactional id. On success, the previous owner is fenced and
+    /// its open transaction is aborted.
     pub(crate) async fn introduce(&self) -> Result<Producer, Failure> {
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.clone()),
@@ -58,7 +59,7 @@ impl TransactionCoordinator {
         Ok(Producer { id: answer.producer_id, epoch: answer.producer_epoch, transactional: true })
     }
 
-    /// Makes partitions part of the open transaction, which begins with the first of them.
+    /// Adds partitions to the transaction. The first partition opens it.
     pub(crate) async fn add(
         &self,
         producer: Producer,
@@ -125,8 +126,8 @@ fn by_topic(partitions: &[TopicPartition]) -> Vec<AddPartitionsToTxnTopic> {
     topics
 }
 
-/// The partition that keeps all from being added, and why: what is said of the others is only that
-/// they were not tried. One that the answer leaves out was not added either.
+/// Returns the index and error of the partition that made the request fail. The others report only
+/// `OPERATION_NOT_ATTEMPTED`. A partition missing from the response counts as failed.
 fn refusal(
     answer: &AddPartitionsToTxnResponse,
     partitions: &[TopicPartition],

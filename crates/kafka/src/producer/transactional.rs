@@ -1,7 +1,7 @@
-//! The writer of [`writer`](crate::producer()) that writes in transactions (KIP-98).
+//! The writer that [`writer`](crate::writer()) returns when transactions are enabled (KIP-98).
 //!
-//! All that was sent since the last commit becomes visible with the next one, or not at all. The
-//! outcome of a commit that nobody answered is unknown and never told as one (rule P1).
+//! Everything sent since the last commit becomes visible atomically with the next commit. A commit
+//! without a response is reported as unknown, never as a success or an abort (rule P1).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,18 +17,18 @@ use crate::{
     Acknowledgement, KafkaError, OutgoingRecord, TransactionSettings, Writer, WriterSettings,
 };
 
-/// How a transaction stands for its writer.
+/// The state of the writer's current transaction.
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    /// Nothing was sent since the last one.
+    /// Nothing has been sent since the last transaction ended.
     Empty,
-    /// Since when it is open, or a little before.
+    /// Open since this time or slightly later.
     Open(Instant),
-    /// Its end was asked for and is not answered.
+    /// A commit or abort was requested and has not been confirmed.
     Ending(Instant),
 }
 
-/// See the module's text.
+/// A writer that groups its records into Kafka transactions.
 pub(super) struct Transactional {
     transactions: TransactionSettings,
     delivery_timeout: Duration,
@@ -53,7 +53,7 @@ impl Transactional {
         }
     }
 
-    /// Fails where the end of a transaction was given up before its answer came.
+    /// Fails if an earlier commit or abort was abandoned before its response arrived.
     fn check(&self) -> Result<(), KafkaError> {
         match self.phase {
             Phase::Ending(_) => {
@@ -67,18 +67,19 @@ impl Transactional {
         KafkaError::CommitUnknown { transactional_id: self.transactions.id.clone(), detail }
     }
 
-    /// The first record opens the transaction.
+    /// Marks the transaction as open on its first record.
     fn open(&mut self) {
         if matches!(self.phase, Phase::Empty) {
             self.phase = Phase::Open(Instant::now());
         }
     }
 
-    /// The error with what its code means for a transaction: the cluster says a time-out and another
-    /// producer by the same.
+    /// Converts a fencing error to `TransactionTimedOut` or `Fenced`. The cluster uses the same
+    /// codes for both, so the transaction's age decides.
     fn explained(&self, error: KafkaError) -> KafkaError {
         let fenced = [ErrorCode::PRODUCER_FENCED, ErrorCode::INVALID_PRODUCER_EPOCH];
-        // Protocol version 2 takes a commit after the coordinator's own abort for a contradictory retry.
+        // In protocol version 2, a commit after the coordinator's own abort looks like a
+        // contradictory retry.
         let aborted =
             matches!(self.phase, Phase::Ending(_)) && error.is(ErrorCode::INVALID_TXN_STATE);
         if !aborted && !fenced.into_iter().any(|code| error.is(code)) {
@@ -104,7 +105,7 @@ impl Transactional {
         }
     }
 
-    /// Waits until the transactional id is ours.
+    /// Waits until this writer owns the transactional id.
     async fn introduced(&self) -> Result<Producer, KafkaError> {
         let deadline = Instant::now() + self.delivery_timeout;
         loop {
@@ -125,15 +126,15 @@ impl Transactional {
         }
     }
 
-    /// Ends the transaction: once all of it is answered the coordinator is asked until it answers,
-    /// within the delivery time-out.
+    /// Waits until all records are acknowledged, then sends EndTxn, retrying within the delivery
+    /// timeout.
     async fn end(&mut self, committed: bool) -> Result<(), KafkaError> {
         self.check()?;
         for book in [Book::Records, Book::Offsets] {
             self.accumulator.settle(book).await.map_err(|error| self.explained(error))?;
         }
         let Phase::Open(since) = self.phase else { return Ok(()) };
-        // A future that is dropped from here on leaves the outcome unknown.
+        // If this future is dropped after this point, the outcome is unknown.
         self.phase = Phase::Ending(since);
         if self.accumulator.state().has_transaction() {
             let producer = self.introduced().await?;

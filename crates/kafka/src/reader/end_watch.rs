@@ -1,8 +1,8 @@
-//! Watching partitions: one long poll a broker for all watchers of its partitions.
+//! Watches partition watermarks with one long poll per broker, shared by all watchers.
 //!
-//! A broker works on one request of a connection at a time, so a long poll has a connection of its
-//! own, and one request asks for every watched partition. A partition added meanwhile ends the
-//! connection and begins a new one with the partition in it.
+//! A broker processes one request per connection at a time, so the long poll has a dedicated
+//! connection, and one request covers all watched partitions. Adding a partition closes the
+//! connection and starts a new poll that includes it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -24,15 +24,17 @@ use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::{CallError, Connection};
 use crate::reader::{Fetched, OffsetSpec, Watermarks};
 
-/// How long a broker holds a poll that has nothing to tell. An edge that moves without new
-/// records, such as the log start, is seen within this time.
+/// Maximum wait of a long poll. A watermark that moves without new records, such as the log start
+/// offset, is noticed within this time.
 const HOLD: Duration = Duration::from_millis(500);
 
-/// The pause after this many answers within as long a time, so that a burst of appends is reported once.
+/// Pause after `BURST` responses within this same interval, so that a burst of appends is reported
+/// once.
 const GATHER: Duration = Duration::from_millis(1);
 const BURST: u32 = 3;
 
-/// The most that a poll asks of a partition. An answer of half this size also causes that pause.
+/// Byte limit of a poll per partition. A response of half this size also triggers the `GATHER`
+/// pause.
 const POLLED_BYTES: i32 = 32 << 10;
 
 /// The time for which a poll's records can replace a fetch. Older ones may be of a topic that was recreated since.
@@ -50,14 +52,14 @@ pub(super) struct Watches {
 #[derive(Debug, Default)]
 struct State {
     watched: HashMap<Partition, Watched>,
-    /// The poll of each broker, by address; notified when a partition is added to it.
+    /// The poll of each broker, by address. Notified when a partition is added to it.
     polls: HashMap<String, Arc<Notify>>,
 }
 
 #[derive(Debug)]
 struct Watched {
     edges: watch::Sender<Watermarks>,
-    /// The broker that polls for it.
+    /// Address of the broker whose poll covers this partition.
     address: String,
     polled: Option<Polled>,
 }
@@ -85,7 +87,7 @@ impl Watches {
         Self { cluster, state: Mutex::default() }
     }
 
-    /// A receiver of a partition's edges.
+    /// Returns a receiver of a partition's watermarks.
     pub(super) async fn watch(
         self: &Arc<Self>,
         topic: &str,
@@ -120,7 +122,7 @@ impl Watches {
         fetch::committed(data, offset).ok().filter(|fetched| fetched.next_offset > offset)
     }
 
-    /// Adds a partition, unless another watcher was quicker.
+    /// Adds a partition, or subscribes to it if another watcher added it first.
     fn add(
         self: &Arc<Self>,
         key: Partition,
@@ -139,7 +141,7 @@ impl Watches {
         }
     }
 
-    /// Has a broker's poll take in a partition, beginning it if need be.
+    /// Notifies a broker's poll of a new partition, starting the poll if necessary.
     fn poll_too(self: &Arc<Self>, state: &mut State, address: String) {
         match state.polls.entry(address) {
             Entry::Occupied(poll) => poll.get().notify_one(),
@@ -151,8 +153,8 @@ impl Watches {
         }
     }
 
-    /// The partitions that a broker polls for, without those that nobody watches any longer.
-    /// When none is left the poll is struck off, and must end.
+    /// Drops partitions without watchers and returns the rest of a broker's partitions. If none
+    /// remain, the poll is unregistered and must end.
     fn polled_by(&self, address: &str) -> Vec<(Partition, i64)> {
         let mut state = self.state.lock();
         state.watched.retain(|_, watched| watched.edges.receiver_count() > 0);
@@ -166,7 +168,8 @@ impl Watches {
         partitions
     }
 
-    /// Publishes a partition's edges and the poll's answer, if there is one. Returns true if the edges changed.
+    /// Publishes a partition's watermarks and any polled records. Returns true if the watermarks
+    /// changed.
     fn tell(&self, key: &Partition, edges: Watermarks, polled: Option<Polled>) -> bool {
         let mut state = self.state.lock();
         let Some(watched) = state.watched.get_mut(key) else { return false };
@@ -174,7 +177,7 @@ impl Watches {
         watched.edges.send_if_modified(|known| std::mem::replace(known, edges) != edges)
     }
 
-    /// Looks for the leader and the edges of a partition whose poll failed.
+    /// Looks up the leader and watermarks again for a partition whose poll failed.
     async fn find_again(self: &Arc<Self>, key: &Partition) -> Result<(), Failure> {
         let (topic, partition) = key;
         let edges = edges(&self.cluster, topic, *partition).await?;
@@ -184,7 +187,8 @@ impl Watches {
         Ok(())
     }
 
-    /// Ends the watch of a partition that is gone: its receivers see the channel closed.
+    /// Stops watching a partition after a permanent error, such as deletion. Its receivers see a
+    /// closed channel.
     fn give_up(&self, key: &Partition, error: &KafkaError) {
         tracing::warn!(topic = key.0, partition = key.1, %error, "stopped watching a partition's end offset");
         self.state.lock().watched.remove(key);
@@ -200,14 +204,14 @@ impl Watches {
     }
 }
 
-/// A partition's edges, asked for on a shared connection.
+/// Fetches a partition's watermarks over a pooled connection.
 async fn edges(cluster: &Cluster, topic: &str, partition: i32) -> Result<Watermarks, Failure> {
     let latest = list_offsets::list(cluster, topic, partition, OffsetSpec::Latest).await?;
     let offset = latest.map_or(0, |latest| latest.offset);
     Ok(fetch::fetch(cluster, topic, partition, offset, 1).await?.watermarks)
 }
 
-/// The poll of one broker. Ends when nothing of the broker's is watched any longer.
+/// The long poll of one broker. It ends when none of the broker's partitions is watched.
 struct Poll {
     watches: Arc<Watches>,
     address: String,
@@ -244,8 +248,8 @@ impl Poll {
         }
     }
 
-    /// Polls once, and says how long to wait before the next time. It never asks again at once
-    /// after an answer that came early and told nothing.
+    /// Polls once and returns the delay before the next poll. An early response without changes
+    /// causes a backoff, which prevents a busy loop.
     async fn round(&mut self, partitions: &[(Partition, i64)]) -> Duration {
         let began = Instant::now();
         let added = Arc::clone(&self.added);
@@ -289,7 +293,7 @@ impl Poll {
         connection.call_within(&request(partitions), HOLD + limits.request).await
     }
 
-    /// Tells what an answer says.
+    /// Publishes the watermarks in a response and recovers the partitions that failed.
     async fn take(&self, partitions: &[(Partition, i64)], answer: FetchResponse) -> News {
         let mut failed = Vec::new();
         let mut news = false;
@@ -318,13 +322,14 @@ impl Poll {
         }
     }
 
-    /// The leader may have moved, or the log may have been cut below where we asked.
+    /// Recovers failed partitions. The leader may have moved, or the log may have been truncated
+    /// below the fetch offset.
     async fn find_again(&self, failed: impl Iterator<Item = &Partition>) {
         for key in failed {
             match self.watches.find_again(key).await {
                 Ok(()) => {}
                 Err(Failure::Final(error)) => self.watches.give_up(key, &error),
-                // The rest would fail alike; the next round comes to it.
+                // The remaining partitions would fail too. The next round retries them.
                 Err(Failure::Transient(error)) => {
                     tracing::debug!(topic = key.0, partition = key.1, %error, "could not get a partition's end offset; retrying");
                     return;
@@ -343,14 +348,15 @@ fn is_large(answer: &FetchResponse) -> bool {
     partitions.map(size_of_records).sum::<usize>() >= POLLED_BYTES as usize / 2
 }
 
-/// What a poll brought.
+/// The outcome of one poll.
 enum News {
     Some,
     None,
     Failed,
 }
 
-/// Asks for the records after the last stable offset. The first batch comes whole at any size (KIP-74).
+/// Builds a request for the records after the last stable offset. The first batch is returned whole
+/// at any size (KIP-74).
 fn request(partitions: &[(Partition, i64)]) -> FetchRequest {
     let mut topics: HashMap<&str, Vec<FetchPartition>> = HashMap::new();
     for ((topic, partition), fetch_offset) in partitions {

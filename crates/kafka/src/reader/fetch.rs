@@ -1,4 +1,4 @@
-//! Fetching: asking for batches, and taking the committed records out of them.
+//! Fetches record batches and extracts their committed records.
 
 use bytes::Bytes;
 use highwater_protocol::records::{
@@ -12,7 +12,7 @@ use crate::KafkaError;
 use crate::network::cluster::{Cluster, Failure, Leader};
 use crate::reader::{Fetched, ReadRecord, Watermarks};
 
-/// Fetches of a megabyte in which a batch is looked for.
+/// Maximum number of 1 MiB fetches in a search for a batch.
 const SEARCHED: usize = 64;
 
 /// Fetches committed records from `offset` on, once, without waiting for new ones.
@@ -31,8 +31,8 @@ pub(crate) async fn fetch(
     })
 }
 
-/// The offset of the first batch from `offset` on that is `wanted`, whether its transaction has ended or not.
-/// None where it does not come within [`SEARCHED`] fetches.
+/// Returns the base offset of the first `wanted` batch from `offset` on, including uncommitted
+/// batches. Returns `None` if it is not found within [`SEARCHED`] fetches.
 pub(crate) async fn find(
     cluster: &Cluster,
     place: (&str, i32),
@@ -73,7 +73,7 @@ async fn ask(
     answered(cluster, &leader, answer, topic, partition, offset)
 }
 
-/// A request of a read_committed consumer without a fetch session.
+/// Builds a `read_committed` consumer request without a fetch session.
 pub(crate) fn request(topics: Vec<FetchTopic>, max_bytes: i32) -> FetchRequest {
     FetchRequest {
         replica_id: CONSUMER,
@@ -101,14 +101,14 @@ fn answered(
     Ok(data)
 }
 
-/// The failure for an answer without the partition asked for. A broker that holds a client back
-/// by a quota answers so.
+/// Returns the retriable failure for a response that omits the requested partition. A broker
+/// responds this way when it throttles a client.
 pub(crate) fn left_out(api: &str, topic: &str, partition: i32) -> Failure {
     let detail = format!("{topic}-{partition} is missing from the response");
     Failure::Transient(KafkaError::Malformed { what: format!("the {api} response"), detail })
 }
 
-/// The edges that an answer tells. Before version 5 it lacks the log start.
+/// Extracts the watermarks from a response. Before version 5, the response has no log start offset.
 pub(crate) fn watermarks(data: &PartitionData) -> Watermarks {
     let last_stable = match data.last_stable_offset {
         ..0 => data.high_watermark,
@@ -118,7 +118,7 @@ pub(crate) fn watermarks(data: &PartitionData) -> Watermarks {
     Watermarks { log_start, high_watermark: data.high_watermark, last_stable }
 }
 
-/// Takes the committed records at or above `offset` out of an answer. An error comes with the
+/// Extracts the committed records at or above `offset` from a response. An error includes the
 /// offset of its batch.
 pub(super) fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i64, BatchError)> {
     let watermarks = watermarks(&data);
@@ -137,7 +137,8 @@ pub(super) fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i6
         fetched.next_offset = fetched.next_offset.max(batch.header.next_offset());
     }
     if !any && !found.rest().is_empty() {
-        // A broker sends the first batch whole, however large (KIP-74); going on would never end.
+        // A broker sends the first batch whole at any size (KIP-74). Fetching again would loop
+        // forever.
         let (needed, left) = (found.rest().len() + 1, found.rest().len());
         return Err((offset, BatchError::Cut { needed, left }));
     }

@@ -1,4 +1,4 @@
-//! Looking up offsets, by time and by epoch.
+//! Offset lookups by timestamp and by leader epoch.
 
 use highwater_protocol::{
     EpochEndOffset, ErrorCode, ListOffsetsPartition, ListOffsetsPartitionResponse,
@@ -14,11 +14,11 @@ use crate::reader::{EpochEnd, ListedOffset, OffsetSpec};
 /// Reads up to the last stable offset only (rule L8).
 pub(super) const READ_COMMITTED: i8 = 1;
 
-/// A consumer that is no replica.
+/// The `replica_id` of a client that is not a replica.
 pub(super) const CONSUMER: i32 = -1;
 
 impl OffsetSpec {
-    /// The timestamp that asks for it.
+    /// Returns the ListOffsets timestamp that represents this spec.
     const fn timestamp(self) -> i64 {
         match self {
             Self::Latest => -1,
@@ -28,7 +28,7 @@ impl OffsetSpec {
         }
     }
 
-    /// Its name in messages: Java's, for what an old broker does not have.
+    /// Returns the spec's name for error messages, using the Java client's names.
     const fn name(self) -> &'static str {
         match self {
             Self::Latest => "the LATEST offset spec",
@@ -38,8 +38,8 @@ impl OffsetSpec {
         }
     }
 
-    /// The first version of ListOffsets that answers it at read_committed. As Java's admin, we
-    /// never ask an older one: it would answer something else.
+    /// Returns the minimum ListOffsets version that supports this spec at `read_committed`. Like
+    /// Java's admin client, this client never uses an older one, which would return a wrong offset.
     const fn needs(self) -> i16 {
         match self {
             Self::MaxTimestamp => 7,
@@ -48,7 +48,7 @@ impl OffsetSpec {
     }
 }
 
-/// Looks up an offset, once.
+/// Looks up an offset, without retries.
 pub(super) async fn list(
     cluster: &Cluster,
     topic: &str,
@@ -113,7 +113,7 @@ fn listed(
     found.ok_or_else(|| fetch::left_out("ListOffsets", topic, partition))
 }
 
-/// Asks where an epoch ended, once.
+/// Looks up the end offset of a leader epoch, without retries.
 pub(super) async fn epoch_end(
     cluster: &Cluster,
     topic: &str,

@@ -18,10 +18,10 @@ use crate::network::connection::Limits;
 use crate::{Bootstrap, KafkaError};
 use end_watch::Watches;
 
-/// Which offset to look up (KIP-79, KIP-734 and their successors).
+/// The offset to look up (KIP-79, KIP-734 and their successors).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetSpec {
-    /// The log start.
+    /// The log start offset.
     Earliest,
     /// One past the last record that may be read: the last stable offset (rule L8).
     Latest,
@@ -31,80 +31,80 @@ pub enum OffsetSpec {
     Timestamp(i64),
 }
 
-/// Answer to an [`OffsetSpec`].
+/// The result of looking up an [`OffsetSpec`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ListedOffset {
-    /// Offset.
+    /// The offset that was found.
     pub offset: i64,
     /// Timestamp in milliseconds; -1 for earliest and latest.
     pub timestamp: i64,
-    /// Leader epoch, when the broker says it.
+    /// Leader epoch; `None` if the broker does not report it.
     pub leader_epoch: Option<i32>,
 }
 
-/// Where an epoch ended (KIP-101).
+/// The end offset of a leader epoch (KIP-101).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEnd {
-    /// The largest epoch not above the one asked for; -1 when there is none.
+    /// The largest epoch at or below the requested one; -1 if there is none.
     pub leader_epoch: i32,
-    /// The first offset after it; -1 when there is none.
+    /// The first offset after that epoch; -1 if there is none.
     pub end_offset: i64,
 }
 
 /// One record of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReadRecord {
-    /// Offset.
+    /// Offset in the partition.
     pub offset: i64,
     /// Timestamp in milliseconds.
     pub timestamp: i64,
     /// Leader epoch of its batch.
     pub leader_epoch: i32,
-    /// Key.
+    /// Record key; `None` for a null key.
     pub key: Option<Bytes>,
-    /// Value.
+    /// Record value; `None` for a tombstone.
     pub value: Option<Bytes>,
     /// Headers, in order.
     pub headers: Vec<(String, Bytes)>,
 }
 
 impl ReadRecord {
-    /// The value of the first header of this name.
+    /// Returns the value of the first header with this name.
     pub fn header(&self, name: &str) -> Option<&Bytes> {
         self.headers.iter().find(|(header, _)| header == name).map(|(_, value)| value)
     }
 }
 
-/// What one fetch brought: only committed data records at or above the offset asked for.
+/// The result of one fetch: committed data records at or above the requested offset.
 #[derive(Clone, Debug, Default)]
 pub struct Fetched {
-    /// The records.
+    /// The records, in offset order.
     pub records: Vec<ReadRecord>,
-    /// Where to fetch next; above the last record when control batches or aborted records follow.
+    /// The offset to fetch next. It skips any trailing control batches and aborted records.
     pub next_offset: i64,
-    /// The partition's edges when the broker answered.
+    /// The partition's watermarks at the time of the response.
     pub watermarks: Watermarks,
 }
 
-/// A partition's edges.
+/// A partition's log start offset, high watermark and last stable offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Watermarks {
-    /// First offset that is kept.
+    /// First retained offset.
     pub log_start: i64,
-    /// One past the last record that is safe.
+    /// One past the last durable record.
     pub high_watermark: i64,
     /// One past the last record that may be read (read_committed).
     pub last_stable: i64,
 }
 
-/// Time-outs of a reader.
+/// Timeouts of a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReaderSettings {
-    /// How long a connection may take to be made.
+    /// Timeout for opening a connection.
     pub connect_timeout: Duration,
-    /// How long a broker may take to answer.
+    /// Timeout for a broker's response.
     pub request_timeout: Duration,
-    /// How long a call tries again, over lost connections and moved leaders, before it fails.
+    /// Maximum time for which a call retries after lost connections and leader changes.
     pub retry_for: Duration,
 }
 
@@ -118,24 +118,24 @@ impl Default for ReaderSettings {
     }
 }
 
-/// Reads a cluster. Cheap to clone; clones share connections.
+/// Reads partitions of a cluster. Cheap to clone; clones share connections.
 #[derive(Clone, Debug)]
 pub struct Reader {
     cluster: Arc<Cluster>,
     watches: Arc<Watches>,
 }
 
-/// Bytes of one fetch of [`Reader::read_all`].
+/// Byte limit of each fetch in [`Reader::read_all`].
 const READ_ALL_BYTES: u32 = 1 << 20;
 
 impl Reader {
-    /// A reader of the cluster at `bootstrap` (`host:port`, several separated by commas).
-    /// Connects when first used.
+    /// Creates a reader for the cluster at `bootstrap`, a comma-separated list of `host:port`.
+    /// Connects on first use.
     pub fn new(bootstrap: impl Into<Bootstrap>) -> Self {
         Self::with_settings(bootstrap, ReaderSettings::default())
     }
 
-    /// As [`Self::new`], with other time-outs.
+    /// Like [`Self::new`], with custom timeouts.
     pub fn with_settings(bootstrap: impl Into<Bootstrap>, settings: ReaderSettings) -> Self {
         let limits = Limits {
             connect: settings.connect_timeout,
@@ -148,7 +148,7 @@ impl Reader {
         Self { cluster, watches }
     }
 
-    /// What it was made with.
+    /// Returns the bootstrap addresses and security settings.
     pub fn bootstrap(&self) -> &Bootstrap {
         self.cluster.bootstrap()
     }
@@ -161,10 +161,10 @@ impl Reader {
         &self.cluster
     }
 
-    /// Fetches committed records from `offset` on, without waiting; at most about `max_bytes`.
+    /// Fetches up to about `max_bytes` of committed records from `offset` on, without waiting.
     ///
     /// # Errors
-    /// `OFFSET_OUT_OF_RANGE` as [`KafkaError::Refused`] when the offset is outside the log.
+    /// Returns [`KafkaError::Refused`] with `OFFSET_OUT_OF_RANGE` if the offset is outside the log.
     pub async fn fetch(
         &self,
         topic: &str,
@@ -176,12 +176,12 @@ impl Reader {
         cluster.persist(|| fetch::fetch(cluster, topic, partition, offset, max_bytes)).await
     }
 
-    /// The partition's edges, kept up to date by one long poll that all watchers share. It ends
-    /// when the last receiver is dropped, and survives broker restarts. The channel closes when
+    /// Watches a partition's watermarks through a long poll that all watchers share. The watch
+    /// survives broker restarts and ends when the last receiver is dropped. The channel closes if
     /// the partition is deleted.
     ///
     /// # Errors
-    /// When the partition does not exist or the cluster cannot be reached now.
+    /// Fails if the partition does not exist or the cluster is currently unreachable.
     pub async fn watch(
         &self,
         topic: &str,
@@ -208,10 +208,10 @@ impl Reader {
         self.watches.polled(topic, partition, offset, now)
     }
 
-    /// Looks up an offset at isolation read_committed; `None` when no record answers.
+    /// Looks up an offset at isolation level `read_committed`. Returns `None` if no record matches.
     ///
     /// # Errors
-    /// When the cluster refuses or is too old for the question.
+    /// Fails if the cluster rejects the request or is too old to support `spec`.
     pub async fn list_offset(
         &self,
         topic: &str,
@@ -222,10 +222,10 @@ impl Reader {
         cluster.persist(|| list_offsets::list(cluster, topic, partition, spec)).await
     }
 
-    /// Where an epoch ended.
+    /// Returns the end offset of a leader epoch.
     ///
     /// # Errors
-    /// When the cluster cannot be asked.
+    /// Fails if the cluster rejects the request or is unreachable.
     pub async fn epoch_end(
         &self,
         topic: &str,
@@ -236,11 +236,11 @@ impl Reader {
         cluster.persist(|| list_offsets::epoch_end(cluster, topic, partition, leader_epoch)).await
     }
 
-    /// Reads a whole partition from the log start to the last stable offset, calling `each` for
-    /// every record: for compacted topics of state. Returns the offset to go on from.
+    /// Calls `each` for every record from the log start offset to the last stable offset, and
+    /// returns the offset at which to continue. Intended for compacted state topics.
     ///
     /// # Errors
-    /// When the partition cannot be read.
+    /// Fails if the partition cannot be read.
     pub async fn read_all(
         &self,
         topic: &str,
@@ -250,10 +250,10 @@ impl Reader {
         self.read_from(topic, partition, 0, each).await
     }
 
-    /// As [`read_all`](Self::read_all), without the records below an offset.
+    /// Like [`read_all`](Self::read_all), but skips the records below `from`.
     ///
     /// # Errors
-    /// When the partition cannot be read.
+    /// Fails if the partition cannot be read.
     pub async fn read_from(
         &self,
         topic: &str,
@@ -265,7 +265,7 @@ impl Reader {
         let mut offset = self.edge(topic, partition, OffsetSpec::Earliest).await?.max(from);
         while offset < end {
             let fetched = match self.fetch_towards(topic, partition, offset, end).await {
-                // Retention has moved the log start past us; what is gone is gone.
+                // Retention deleted these records, so continue at the new log start offset.
                 Err(error) if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                     offset = self.start_above(topic, partition, offset, error).await?;
                     continue;
@@ -282,8 +282,8 @@ impl Reader {
         Ok(offset.max(end))
     }
 
-    /// Fetches the next records below `end`. A broker that has just come back may show less than
-    /// before for a moment; that is not the end of the log.
+    /// Fetches the next records below `end`. A broker that has just restarted may briefly report a
+    /// lower end offset, so that case is retried.
     async fn fetch_towards(
         &self,
         topic: &str,
@@ -315,7 +315,7 @@ impl Reader {
         })
     }
 
-    /// The log start, if it lies above `offset`; else `error`.
+    /// Returns the log start offset if it is above `offset`, and otherwise `error`.
     async fn start_above(
         &self,
         topic: &str,

@@ -1,18 +1,18 @@
-//! Which of the fetched records are committed (KIP-98): the filter of a read_committed reader.
+//! Filters out aborted transactions for a `read_committed` reader (KIP-98).
 
 use std::collections::HashSet;
 
 use highwater_protocol::AbortedTransaction;
 use highwater_protocol::records::Marker;
 
-/// Follows the transactions of the batches of one fetch, in order.
+/// Tracks aborted transactions across the batches of one fetch.
 ///
-/// The broker lists the aborted transactions that touch the fetched range, each by its producer
-/// and first offset. From that offset on the producer's batches are aborted, until its abort
-/// marker: then it may write a transaction that is committed.
+/// The broker lists the aborted transactions that overlap the fetched range, by producer id and
+/// first offset. A producer's batches are aborted from that offset until its abort marker. Its
+/// later transactions may be committed.
 #[derive(Debug)]
 pub(super) struct Transactions {
-    /// Aborted transactions not reached yet, by falling first offset.
+    /// Aborted transactions not yet reached, in descending order of first offset.
     ahead: Vec<AbortedTransaction>,
     aborted: HashSet<i64>,
 }
@@ -23,20 +23,20 @@ impl Transactions {
         Self { ahead: listed, aborted: HashSet::new() }
     }
 
-    /// Takes note of all that began at or below `last_offset`.
+    /// Activates the aborted transactions that start at or below `last_offset`.
     fn reach(&mut self, last_offset: i64) {
         while let Some(next) = self.ahead.pop_if(|next| next.first_offset <= last_offset) {
             self.aborted.insert(next.producer_id);
         }
     }
 
-    /// Whether a transactional data batch is aborted.
+    /// Returns true if a transactional data batch is aborted.
     pub(super) fn is_aborted(&mut self, producer_id: i64, last_offset: i64) -> bool {
         self.reach(last_offset);
         self.aborted.contains(&producer_id)
     }
 
-    /// Passes a control batch. An abort marker ends the aborted transaction of its producer.
+    /// Processes a control batch. An abort marker ends its producer's aborted transaction.
     pub(super) fn mark(&mut self, producer_id: i64, last_offset: i64, marker: Option<Marker>) {
         self.reach(last_offset);
         if marker == Some(Marker::Abort) {

@@ -1,13 +1,13 @@
-//! `sasl.jaas.config`: one login module, its flag and its options, as Java writes them.
+//! Parser for `sasl.jaas.config`: one login module with its flag and options, in Java's syntax.
 
 use crate::{Mechanism, Password};
 
-/// The module of a user with a password that is shown to the broker.
+/// Login module of the PLAIN mechanism.
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-/// The module of a user with a password that is not.
+/// Login module of the SCRAM mechanisms.
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
-/// What it says.
+/// The credentials and module type from a JAAS configuration.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Login {
     pub(crate) username: String,
@@ -16,13 +16,13 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Whether it can be used with a mechanism.
+    /// Returns true if the login module matches `mechanism`.
     pub(crate) const fn fits(&self, mechanism: Mechanism) -> bool {
         self.scram != matches!(mechanism, Mechanism::Plain)
     }
 }
 
-/// Reads it; else what is wrong, without quoting anything that may be a secret.
+/// Parses a JAAS configuration. Errors never quote text that may be secret.
 pub(crate) fn parse(text: &str) -> Result<Login, String> {
     let text = text.trim();
     let text = text.strip_suffix(';').ok_or("must end with a semicolon")?;
@@ -44,7 +44,7 @@ pub(crate) fn parse(text: &str) -> Result<Login, String> {
             "username" => username = Some(value),
             "password" => password = Some(value),
             "tokenauth" => return Err("uses tokenauth, which is not supported".to_owned()),
-            // It is not named: of a password that lacks its quotes it would be a part.
+            // The error omits the option's name, which could be part of an unquoted password.
             _ => return Err("has an option other than username and password".to_owned()),
         }
         rest = behind;
@@ -54,7 +54,7 @@ pub(crate) fn parse(text: &str) -> Result<Login, String> {
     Ok(Login { username, password, scram })
 }
 
-/// One `name="value"`, and what stands behind it.
+/// Parses one `name="value"` option. Returns the name, the value and the remaining text.
 fn option(text: &str) -> Result<(&str, String, &str), String> {
     let (name, rest) =
         text.split_once('=').ok_or("has an option that is not in the form NAME=\"VALUE\"")?;
@@ -83,7 +83,7 @@ fn option(text: &str) -> Result<(&str, String, &str), String> {
     Err("has an unterminated quote".to_owned())
 }
 
-/// What stands behind a backslash, as Java's `StreamTokenizer` reads it.
+/// Resolves the character after a backslash as Java's `StreamTokenizer` does.
 fn escaped(sign: Option<char>) -> Result<char, String> {
     match sign {
         Some('n') => Ok('\n'),

@@ -7,22 +7,22 @@ use std::fmt;
 
 pub use highwater_net::tls::{ClientTls as Tls, Password, Pem, PemPlace};
 
-/// Where a cluster is, and how it is spoken to.
+/// A cluster's bootstrap addresses and security settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
-    /// Brokers, `host:port`, several separated by commas.
+    /// Comma-separated list of brokers as `host:port`.
     pub addresses: String,
     /// TLS and authentication.
     pub security: Security,
 }
 
 impl Bootstrap {
-    /// A cluster that is spoken to in the clear.
+    /// Creates settings for plaintext connections without authentication.
     pub fn new(addresses: impl Into<String>) -> Self {
         Self { addresses: addresses.into(), security: Security::default() }
     }
 
-    /// The same cluster, spoken to in another way.
+    /// Replaces the security settings.
     #[must_use]
     pub fn with(mut self, security: Security) -> Self {
         self.security = security;
@@ -54,49 +54,49 @@ impl fmt::Display for Bootstrap {
     }
 }
 
-/// What Kafka calls a security protocol: neither of both is PLAINTEXT, both are SASL_SSL.
+/// Kafka's security protocol: `PLAINTEXT` if neither field is set, and `SASL_SSL` if both are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
-    /// TLS; none speaks in the clear.
+    /// TLS settings; `None` for plaintext.
     pub tls: Option<Tls>,
-    /// Who we are; none is whoever the broker takes us for.
+    /// SASL credentials; `None` to skip SASL authentication.
     pub sasl: Option<Sasl>,
 }
 
 impl Security {
-    /// Authentication without TLS, for a connection that does not leave the machine.
+    /// Returns SASL without TLS, for connections that stay on this machine.
     pub const fn sasl(sasl: Sasl) -> Self {
         Self { tls: None, sasl: Some(sasl) }
     }
 }
 
-/// A user and how it proves to be that user.
+/// A SASL mechanism and its credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sasl {
-    /// How the password is shown.
+    /// The mechanism used to authenticate.
     pub mechanism: Mechanism,
-    /// User.
+    /// Name of the user to authenticate as.
     pub username: String,
-    /// Its password.
+    /// The user's password.
     pub password: Password,
 }
 
-/// A way to prove who one is.
+/// A supported SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// The password itself is sent (RFC 4616).
+    /// PLAIN, which sends the password itself (RFC 4616).
     Plain,
-    /// Neither side tells the other what it could be used for elsewhere (RFC 5802, 7677).
+    /// SCRAM with SHA-256 (RFC 5802, 7677). Neither side reveals a reusable secret.
     ScramSha256,
-    /// The same with SHA-512.
+    /// SCRAM with SHA-512.
     ScramSha512,
 }
 
 impl Mechanism {
-    /// All, the strongest last.
+    /// All mechanisms, with the strongest last.
     pub(crate) const ALL: [Self; 3] = [Self::Plain, Self::ScramSha256, Self::ScramSha512];
 
-    /// Its name in the protocol and in configurations.
+    /// Returns the mechanism's name in the protocol and in configuration files.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",

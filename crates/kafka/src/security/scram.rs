@@ -1,7 +1,7 @@
-//! The client's side of SCRAM (RFC 5802, RFC 7677), as a pure state machine.
+//! The client side of SCRAM (RFC 5802, RFC 7677), as a pure state machine.
 //!
-//! As Kafka's own clients do, names and passwords are taken as the bytes of their UTF-8, without
-//! SASLprep: brokers keep what was derived from those.
+//! As in Kafka's clients, names and passwords are used as UTF-8 bytes without SASLprep, because
+//! brokers derive their stored credentials from those bytes.
 
 use std::num::NonZeroU32;
 
@@ -12,11 +12,11 @@ use ring::{digest, hmac, pbkdf2};
 use crate::Mechanism;
 use crate::error::told;
 
-/// Fewer rounds are refused by Kafka's clients too; more would keep a client busy for whoever
-/// stands in for the broker.
+/// Accepted iteration counts. Kafka's clients also reject fewer, and more would let an impostor
+/// broker exhaust the client's CPU.
 const ROUNDS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;
 
-/// Why a broker's message is not accepted.
+/// The reason that a broker's SCRAM message is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ScramError {
     #[error("the broker sent an invalid SCRAM message")]
@@ -33,7 +33,7 @@ pub(crate) enum ScramError {
     Impostor,
 }
 
-/// Hashing of one mechanism.
+/// The hash algorithms of one mechanism.
 #[derive(Clone, Copy)]
 struct Hash {
     digest: &'static digest::Algorithm,
@@ -62,22 +62,22 @@ impl Hash {
     }
 }
 
-/// After the client's first message.
+/// The exchange after the client's first message.
 pub(crate) struct Begun {
     hash: Hash,
     nonce: String,
-    /// The first message without what stands in front of the user.
+    /// The first message without its GS2 header (`client-first-message-bare`).
     bare: String,
 }
 
-/// After the client's proof: only the broker's own is missing.
+/// The exchange after the client's proof, awaiting the broker's signature.
 pub(crate) struct Proved {
     hash: Hash,
     server_key: hmac::Tag,
     signed: String,
 }
 
-/// The first message, with a nonce that nobody can guess.
+/// Starts an exchange and returns the client's first message. `nonce` must be unpredictable.
 pub(crate) fn begin(mechanism: Mechanism, username: &str, nonce: &str) -> (Begun, String) {
     let username = username.replace('=', "=3D").replace(',', "=2C");
     let bare = format!("n={username},r={nonce}");
@@ -86,8 +86,8 @@ pub(crate) fn begin(mechanism: Mechanism, username: &str, nonce: &str) -> (Begun
 }
 
 impl Begun {
-    /// Takes the broker's first message and proves to know the password. Does its rounds here:
-    /// milliseconds and more of work.
+    /// Processes the broker's first message and returns the client's proof. Key derivation blocks
+    /// for milliseconds or more.
     pub(crate) fn prove(
         self,
         password: &str,
@@ -102,7 +102,7 @@ impl Begun {
         pbkdf2::derive(hash.pbkdf2, rounds, &salt, password.as_bytes(), &mut salted);
         let client_key = hash.sign(&salted, b"Client Key");
         let stored_key = digest::digest(hash.digest, client_key.as_ref());
-        // No channel is bound: "n,," in base 64.
+        // No channel binding: `biws` is "n,," in base64.
         let without_proof = format!("c=biws,r={server_nonce}");
         let signed = format!("{bare},{server_first},{without_proof}");
         let signature = hash.sign(stored_key.as_ref(), signed.as_bytes());
@@ -115,7 +115,7 @@ impl Begun {
 }
 
 impl Proved {
-    /// Takes the broker's last message: its proof, or why it refuses.
+    /// Verifies the signature in the broker's final message, or returns the error that it reports.
     pub(crate) fn check(self, server_last: &str) -> Result<(), ScramError> {
         if let Some(refusal) = attribute(server_last, "e") {
             return Err(ScramError::Refused(told(refusal)));
@@ -127,12 +127,12 @@ impl Proved {
     }
 }
 
-/// Nonce, salt and rounds of the broker's first message.
+/// Parses the nonce, salt and iteration count from the broker's first message.
 fn read_first(message: &str) -> Result<(&str, Vec<u8>, NonZeroU32), ScramError> {
     if let Some(refusal) = attribute(message, "e") {
         return Err(ScramError::Refused(told(refusal)));
     }
-    // An extension that has to be understood comes first (RFC 5802, 5.1); none is.
+    // A mandatory extension would come first (RFC 5802, 5.1). None is supported.
     let mut parts = message.split(',');
     let mut next = |name| {
         let part = parts.next()?.split_once('=')?;
@@ -146,7 +146,7 @@ fn read_first(message: &str) -> Result<(&str, Vec<u8>, NonZeroU32), ScramError> 
     Ok((nonce, salt, counted.ok_or(ScramError::Rounds(rounds))?))
 }
 
-/// How many rounds a broker's first message asks for, where it can be read.
+/// Returns the iteration count of a broker's first message, if the message is valid.
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) fn rounds(message: &str) -> Option<u32> {
     read_first(message).ok().map(|(_, _, rounds)| rounds.get())

@@ -1,5 +1,5 @@
-//! What every writer keeps, whatever its delivery contract and whoever's broker it writes to. Each
-//! check takes the writer's maker, so that a transactional writer runs the same ones.
+//! Checks that every writer must pass, with any delivery guarantee and any broker. Each takes a
+//! writer factory, so the transactional writer runs the same checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(crate) type Make = fn(&WriterSettings) -> Result<Box<dyn Writer>, KafkaError
 
 pub(crate) const SOON: Duration = Duration::from_secs(20);
 
-/// A record whose value is a number.
+/// Returns a record whose value is a number.
 pub(crate) fn record(topic: &str, value: u64) -> OutgoingRecord {
     OutgoingRecord {
         topic: Arc::from(topic),
@@ -32,8 +32,8 @@ fn settings(server: &Server) -> WriterSettings {
     WriterSettings::new(&server.bootstrap())
 }
 
-/// Waits until no transaction is open or ending: Apache Kafka answers a commit before its marker is
-/// in every partition.
+/// Waits until no transaction is open or completing. Apache Kafka confirms a commit before its
+/// markers reach every partition.
 pub(crate) async fn settled(reader: &Reader, topic: &str) {
     let ended = async {
         loop {
@@ -58,7 +58,7 @@ fn value(record: &ReadRecord) -> u64 {
     std::str::from_utf8(record.value.as_ref().unwrap()).unwrap().parse().unwrap()
 }
 
-/// Waits for acknowledgements until `count` are there.
+/// Waits for `count` acknowledgements.
 async fn acknowledged(writer: &mut dyn Writer, count: usize) -> Vec<Acknowledgement> {
     let mut acknowledged = Vec::new();
     while acknowledged.len() < count {
@@ -68,7 +68,8 @@ async fn acknowledged(writer: &mut dyn Writer, count: usize) -> Vec<Acknowledgem
     acknowledged
 }
 
-/// Acknowledgements come in the order of sending, without gaps, each once, and what they say is so.
+/// Checks that acknowledgements arrive once each, in send order, without gaps, and with the correct
+/// offsets.
 pub(crate) async fn acknowledges_in_order_what_is_there(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut writer = make(&settings(server)).unwrap();
@@ -90,8 +91,8 @@ pub(crate) async fn acknowledges_in_order_what_is_there(make: Make, server: &mut
     }
 }
 
-/// Offset records are in the log when `offsets` returns (or, in a transaction, `commit`), and take
-/// no sequence.
+/// Checks that offset records are stored when `offsets` returns (in a transaction, `commit`), and
+/// use no sequence number.
 pub(crate) async fn offsets_are_stored_and_not_counted(make: Make, server: &mut Server) {
     server.create_trail().await;
     server.create("offsets", 1, &[("cleanup.policy", "compact")]).await;
@@ -110,8 +111,8 @@ pub(crate) async fn offsets_are_stored_and_not_counted(make: Make, server: &mut 
     assert_eq!(stored.last().map(|record| (value(record), record.key.clone())), Some((7, key)));
 }
 
-/// A broker that starts anew may remember a producer's last batch alone, and not know those before it for
-/// repeats.
+/// Checks recovery when a restarted broker remembers only a producer's last batch and does not
+/// recognize earlier ones as duplicates.
 pub(crate) async fn finds_what_a_broker_stored_and_forgot(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut writer = make(&settings(server)).unwrap();
@@ -121,10 +122,10 @@ pub(crate) async fn finds_what_a_broker_stored_and_forgot(make: Make, server: &m
     server.proxy.set(Line::Stalled);
     for value in 2..=4 {
         writer.send(record("trail", value)).await.unwrap();
-        // Longer than a batch lingers: each is one of its own.
+        // Longer than the linger, so each record gets its own batch.
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    // Twice, so that its producers come from a snapshot.
+    // Restart twice, so that the broker loads its producer state from a snapshot.
     server.restart().await;
     server.restart().await;
     writer.commit().await.unwrap();
@@ -134,8 +135,8 @@ pub(crate) async fn finds_what_a_broker_stored_and_forgot(make: Make, server: &m
     assert!(acks.iter().map(|ack| ack.offset).eq(records.iter().map(|record| record.offset)));
 }
 
-/// Connections are cut and the broker is started anew while records flow: each record is
-/// acknowledged once, in order, and stands in the log once, where the acknowledgement says.
+/// Cuts connections and restarts the broker during writes. Each record must be acknowledged once,
+/// in order, and stored once at the acknowledged offset.
 pub(crate) async fn survives_a_broker_that_comes_and_goes(make: Make, server: &mut Server) {
     const RECORDS: u64 = 4000;
     server.create_trail().await;
@@ -175,8 +176,8 @@ pub(crate) async fn survives_a_broker_that_comes_and_goes(make: Make, server: &m
     assert!(acks.iter().zip(&records).all(|(ack, record)| ack.offset == record.offset));
 }
 
-/// The connections end at any byte of a request, of an answer or of what makes a connection: each
-/// record is acknowledged once, in order, and stands in the log once.
+/// Cuts connections at many byte positions in requests, responses and handshakes. Each record must
+/// be acknowledged once, in order, and stored once.
 pub(crate) async fn survives_a_cut_at_any_byte(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut writer = make(&settings(server)).unwrap();
@@ -197,7 +198,7 @@ pub(crate) async fn survives_a_cut_at_any_byte(make: Make, server: &mut Server) 
     assert!(offsets.eq(records.iter().map(|record| record.offset)));
 }
 
-/// While the broker does not answer, no more than the bounds is taken, and then `send` waits.
+/// Checks that `send` blocks at the in-flight limits while the broker does not respond.
 pub(crate) async fn keeps_its_bounds_while_the_broker_stalls(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut bounded = settings(server);
@@ -221,8 +222,8 @@ pub(crate) async fn keeps_its_bounds_while_the_broker_stalls(make: Make, server:
     assert_eq!(writer.acknowledged().unwrap().len(), 50);
 }
 
-/// A record that is not acknowledged in time breaks the writer: it says so from then on, reports
-/// nothing more, and has left no hole in the log.
+/// Checks that a delivery timeout fails the writer permanently, stops acknowledgements and leaves
+/// no gap in the log.
 pub(crate) async fn breaks_when_a_record_is_late(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut hasty = settings(server);
@@ -248,8 +249,8 @@ pub(crate) async fn breaks_when_a_record_is_late(make: Make, server: &mut Server
     assert!(values.len() >= 10);
 }
 
-/// When records are late because the broker is gone, those sent after them stay out of the log too,
-/// also when it comes back while they would still be in time.
+/// Checks that after a delivery timeout, later records are not written even if the broker returns
+/// before their own timeout.
 pub(crate) async fn leaves_no_hole_when_records_are_late(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut hasty = settings(server);
@@ -265,7 +266,7 @@ pub(crate) async fn leaves_no_hole_when_records_are_late(make: Make, server: &mu
     timeout(SOON, writer.ready()).await.unwrap().unwrap_err();
     server.proxy.set(Line::Open);
     assert_broken(&mut *writer).await;
-    // Time for what was not forgotten to be sent.
+    // Give the writer time to send anything that it wrongly kept.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     let values: Vec<u64> = records(&server.reader(), "trail").await.iter().map(value).collect();
     assert_eq!(values, [1]);
@@ -282,7 +283,7 @@ async fn assert_broken(writer: &mut dyn Writer) {
     assert!(is_fatal(writer.commit().await));
 }
 
-/// A record that the broker refuses breaks the writer, and nothing behind it gets into the log.
+/// Checks that a rejected record fails the writer and that no later record is stored.
 pub(crate) async fn breaks_when_the_broker_refuses_a_record(make: Make, server: &mut Server) {
     server.create("trail", 1, &[("max.message.bytes", "2000")]).await;
     let mut writer = make(&WriterSettings { linger: Duration::ZERO, ..settings(server) }).unwrap();
@@ -294,11 +295,11 @@ pub(crate) async fn breaks_when_the_broker_refuses_a_record(make: Make, server: 
     writer.send(large).await.unwrap();
     for value in 3..=30 {
         writer.send(record("trail", value)).await.unwrap();
-        // Each in a request of its own.
+        // Give each record its own request.
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     server.proxy.set(Line::Open);
-    // Nobody asks the writer meanwhile: what keeps the rest back must not depend on that.
+    // The writer is not called meanwhile: it must hold back the later records on its own.
     tokio::time::sleep(Duration::from_millis(1000)).await;
     let refused = timeout(SOON, writer.commit()).await.unwrap().unwrap_err();
     assert!(matches!(refused, KafkaError::Write { fatal: true, .. }), "{refused}");
@@ -308,8 +309,8 @@ pub(crate) async fn breaks_when_the_broker_refuses_a_record(make: Make, server: 
     assert_eq!(values, [1]);
 }
 
-/// A topic that takes less at once than a batch may have takes many small records all the same,
-/// through cuts as well.
+/// Checks that many small records reach a topic whose size limit is below the batch size, despite a
+/// cut connection.
 pub(crate) async fn small_records_reach_a_topic_of_small_batches(make: Make, server: &mut Server) {
     const COUNT: u64 = 15_000;
     server.create("trail", 1, &[("max.message.bytes", "4000")]).await;
@@ -329,7 +330,7 @@ pub(crate) async fn small_records_reach_a_topic_of_small_batches(make: Make, ser
     assert!(values.iter().copied().eq(1..=COUNT), "{} records", values.len());
 }
 
-/// A topic that is deleted under a writer breaks it before long, and by name.
+/// Checks that deleting a topic soon fails its writer, with an error that names the topic.
 pub(crate) async fn breaks_when_its_topic_is_deleted(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut writer = make(&settings(server)).unwrap();
@@ -338,7 +339,7 @@ pub(crate) async fn breaks_when_its_topic_is_deleted(make: Make, server: &mut Se
     acknowledged(&mut *writer, 1).await;
     let admin = Admin::new(server.reader());
     assert!(admin.delete_topic("trail").await.unwrap());
-    // Apache Kafka deletes it after it has said so.
+    // Apache Kafka deletes the topic after it responds.
     let gone = async { while admin.describe_topic("trail").await.unwrap().is_some() {} };
     timeout(SOON, gone).await.unwrap();
     writer.send(record("trail", 2)).await.unwrap();
@@ -347,8 +348,8 @@ pub(crate) async fn breaks_when_its_topic_is_deleted(make: Make, server: &mut Se
     assert_broken(&mut *writer).await;
 }
 
-/// A record above the writer's own limit is refused before it is sent: the writer goes on and its
-/// sequence has no hole.
+/// Checks that a record above the writer's own limit is rejected before sending. The writer
+/// continues without a gap in its sequence.
 pub(crate) async fn refuses_a_record_above_its_own_limit(make: Make, server: &mut Server) {
     server.create_trail().await;
     let mut small = settings(server);

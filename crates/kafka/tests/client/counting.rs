@@ -1,4 +1,4 @@
-//! What is counted of connections to a cluster.
+//! Tests of the client's connection metrics.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const SETTINGS: ReaderSettings = ReaderSettings {
     retry_for: Duration::from_millis(500),
 };
 
-/// The recorder is this thread's alone, and so is the runtime with the client in it.
+/// The recorder is thread-local, and the client's runtime runs on the same thread.
 #[tokio::test]
 async fn connections_and_silence_are_counted() {
     let recorder = PrometheusBuilder::new().build_recorder();

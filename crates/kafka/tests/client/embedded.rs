@@ -1,4 +1,4 @@
-//! Reading, watching and asking our own broker.
+//! Tests of the reader and admin client against the embedded broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A scripted broker: a TCP listener that answers each request as a test says.
+//! A scripted broker: a TCP listener that answers each request as the test specifies.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// A request as it came.
+/// A request received by the fake broker.
 pub(crate) struct Asked {
     pub(crate) header: RequestHeader,
     pub(crate) body: Bytes,
     pub(crate) port: u16,
-    /// Which connection it came on, from 0.
+    /// Zero-based index of the connection that carried the request.
     pub(crate) connection: usize,
 }
 
-/// What the fake does with a request.
+/// The fake broker's reaction to a request.
 pub(crate) enum Reply {
     /// Sends these bytes.
     Send(BytesMut),
-    /// Sends these bytes after a while.
+    /// Sends these bytes after a delay.
     Late(Duration, BytesMut),
-    /// Says nothing, for ever.
+    /// Never responds.
     Silence,
     /// Closes the connection.
     Close,
@@ -56,8 +56,8 @@ impl Asked {
         Reply::Send(self.frame(answer))
     }
 
-    /// The answers that every test needs: our own versions, and a topic `trail` of two partitions
-    /// led by the fake.
+    /// Returns the default responses: all of Highwater's API versions, and a topic `trail` with two
+    /// partitions led by the fake.
     pub(crate) fn basics(&self) -> Reply {
         match self.header.api_key {
             ApiKey::ApiVersions => self.answer(&versions(&[])),
@@ -74,7 +74,7 @@ impl Asked {
     }
 }
 
-/// All versions that we speak, with other highest versions for some.
+/// Returns all API versions that Highwater supports, with the maximums overridden by `highest`.
 pub(crate) fn versions(highest: &[(ApiKey, i16)]) -> ApiVersionsResponse {
     let api = |key: &ApiKey| {
         let lower = highest.iter().find(|(lower, _)| lower == key);

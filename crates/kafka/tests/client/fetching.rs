@@ -1,4 +1,4 @@
-//! What a reader does with the answers of a broker, good and bad.
+//! Tests of a reader against valid and invalid broker responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ use highwater_protocol::{
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-/// A reader that gives up soon.
+/// Creates a reader with short timeouts.
 fn hasty(fake: &Fake) -> Reader {
     let settings = ReaderSettings {
         connect_timeout: Duration::from_millis(500),
@@ -136,16 +136,16 @@ async fn a_silent_broker_is_given_up_within_bounds() {
     let fetched = timeout(SOON, hasty(&fake).fetch("trail", 0, 0, 1000)).await;
     let error = fetched.expect("the reader gives up").unwrap_err();
     assert!(matches!(error, KafkaError::Unreachable { .. }), "{error}");
-    // Two are shared in any case.
+    // The pool opens two connections anyway.
     assert!(fake.connections() > 2, "a connection without an answer is not used again");
 }
 
 #[tokio::test]
 async fn answers_that_nobody_can_trust_end_the_connection() {
     for bad in [
-        // Another correlation id.
+        // Wrong correlation id.
         &b"\0\0\0\x08\x7f\xff\xff\xff\0\0\0\0"[..],
-        // A frame above any bound, and a negative one: no memory is set aside for them.
+        // An oversized and a negative frame length: neither may cause an allocation.
         b"\x7f\xff\xff\xff\0\0\0\0",
         b"\xff\xff\xff\xff",
         // Not Kafka at all.
@@ -265,7 +265,8 @@ async fn no_broker_at_all_is_said_with_the_addresses() {
     assert!(matches!(error, KafkaError::Unreachable { .. }));
 }
 
-/// What a broker of Apache Kafka 2.8, and one of today, answer to a question for the greatest time.
+/// Answers a max-timestamp lookup as Apache Kafka 2.8 or a current broker would, depending on
+/// `highest`.
 fn greatest(asked: &Asked, highest: i16, brokers: &MetadataResponse) -> Reply {
     match asked.header.api_key {
         ApiKey::ApiVersions => asked.answer(&versions(&[(ApiKey::ListOffsets, highest)])),
@@ -290,7 +291,7 @@ fn greatest(asked: &Asked, highest: i16, brokers: &MetadataResponse) -> Reply {
     }
 }
 
-/// Partition 1 is led by another broker.
+/// Returns metadata in which a second broker leads partition 1.
 fn led_by_two(old: u16, new: u16) -> MetadataResponse {
     let mut told = metadata(old);
     told.brokers.extend(metadata(new).brokers);
@@ -299,7 +300,7 @@ fn led_by_two(old: u16, new: u16) -> MetadataResponse {
     told
 }
 
-/// KIP-734 as Java's admin has it: only the partitions of a leader that is too old fail.
+/// KIP-734, as in Java's admin client: only the partitions of an outdated leader fail.
 #[tokio::test]
 async fn a_leader_that_is_too_old_fails_its_own_partitions_alone() {
     let new = Fake::start(|asked| greatest(asked, 11, &metadata(asked.port))).await;

@@ -1,4 +1,4 @@
-//! Consumers in groups, on our own broker and on Apache Kafka.
+//! Tests of consumer groups on the embedded broker and on Apache Kafka.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use crate::contract::record;
 use crate::server::Server;
 
-/// As short as both brokers allow.
+/// The shortest session timeout that both brokers allow.
 const SESSION: Duration = Duration::from_secs(6);
 const LONG: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(50);
@@ -32,7 +32,7 @@ fn settings(group: &str, subscription: Subscription) -> ConsumerSettings {
     }
 }
 
-/// A consumer and all that it was told.
+/// A consumer and everything that its polls returned.
 struct Member {
     consumer: Consumer,
     held: BTreeSet<TopicPartition>,
@@ -101,7 +101,7 @@ impl Member {
     }
 }
 
-/// Until both hold as many.
+/// Polls both members until they own `counts` partitions.
 async fn share(one: &mut Member, other: &mut Member, counts: (usize, usize)) {
     let deadline = Instant::now() + LONG;
     while (one.held.len(), other.held.len()) != counts {
@@ -128,7 +128,7 @@ async fn two_members_share_and_one_takes_over_when_the_other_leaves(server: &mut
     let mut one = Member::of(server, "sharing", "shared");
     one.holds(3).await;
     let mut other = Member::of(server, "sharing", "shared");
-    // Which of them comes first is by their ids.
+    // The member ids determine which one gets the extra partition.
     let deadline = Instant::now() + LONG;
     while one.held.len() + other.held.len() != 3 || other.held.is_empty() || one.held.is_empty() {
         assert!(Instant::now() < deadline);
@@ -157,7 +157,7 @@ async fn a_silent_member_is_replaced_after_its_session(server: &mut Server) {
     one.holds(2).await;
     let mut other = Member::of(server, "silence", "silent");
     share(&mut one, &mut other, (1, 1)).await;
-    // As a crash: no word to the group.
+    // Simulate a crash: no LeaveGroup is sent.
     drop(other.consumer);
     let began = Instant::now();
     one.holds(2).await;
@@ -194,7 +194,7 @@ async fn what_is_revoked_can_be_committed_and_what_is_lost_cannot(server: &mut S
                 break;
             }
         }
-        // Others wait for it meanwhile.
+        // The rebalance waits for this member.
         tokio::time::sleep(Duration::from_secs(1)).await;
         one.consumer.commit(&[(partition.clone(), 7)].into()).await.unwrap()
     };
@@ -209,7 +209,7 @@ async fn what_is_revoked_can_be_committed_and_what_is_lost_cannot(server: &mut S
     other.reads(3).await;
     assert_eq!(other.read[0].1, 7);
 
-    // The group takes it for dead while it can neither beat nor poll.
+    // Without heartbeats or polls, the member's session expires.
 
     server.proxy.set(crate::proxy::Line::Closed);
     tokio::time::sleep(SESSION + Duration::from_secs(2)).await;
@@ -271,7 +271,7 @@ async fn a_static_member_finds_its_share_again(server: &mut Server) {
     let mut again = Member::start(server, named("b"));
     share(&mut one, &mut again, (1, 1)).await;
     assert_eq!((&again.held, one.revoked), (&held, revoked), "nobody else was asked");
-    // A second of the same name puts the first one out.
+    // A second member with the same instance id fences the first.
     let mut twin = Member::start(server, named("b"));
     twin.holds(1).await;
     let error = loop {
@@ -393,7 +393,7 @@ macro_rules! in_groups {
             )*
         }
 
-        /// One node for all, since each takes seconds to start.
+        /// All checks share one node, because a node takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
         async fn all_of_it_on_apache_kafka() {
             let mut server = Server::apache().await;

@@ -1,4 +1,5 @@
-//! The client against brokers: a scripted one, librdkafka's mock of three, our own, and Apache Kafka.
+//! Client tests against a scripted broker, librdkafka's three-broker mock, the embedded broker and
+//! Apache Kafka.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,5 @@
-//! A cluster of three brokers: librdkafka's mock, which is somebody else's reading of the protocol.
+//! Tests against librdkafka's three-broker mock cluster, an independent implementation of the
+//! protocol.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::contract::record;
 const PARTITIONS: i32 = 3;
 const SOON: Duration = Duration::from_secs(20);
 
-/// Three brokers, each leading a partition of `trail`.
+/// Starts three brokers, each leading one partition of `trail`.
 fn cluster() -> MockCluster<'static, DefaultProducerContext> {
     let cluster = MockCluster::new(3).unwrap();
     cluster.create_topic("trail", PARTITIONS, 3).unwrap();

@@ -1,4 +1,4 @@
-//! A place between client and broker where connections are cut and answers held up.
+//! A TCP proxy between client and broker that can cut connections and delay responses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use tokio::task::{JoinHandle, JoinSet};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Line {
     Open,
-    /// Requests pass, answers wait.
+    /// Requests pass, but responses are held.
     Stalled,
-    /// No connection stands.
+    /// All connections are closed, including new ones.
     Closed,
 }
 
@@ -22,14 +22,15 @@ pub(crate) enum Line {
 struct State {
     line: Line,
     broker: Option<SocketAddr>,
-    /// How often all connections were cut.
+    /// Number of times that all connections were cut.
     cuts: usize,
-    /// Bytes that may still pass, either way, before all connections are cut.
+    /// Bytes that may still pass in either direction before all connections are cut.
     allowance: Option<usize>,
 }
 
 impl State {
-    /// How many of `count` bytes may pass; with the last of the allowance all connections are cut.
+    /// Returns how many of `count` bytes may pass. Cuts all connections when the allowance runs
+    /// out.
     fn spend(&mut self, count: usize) -> usize {
         let Some(left) = self.allowance else { return count };
         if count < left {
@@ -82,12 +83,12 @@ impl Proxy {
         }
     }
 
-    /// Ends all connections; new ones may be made at once.
+    /// Closes all connections. New ones are accepted immediately.
     pub(crate) fn cut(&self) {
         self.state.send_modify(|state| state.cuts += 1);
     }
 
-    /// Ends all connections once so many more bytes have passed, either way.
+    /// Closes all connections after `bytes` more bytes have passed in either direction.
     pub(crate) fn cut_after(&self, bytes: usize) {
         self.state.send_modify(|state| state.allowance = Some(bytes));
     }

@@ -1,4 +1,4 @@
-//! TLS and logins, at Apache Kafka and at a scripted broker.
+//! Tests of TLS and SASL against Apache Kafka and a scripted broker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -27,7 +27,7 @@ fn sasl(mechanism: Mechanism, password: &str) -> Sasl {
     Sasl { mechanism, username: "app".to_owned(), password: Password::from(password) }
 }
 
-/// Writes a record to `trail` and reads all there is.
+/// Writes a record to `trail` and returns the number of records in the topic.
 async fn there_and_back(bootstrap: &Bootstrap) -> usize {
     let mut writer = at_least_once(&WriterSettings::new(bootstrap.clone())).unwrap();
     writer.send(record("trail", 1)).await.unwrap();
@@ -74,7 +74,7 @@ async fn apache_kafka_is_spoken_to_over_tls_and_by_every_mechanism() {
     let stranger = Some(Tls { verify_host: false, ..Tls::default() });
     let untrusted = refusal(as_user(&stranger, user())).await;
     assert!(untrusted.contains("not signed by a trusted CA"), "{untrusted}");
-    // A login lasts two seconds; what is asked behind it goes through.
+    // A SASL session lasts two seconds, so these requests need reauthentication.
     let mut writer = at_least_once(&WriterSettings::new(bootstrap.clone())).unwrap();
     let mut watcher = reader(bootstrap.clone()).watch("trail", 0).await.unwrap();
     for value in 0..60 {
@@ -114,8 +114,8 @@ async fn an_apache_kafka_port_without_tls_or_logins_says_so() {
     assert!(no_login.contains("does not use SASL"), "{no_login}");
 }
 
-/// A port that ends each connection behind the handshake, with a certificate for another host, and
-/// the authority that signed it.
+/// Starts a listener that has a certificate for another host and closes each connection after the
+/// handshake. Returns its address and CA certificate.
 async fn another_host() -> (String, String) {
     let authority = Authority::new("ca");
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -148,7 +148,7 @@ async fn a_certificate_for_another_host_is_refused_unless_the_host_shall_not_cou
     assert!(matches!(ended, KafkaError::Unreachable { .. }), "{ended}");
 }
 
-/// As a file that is being renewed: the connectors behind it go on once it is whole.
+/// Simulates certificate rotation: connectors must resume once the file is complete.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_is_half_written_is_tried_again() {
     let (address, text) = another_host().await;
@@ -177,7 +177,8 @@ fn logged_in(lifetime_ms: i64) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse { session_lifetime_ms: lifetime_ms, ..Default::default() }
 }
 
-/// KIP-368: on the same connection, before it runs out, and with nothing else in between.
+/// KIP-368: reauthentication uses the same connection, precedes the expiry, and is not interleaved
+/// with other requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_is_renewed_on_its_connection() {
     let renewed = Arc::new(AtomicUsize::new(0));

@@ -1,4 +1,4 @@
-//! A broker behind a proxy, stopped and started at will: our own over its log, or Apache Kafka.
+//! A restartable broker behind a proxy: either the embedded broker or Apache Kafka.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,12 +31,12 @@ impl Server {
         server
     }
 
-    /// Apache Kafka, whose clients are told of the proxy.
+    /// Starts Apache Kafka, which advertises the proxy's address.
     pub(crate) async fn apache() -> Self {
         Self::apache_with(&[]).await
     }
 
-    /// As [`Self::apache`], with more settings for `kafka.sh`.
+    /// Like [`Self::apache`], with more settings for `kafka.sh`.
     pub(crate) async fn apache_with(settings: &[&str]) -> Self {
         let proxy = Proxy::start().await;
         let advertise = format!("advertise={}", proxy.address);
@@ -45,7 +45,7 @@ impl Server {
         Self { proxy, engine: Engine::Apache(node) }
     }
 
-    /// A server with a topic `trail` of one partition.
+    /// Starts a server with a single-partition topic `trail`.
     pub(crate) async fn with_trail() -> Self {
         let server = Self::start().await;
         server.create_trail().await;
@@ -63,7 +63,7 @@ impl Server {
         assert!(Admin::new(self.reader()).create_topic(&topic).await.unwrap());
     }
 
-    /// Takes away what a test has made, and opens the line.
+    /// Opens the proxy and deletes all non-internal topics.
     pub(crate) async fn clear(&self) {
         self.proxy.set(Line::Open);
         let admin = Admin::new(self.reader());
@@ -87,7 +87,7 @@ impl Server {
         }
     }
 
-    /// Stops as a kill does: connections end in the middle, the log is not closed.
+    /// Kills the broker: connections are cut, and the log is not closed cleanly.
     pub(crate) async fn down(&mut self) {
         self.proxy.set(Line::Closed);
         match &mut self.engine {
@@ -100,7 +100,7 @@ impl Server {
         }
     }
 
-    /// Starts on the data that is there.
+    /// Starts the broker on its existing data.
     pub(crate) async fn up(&mut self) {
         let address = self.proxy.address;
         match &mut self.engine {
@@ -117,7 +117,7 @@ impl Server {
         self.proxy.set(Line::Open);
     }
 
-    /// How often a test may start it anew: Apache Kafka takes seconds each time.
+    /// Returns the number of restarts that a test may use. Apache Kafka takes seconds for each.
     pub(crate) fn restarts(&self) -> usize {
         match self.engine {
             Engine::Embedded { .. } => 4,

@@ -1,5 +1,5 @@
-//! The transactional writer keeps the contract of writers, and that of transactions, on our own
-//! broker and on Apache Kafka.
+//! Tests of the transactional writer's general and transactional guarantees, on the embedded broker
+//! and on Apache Kafka.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use crate::server::Server;
 
 const ID: &str = "highwater-shop-0";
 
-/// Settings of a writer in transactions of at most so many milliseconds.
+/// Returns transactional settings with a transaction timeout of `ms` milliseconds.
 fn lasting(settings: &WriterSettings, ms: u64) -> WriterSettings {
     let timeout = Duration::from_millis(ms);
     let transactions = Some(TransactionSettings { id: ID.to_owned(), timeout });
@@ -36,7 +36,7 @@ async fn begun(server: &Server) -> Box<dyn Writer> {
     writer
 }
 
-/// Sends a record and waits until the log has it.
+/// Sends a record and waits for its acknowledgement.
 async fn write(writer: &mut dyn Writer, value: u64) -> Result<(), KafkaError> {
     writer.send(record("trail", value)).await?;
     timeout(SOON, async {
@@ -49,7 +49,7 @@ async fn write(writer: &mut dyn Writer, value: u64) -> Result<(), KafkaError> {
     .unwrap()
 }
 
-/// The values that a reader of committed records sees.
+/// Returns the values that a `read_committed` reader sees.
 async fn seen(server: &Server) -> Vec<u64> {
     let value = |record: &ReadRecord| {
         std::str::from_utf8(record.value.as_ref().unwrap()).unwrap().parse().unwrap()
@@ -60,7 +60,7 @@ async fn seen(server: &Server) -> Vec<u64> {
     values
 }
 
-/// The values that are seen once no transaction is open or ending.
+/// Returns the visible values once no transaction is open or completing.
 async fn settled(server: &Server) -> Vec<u64> {
     contract::settled(&server.reader(), "trail").await;
     seen(server).await
@@ -175,7 +175,7 @@ async fn a_transaction_that_is_open_too_long_is_aborted_and_says_so(server: &mut
     let mut slow = writer(&lasting(&settings, 1000)).unwrap();
     slow.begin().await.unwrap();
     let began = Instant::now();
-    // Apache Kafka looks every ten seconds.
+    // Apache Kafka checks for expired transactions every ten seconds.
     let error = loop {
         assert!(began.elapsed() < Duration::from_secs(40), "it stays open");
         match write(&mut *slow, 1).await {
@@ -254,7 +254,7 @@ macro_rules! keeps {
             )*
         }
 
-        /// One node for all, since each takes seconds to start.
+        /// All checks share one node, because a node takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
         async fn all_of_it_on_apache_kafka() {
             let mut server = Server::apache().await;

@@ -1,4 +1,4 @@
-//! How a watch polls a broker: one poll for all, never in a spin.
+//! Tests that watchers share one long poll and that it never busy-loops.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -31,7 +31,7 @@ fn is_poll(asked: &Asked) -> bool {
     asked.header.api_key == ApiKey::Fetch && asked.request::<FetchRequest>().max_wait_ms > 0
 }
 
-/// A fake whose log ends at `end`, and whose polls are answered as given.
+/// Starts a fake broker whose log ends at `end` and which answers polls with `poll`.
 async fn watched(
     end: Arc<AtomicI64>,
     poll: impl Fn(&Asked) -> Reply + Send + Sync + 'static,
@@ -163,7 +163,7 @@ async fn the_poll_ends_with_its_last_watcher_and_begins_anew() {
     .await;
     let reader = Reader::new(&fake.bootstrap());
     drop(reader.watch("trail", 0).await.unwrap());
-    // The poll under way is the last; then the count stands still.
+    // The current poll is the last, so the count stops growing.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let ended = polls.load(Ordering::SeqCst);
     assert!(ended <= 1, "{ended} polls for nobody");

@@ -1,4 +1,4 @@
-//! Many partitions of one broker, written at once.
+//! Tests of writing to many partitions of one broker at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::contract::{SOON, record};
 use crate::fake::{Asked, Fake, metadata};
 
-/// More than the requests that may wait on one connection.
+/// More than the in-flight request limit of one connection.
 const PARTITIONS: i32 = 200;
 
 fn topic(port: u16) -> MetadataResponse {
@@ -43,7 +43,7 @@ async fn burst(writer: &mut dyn Writer) {
     timeout(SOON, writer.commit()).await.unwrap().unwrap();
 }
 
-/// On one thread the connection takes nothing while the batches are handed to it.
+/// On a single thread, the connection's queue fills while the sender enqueues the batches.
 #[tokio::test]
 async fn a_burst_of_many_partitions_is_not_taken_for_a_lost_connection() {
     let asked_metadata = Arc::new(AtomicUsize::new(0));

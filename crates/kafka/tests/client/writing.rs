@@ -1,4 +1,4 @@
-//! The at-least-once writer keeps the contract of writers, on our own broker and on Apache Kafka.
+//! Runs the writer checks for the at-least-once writer, on the embedded broker and on Apache Kafka.
 
 use highwater_kafka::at_least_once;
 
@@ -14,7 +14,7 @@ macro_rules! keeps {
             }
         )*
 
-        /// One node for all, since each takes seconds to start.
+        /// All checks share one node, because a node takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
         async fn all_of_it_on_apache_kafka() {
             let mut server = Server::apache().await;
@@ -41,7 +41,7 @@ keeps! {
     refuses_a_record_above_its_own_limit
 }
 
-/// On a node of its own: one that has had the topic before was seen to remember.
+/// Needs its own node: one that had the topic before was seen to remember the earlier batches.
 #[tokio::test(flavor = "multi_thread")]
 async fn finds_what_apache_kafka_stored_and_forgot() {
     contract::finds_what_a_broker_stored_and_forgot(at_least_once, &mut Server::apache().await)

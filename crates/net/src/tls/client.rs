@@ -17,7 +17,7 @@ use tokio_rustls::rustls::{
 /// A client's certificate chain and its private key.
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// How much of a server's certificate is verified.
+/// The level of verification of a server's certificate.
 #[derive(Debug)]
 pub enum Verification {
     /// Any certificate is accepted.

@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// The size limit of a PEM file. The bundle of all public authorities has about 200 KiB.
 pub const MAX_FILE_BYTES: u64 = 4 << 20;
 
-/// Why a file cannot be read.
+/// The reason that a PEM file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The operating system reported an error.

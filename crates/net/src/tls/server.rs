@@ -39,7 +39,7 @@ pub enum ClientCertificates {
     Required(PathBuf),
 }
 
-/// Why files cannot be used for TLS.
+/// The reason that a listener's files cannot be used for TLS.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
@@ -96,7 +96,7 @@ impl ServerTls {
     /// Reads the files.
     ///
     /// # Errors
-    /// When they cannot be used.
+    /// If a file is unreadable or invalid.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let seen = files.stamp();
         let (config, ends) = files.read()?;
@@ -142,7 +142,7 @@ impl ServerTls {
         self.state().ends
     }
 
-    /// Returns why the current files are not in use.
+    /// Returns the error that prevents use of the files now on disk, if any.
     pub fn fault(&self) -> Option<TlsError> {
         self.state().fault.clone()
     }
@@ -259,7 +259,7 @@ mod tests {
         let tls =
             ServerTls::load(TlsFiles { cert, key, clients: ClientCertificates::Ignored }).unwrap();
         assert_eq!(tls.refresh(), Ok(false));
-        // As after a read for which no descriptor was free.
+        // Simulate a read that failed because no file descriptor was free.
         tls.state().fault = Some(failed(Path::new("key.pem"), "Too many open files"));
         assert_eq!(tls.refresh(), Ok(true));
         assert_eq!((tls.fault(), tls.refresh()), (None, Ok(false)));

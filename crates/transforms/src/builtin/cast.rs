@@ -1,4 +1,4 @@
-//! Cast: makes values of one type those of another.
+//! Cast: converts fields, or the whole key or value, to another type.
 
 use std::collections::HashMap;
 
@@ -103,7 +103,8 @@ impl Transform for Cast {
     }
 }
 
-/// A field that is named and not there is null then, as in Connect.
+/// Casts the fields of a schemaless map. As in Connect, a listed field that is missing is added as
+/// null.
 fn in_map(map: &Map, fields: &HashMap<String, Type>) -> Result<Value, DataError> {
     let mut new = map.clone();
     for (field, kind) in fields {
@@ -153,8 +154,8 @@ fn of_fields(schema: &Schema, fields: &HashMap<String, Type>) -> Result<Schema, 
     Ok(Schema::like(Type::Struct(new), schema).optional(schema.is_optional()))
 }
 
-/// A value in another type. Dates and times are taken for the number that stands for them, but as a
-/// string for what they say.
+/// Converts a value to `kind`. Dates and times are cast from their numeric representation, except
+/// that a cast to string formats them.
 fn cast(schema: Option<&Schema>, value: &Value, kind: &Type) -> Result<Value, DataError> {
     if value.is_null() {
         return Ok(Value::Null);

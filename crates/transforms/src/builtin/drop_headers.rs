@@ -1,4 +1,4 @@
-//! DropHeaders: takes headers off by their names.
+//! DropHeaders: removes headers by name.
 
 use highwater_config::{Config, ConfigKey, KeyType};
 

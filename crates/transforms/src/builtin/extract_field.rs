@@ -1,4 +1,4 @@
-//! ExtractField: puts a field of key or value in the place of the whole.
+//! ExtractField: replaces the key or value with one of its fields.
 
 use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, SchemaAndValue, Value};

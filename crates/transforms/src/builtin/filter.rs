@@ -1,4 +1,4 @@
-//! Filter: drops every record; under a predicate, those that it holds for.
+//! Filter: drops every record. With a predicate, it drops only the matching records.
 
 use highwater_config::Config;
 

@@ -1,4 +1,5 @@
-//! Flatten: takes the fields of nested structs or maps up to the first level, under joined names.
+//! Flatten: moves the fields of nested structs or maps to the top level and joins their names with
+//! a delimiter.
 
 use std::sync::Arc;
 
@@ -94,7 +95,7 @@ impl Flatten {
         Ok(Schema::like(Type::Struct(fields), schema))
     }
 
-    /// Adds the fields of a struct; those of one that may be absent may be absent, too.
+    /// Adds the fields of a struct to `flat`. The fields of an optional struct become optional.
     fn fields(
         &self,
         schema: &Schema,

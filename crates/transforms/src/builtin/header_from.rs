@@ -1,4 +1,4 @@
-//! HeaderFrom: makes headers of fields of key or value.
+//! HeaderFrom: copies or moves fields of the key or value to headers.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl Transform for HeaderFrom {
     }
 }
 
-/// The values of the headers, and what is left where it is another.
+/// The header values and, if fields were moved, the remaining key or value.
 type Taken = (Vec<SchemaAndValue>, Option<SchemaAndValue>);
 
 impl HeaderFrom {

@@ -1,4 +1,4 @@
-//! HoistField: wraps key or value in a struct or map with one field.
+//! HoistField: wraps the key or value in a struct or map with one field.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! InsertField: adds fields with where a record stands, or with a text that is the same for all.
+//! InsertField: adds fields that hold the record's topic, partition, offset or timestamp, or a
+//! static string.
 
 use highwater_config::{Config, ConfigKey, KeyType};
 use highwater_data::{
@@ -94,7 +95,8 @@ impl What {
         }
     }
 
-    /// The value of a record; a timestamp is a moment beside a schema, else a number.
+    /// Returns the value to insert for `record`. A timestamp is a `Moment` if there is a schema,
+    /// and an `Int64` otherwise.
     fn value(&self, record: &Record, with_schema: bool) -> Result<Value, DataError> {
         Ok(match self {
             Self::Topic => Value::String(record.topic.clone()),
@@ -160,7 +162,7 @@ impl InsertField {
         }
         for field in &self.fields {
             let value = field.what.value(record, true)?;
-            // What a record does not have is left out, even where the field is required.
+            // Metadata that the record lacks is omitted, even if the field is required.
             if !value.is_null() {
                 new.put(&field.name, value)?;
             }

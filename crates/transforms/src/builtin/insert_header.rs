@@ -1,4 +1,4 @@
-//! InsertHeader: adds a header whose value is the same for all records.
+//! InsertHeader: adds a header with a constant value.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! MaskField: puts a value that says nothing in the place of a field's.
+//! MaskField: replaces field values with an empty value or a configured replacement.
 
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ impl MaskField {
     }
 }
 
-/// What says nothing, in the type of a value.
+/// Returns the zero or empty value of the same type as `value`.
 fn nothing(value: &Value) -> Result<Value, DataError> {
     Ok(match value {
         Value::Boolean(_) => Value::Boolean(false),
@@ -98,7 +98,7 @@ fn nothing(value: &Value) -> Result<Value, DataError> {
         Value::Float32(_) => Value::Float32(0.0),
         Value::Float64(_) => Value::Float64(0.0),
         Value::String(_) => Value::text(""),
-        // Of the same scale: of another it would not fit its schema.
+        // The scale must stay the same to match the schema.
         Value::Decimal(decimal) => Decimal { unscaled: 0.into(), scale: decimal.scale }.into(),
         Value::Moment(_) => Value::Moment(0),
         Value::Array(_) => Value::array(Vec::new()),

@@ -1,4 +1,4 @@
-//! RegexRouter: sends records to another topic, whose name is made of the topic's.
+//! RegexRouter: rewrites the topic name with a regular expression.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! ReplaceField: leaves fields out, and gives others another name.
+//! ReplaceField: removes and renames fields.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! SetSchemaMetadata: gives the schema of key or value a name, a version, or both.
+//! SetSchemaMetadata: sets the name, the version or both of the key or value schema.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! TimestampConverter: gives a time another form.
+//! TimestampConverter: converts a timestamp to another representation.
 
 use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{
@@ -123,7 +123,7 @@ impl Transform for TimestampConverter {
     }
 }
 
-/// The form of the times that a schema has.
+/// Returns the timestamp representation that a schema describes.
 fn form_of(schema: &Schema) -> Result<Form, DataError> {
     match (Logical::of(schema), schema.kind()) {
         (Some(Logical::Timestamp), _) => Ok(Form::Timestamp),
@@ -188,7 +188,7 @@ impl TimestampConverter {
         Ok(new.into())
     }
 
-    /// A time without schema: its form is that of its type.
+    /// Converts a schemaless timestamp, inferring its representation from the value's type.
     fn inferred(&self, value: &Value) -> Result<Value, DataError> {
         let form = match value {
             Value::Null => return Ok(Value::Null),

@@ -1,4 +1,4 @@
-//! TimestampRouter: sends records to a topic with their time in its name.
+//! TimestampRouter: adds the record's timestamp to the topic name.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! ValueToKey: makes the key of fields of the value.
+//! ValueToKey: builds the key from fields of the value.
 
 use highwater_config::{Config, ConfigKey, KeyType};
 use highwater_data::{DataError, Fields, Schema, SchemaAndValue, SchemaMemo, Type, Value};

@@ -115,7 +115,8 @@ pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Prob
     }))
 }
 
-/// Rejects options that Debezium 3.6 ignores if they ask for other output than the current ones.
+/// Rejects obsolete options, which Debezium 3.6 ignores, if they request different output than the
+/// current options do.
 fn check_obsolete(config: &Config) -> Result<(), Problems> {
     let mode = config.text(MODE).trim_start_matches("delete-to-");
     let deletes = config.given(OLD_DELETES).unwrap_or(if mode.starts_with("rewrite") {

@@ -49,7 +49,7 @@ pub(super) fn widened(
     Ok(new)
 }
 
-/// The most schemas that a [`SchemaPool`] holds.
+/// Maximum number of schemas in a [`SchemaPool`].
 const POOL_SIZE: usize = 64;
 
 /// Recent schemas that depend on a record's data, which a `SchemaMemo` cannot cache. Converters and

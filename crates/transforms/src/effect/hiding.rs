@@ -254,7 +254,8 @@ fn set(parent: &mut Value, field: &str, value: Value) -> Result<(), DataError> {
     Ok(())
 }
 
-/// Returns true if a member is the field in another spelling, or has it at any depth.
+/// Returns true if the member `name` is `field`, ignoring case and flattening prefixes, or if
+/// `value` contains `field` at any depth.
 fn is_or_has(name: &str, value: &Value, field: &str) -> bool {
     let split = name.len().checked_sub(field.len()).and_then(|at| name.split_at_checked(at));
     let is_field = split.is_some_and(|(prefix, rest)| {

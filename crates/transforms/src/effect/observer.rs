@@ -9,7 +9,7 @@ use super::profile::Profile;
 use crate::place::Place;
 use crate::record::Record;
 
-/// A fact that stays true once it was seen.
+/// A flag that stays true once it is set.
 #[derive(Debug, Default)]
 struct Seen(AtomicBool);
 
@@ -32,7 +32,8 @@ struct NamedField {
     name: String,
     is_hidden: bool,
     found: Seen,
-    /// A change event has the hidden field in its key, or its value, where no transform hides it.
+    /// Set if a change event still exposes the hidden field in its key or value, because no
+    /// transform hides it there.
     exposed: Seen,
     /// Whether a transform hides the field in the other part of the record.
     is_hidden_elsewhere: bool,
@@ -44,7 +45,7 @@ struct NamedField {
     has_old_value: Seen,
 }
 
-/// The observations about one transform.
+/// Tracks the effect of one transform on the records that it receives.
 #[derive(Debug)]
 pub(crate) struct Observer {
     place: Place,
@@ -112,7 +113,7 @@ impl Observer {
         self.excluded.note(|| has_data(record));
     }
 
-    /// Notes a record before the transform. Returns a copy for [`Self::compare`] if that needs one.
+    /// Inspects a record before the transform runs. Returns a copy if [`Self::compare`] needs one.
     pub(crate) fn receive(&self, record: &Record) -> Option<Record> {
         self.matched.note(|| true);
         if self.fields.is_empty() {

@@ -32,7 +32,7 @@ pub(crate) enum RowCopy {
 /// A transform's class, and the fields that its options name.
 #[derive(Debug)]
 pub(crate) struct Profile {
-    /// The class without its package and place.
+    /// The class name without its package and its `$Key` or `$Value` suffix.
     pub(crate) kind: &'static str,
     pub(crate) place: Place,
     /// The fields whose values must not pass.

@@ -1,4 +1,4 @@
-//! Avro: the same schema for a registry, the same bytes, and the same values of bytes.
+//! Compares Avro schemas, encoded bytes and decoded values with Kafka Connect's.
 
 use highwater_data::{AvroSchema, Decimal, Logical, Schema, SchemaAndValue, Type, Value};
 use serde_json::{Value as Json, json};
@@ -167,7 +167,7 @@ fn what_connect_changes_silently_is_refused() {
 fn what_would_not_end_is_refused() {
     for schema in [
         r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]}]}"#.to_owned(),
-        // Each of these has the one before twice: 2^40 parts.
+        // Each record contains the previous one twice, so the schema expands to 2^40 nodes.
         format!(
             "[{}]",
             (0..40)

@@ -1,4 +1,4 @@
-//! Converters: the same bytes of the same values, and the same values of the same bytes.
+//! Compares the bytes that converters write, and the values that they read, with Kafka Connect's.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ fn ours(class: &str, options: Options<'_>) -> PlainConverter {
     PlainConverter::new(class, &options.collect::<BTreeMap<_, _>>()).unwrap()
 }
 
-/// How two answers differ; empty where they agree. A refusal is one, whatever its text.
+/// Describes the difference between two results, or returns `None` if they agree. Any two errors
+/// agree, whatever their messages.
 fn differs<T: PartialEq + std::fmt::Debug, E: std::fmt::Debug>(
     what: &str,
     ours: &Result<T, E>,
@@ -45,7 +46,7 @@ fn read(class: &str, options: Options<'_>, input: Option<&[u8]>) -> Option<Strin
     differs(&format!("{class} {options:?} reads {shown:?}"), &ours, &theirs)
 }
 
-/// Bytes, and as JSON where they are, since Java's maps have no order.
+/// Compares the bytes that both converters write for `input`. A difference is also shown as text.
 fn write(class: &str, options: Options<'_>, input: &SchemaAndValue) -> Option<String> {
     let what = if class == HEADER { "write header" } else { "write" };
     let theirs = ask(what, class, options, &form::both(input));
@@ -225,7 +226,8 @@ fn bytes_become_the_values_that_connect_makes_of_them() {
         for options in [&[][..], &[("decimal.format", "NUMERIC")]] {
             let converter = ours(JSON, options);
             if let Ok(bytes) = converter.from_connect(value.schema.as_ref(), &value.value) {
-                // What is no finite number Jackson writes as a text and reads as 0, and -0.0 as 0.0.
+                // Jackson writes a non-finite number as a string and reads it back as 0. It also
+                // reads -0.0 as 0.0.
                 let kept = !matches!(value.value, Value::Float32(f) if !f.is_finite())
                     && !matches!(value.value, Value::Float64(f) if !f.is_finite() || f.to_bits() == 1 << 63);
                 found.extend(kept.then(|| read(JSON, &[], bytes.as_deref())));
@@ -320,7 +322,7 @@ fn headers_are_inferred_as_connect_infers_them() {
     none(found);
 }
 
-/// Texts of the marks and words that the inference looks for, by a fixed seed.
+/// The headers are built, with a fixed seed, from the tokens that type inference looks for.
 #[test]
 fn headers_made_at_random_are_inferred_as_connect_infers_them() {
     let words = [

@@ -1,4 +1,5 @@
-//! Values as the judge reads and writes them, each with its Java type.
+//! The JSON encoding of values exchanged with the reference JVM. Each value is tagged with its Java
+//! type.
 
 use std::sync::Arc;
 
@@ -151,7 +152,7 @@ fn to_value(node: &Json) -> Value {
         "struct" => {
             let mut row = Struct::new(&to_schema(content).unwrap()).unwrap();
             for (place, value) in node[2].as_array().unwrap().iter().enumerate() {
-                // Connect has structs with a required field that nothing was put into.
+                // Connect allows a struct whose required field was never set.
                 if !value.is_null() {
                     row.put_at(place, to_value(value)).unwrap();
                 }

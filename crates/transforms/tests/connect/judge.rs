@@ -1,4 +1,5 @@
-//! The JVM in which Connect's own classes answer (`testing/kafka/Conversions.java`): one for all tests.
+//! The reference JVM that runs Kafka Connect's own classes (`testing/kafka/Conversions.java`). All
+//! tests share one.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
@@ -28,16 +29,16 @@ static JUDGE: LazyLock<Mutex<Judge>> = LazyLock::new(|| {
     Mutex::new(Judge { _process: process, questions, answers })
 });
 
-/// How Connect refused.
+/// An error reported by Kafka Connect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
-    /// The configuration.
+    /// The configuration was rejected.
     Configuration(String),
-    /// What was to be converted.
+    /// The data was rejected.
     Data(String),
 }
 
-/// What a class of Connect answers.
+/// Runs an operation on one of Connect's classes and returns the result.
 pub(crate) fn ask(
     what: &str,
     class: &str,

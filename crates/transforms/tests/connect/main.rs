@@ -1,5 +1,5 @@
-//! Kafka Connect as the judge: what its own converters, transforms and predicates answer, ours answer.
-//! One binary, so that the JVM is started once (`testing/kafka/kafka.sh`).
+//! Differential tests that compare Highwater's converters, transforms and predicates with Kafka
+//! Connect's. They share one binary so that the JVM starts only once (`testing/kafka/kafka.sh`).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "tests")]
 

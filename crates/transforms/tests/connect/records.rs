@@ -1,4 +1,4 @@
-//! Records that the transforms are tried on.
+//! Sample records for the transform tests.
 
 use bytes::Bytes;
 use highwater_data::{Decimal, Header, Logical, Schema, SchemaAndValue, Struct, Type, Value};
@@ -20,7 +20,7 @@ pub(crate) fn to_json(record: &Record) -> Json {
     })
 }
 
-/// None where Connect drops it.
+/// Decodes a record returned by Connect. Returns `None` if Connect dropped it.
 pub(crate) fn of_json(node: &Json) -> Option<Record> {
     let header = |node: &Json| Header {
         name: node[0].as_str().unwrap().into(),
@@ -55,7 +55,7 @@ fn decimal(text: &str) -> Value {
     text.parse::<Decimal>().unwrap().into()
 }
 
-/// Every type, with names that the configurations of the tests name.
+/// Returns a struct with a field of every type, named as the test configurations expect.
 fn wide() -> SchemaAndValue {
     let inner = row(
         "",
@@ -107,7 +107,7 @@ fn wide() -> SchemaAndValue {
     )
 }
 
-/// The same without its map.
+/// Returns the struct of `wide` without its map field.
 fn without_map() -> SchemaAndValue {
     let SchemaAndValue { schema, value: Value::Struct(old) } = wide() else { unreachable!() };
     let fields =
@@ -143,7 +143,7 @@ fn loose() -> SchemaAndValue {
     ]))
 }
 
-/// A record of a topic with this value, and the same as key.
+/// Builds a record that has `both` as its key and its value.
 fn of(both: SchemaAndValue) -> Record {
     Record {
         partition: Some(3),
@@ -189,7 +189,7 @@ pub(crate) fn all() -> Vec<Record> {
         of(SchemaAndValue::schemaless(Value::Moment(1_700_000_000_123))),
         of(SchemaAndValue::schemaless(Value::map([]))),
     ];
-    // From a source, without anything.
+    // Source records, which have no offset, partition or timestamp.
     records.push(Record {
         offset: None,
         partition: None,

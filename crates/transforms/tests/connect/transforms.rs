@@ -1,4 +1,4 @@
-//! Transforms and predicates: the same records of the same records, under good configurations and bad.
+//! Compares transforms and predicates with Kafka Connect's, under valid and invalid configurations.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use crate::records::{all, of_json, to_json};
 
 const PACKAGE: &str = "org.apache.kafka.connect.transforms.";
 
-/// Lines of a class and its options: `Cast$Value spec=id:string`. A `␣` stands for a space.
+/// Parses lines that hold a class and its options, such as `Cast$Value spec=id:string`. `␣`
+/// represents a space.
 pub(crate) fn cases(
     package: &'static str,
     text: &'static str,
@@ -45,7 +46,8 @@ fn ours(class: &str, config: &[(&str, String)], record: &Record) -> Result<Optio
     transform.apply(record.clone()).map_err(Ours::Data)
 }
 
-/// How the answers differ: another record, or another kind of refusal.
+/// Describes the difference if Highwater and Connect produce different records or different kinds
+/// of error.
 fn differs(class: &str, config: &[(&str, String)], record: &Record) -> Option<String> {
     let borrowed: Vec<_> = config.iter().map(|(key, value)| (*key, value.as_str())).collect();
     let theirs =
@@ -55,7 +57,7 @@ fn differs(class: &str, config: &[(&str, String)], record: &Record) -> Option<St
         (Ok(ours), Ok(theirs)) => ours == theirs,
         (Err(Ours::Configuration), Err(Refusal::Configuration(_))) => true,
         (Err(Ours::Data(_)), Err(Refusal::Data(_))) => true,
-        // Connect can name the schema of a struct alone, for no reason.
+        // Connect needlessly restricts SetSchemaMetadata to struct schemas.
         (Ok(_), Err(Refusal::Data(text))) => {
             class.contains("SetSchemaMetadata") && text.contains("Cannot list fields on non-struct")
         }
@@ -95,7 +97,7 @@ fn records_become_what_connect_makes_of_them() {
 #[test]
 fn configurations_that_connect_refuses_are_refused() {
     for (class, config) in cases(PACKAGE, include_str!("refused.txt")) {
-        // Some are met by Connect only in what it calls an illegal argument.
+        // Connect reports some of these only as an illegal argument, so any error counts.
         let theirs = ask("transform", &class, &borrowed(&config), &to_json(&all()[1]));
         assert!(theirs.is_err(), "{class} {config:?}: {theirs:?}");
         let problems = new_transform(&class, &options(&config)).map(drop).unwrap_err();
@@ -103,7 +105,8 @@ fn configurations_that_connect_refuses_are_refused() {
     }
 }
 
-/// A number beyond the type that it is cast to, and time beyond the text that it should be.
+/// Covers numbers outside the range of the target type, and dates that do not strictly match their
+/// format.
 #[test]
 fn what_connect_changes_silently_is_refused() {
     let record = |value: Value| Record {

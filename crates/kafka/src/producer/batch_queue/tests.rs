@@ -19,9 +19,9 @@ fn record(value: u64) -> OutgoingRecord {
     }
 }
 
-/// A queue whose batches hold two records or three.
+/// Creates a queue whose batches hold two or three records.
 fn queue() -> BatchQueue {
-    /// Room for a batch's header, two records as they are encoded, and a third as it is measured.
+    /// Room for a batch header, two encoded records and the estimated size of a third.
     const LIMIT: usize = 160;
     BatchQueue::new(Arc::from("trail"), 0, LIMIT)
 }
@@ -36,14 +36,14 @@ fn next(queue: &mut BatchQueue) -> Option<(i32, Bytes)> {
     queue.next(PRODUCER, Instant::now(), Duration::ZERO).unwrap()
 }
 
-/// What a partition's leader keeps of one producer, and its log.
+/// A model of a partition leader: its log and its state for one producer.
 #[derive(Default)]
 struct Broker {
     log: Vec<u64>,
     expected: i32,
-    /// First sequence number and base offset.
+    /// First sequence number and base offset of each recent batch.
     remembered: VecDeque<(i32, i64)>,
-    /// More records make a batch too large.
+    /// Maximum number of records that the broker accepts in a batch.
     most: i32,
 }
 
@@ -52,7 +52,7 @@ impl Broker {
         Batch::parse(batch).unwrap().header.record_count <= self.most
     }
 
-    /// The base offset of a batch that is taken or known, `None` for one out of order.
+    /// Returns the base offset of an appended or duplicate batch, or `None` if it is out of order.
     fn take(&mut self, batch: &Bytes) -> Option<i64> {
         let batch = Batch::parse(batch).unwrap();
         batch.verify_crc().unwrap();
@@ -85,9 +85,9 @@ enum Step {
     Full,
     /// The oldest request arrives and is answered.
     Answer,
-    /// The oldest request is refused in a way that passes.
+    /// The oldest request fails with a retriable error.
     Refuse,
-    /// The connection ends behind so many requests that arrived.
+    /// The connection closes after this many requests reach the broker.
     Cut(usize),
 }
 
@@ -102,18 +102,18 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A queue, its broker and the wire between them.
+/// A queue, its broker and the requests in transit.
 struct World {
     queue: BatchQueue,
     broker: Broker,
     wire: VecDeque<(i32, Bytes)>,
     pushed: u64,
-    /// Sequence and offset of each record called stored.
+    /// Sequence number and offset of each record reported as stored.
     stored: Vec<(u64, i64)>,
 }
 
 impl World {
-    /// A world in which batches of more than `most` records are too large.
+    /// Creates a world in which batches of more than `most` records are too large.
     fn new(most: i32) -> Self {
         let (queue, broker) = (queue(), Broker { most, ..Broker::default() });
         Self { queue, broker, wire: VecDeque::new(), pushed: 0, stored: Vec::new() }
@@ -174,8 +174,8 @@ impl World {
 proptest! {
     #![proptest_config(highwater_testkit::config(20_000))]
 
-    /// Whatever is lost and refused on the way: in the end each record stands in the log once, in
-    /// order, and was called stored once, where it stands.
+    /// Despite lost and rejected requests, each record ends up in the log once and in order. It is
+    /// reported once, with its correct offset.
     #[test]
     fn every_record_is_stored_once_and_in_order(
         steps in prop::collection::vec(step(), 1..120),
@@ -216,7 +216,7 @@ fn nothing_goes_past_a_batch_that_failed() {
     assert_eq!(next(&mut queue), None, "the first goes alone");
 }
 
-/// Else the broker could have forgotten the oldest, which it has, and take it for one out of order.
+/// Otherwise the broker could forget the oldest batch and reject its retry as out of order.
 #[test]
 fn no_batch_goes_out_five_behind_the_oldest_that_is_not_known_to_be_stored() {
     let mut queue = queue();
