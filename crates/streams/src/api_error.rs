@@ -1,5 +1,5 @@
-//! API errors: what happened and to what, what is kept, what to do (rule U3), as the answer to a
-//! request or as the last record of a connection.
+//! API errors. Each states what happened, what is kept and what to do (rule U3). It is sent as an
+//! HTTP response or as a connection's last record.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -9,24 +9,24 @@ use serde_json::{Value, json};
 
 use crate::time;
 
-/// What is safe whenever a connection is refused or ended.
+/// The default `kept` text: the data that is safe when a connection is rejected or closed.
 pub(crate) const KEPT: &str = "your saved position and everything in the log";
 
 pub(crate) const UPGRADE_MALFORMED: &str = "upgrade_malformed";
 
-/// An answer that refuses.
+/// An HTTP error response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     /// Stable code, such as `position_gone`.
     pub(crate) code: &'static str,
-    /// What happened, and to what.
+    /// A description of the error and the object that it affects.
     pub(crate) what: String,
-    /// What is safe.
+    /// The data that is unaffected.
     pub(crate) kept: String,
-    /// What to do.
+    /// The recommended action.
     pub(crate) remedy: String,
-    /// What is retained, where a position was refused.
+    /// The trail's retained range, included when a position is rejected.
     pub(crate) positions: Option<Box<Value>>,
 }
 
@@ -73,7 +73,7 @@ impl ApiError {
         )
     }
 
-    /// The topic is not there.
+    /// Returns the error for a stream whose topic does not exist.
     pub(crate) fn trail_missing(topic: &str) -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -89,7 +89,7 @@ impl ApiError {
         self
     }
 
-    /// The members of rule U3.
+    /// Returns the error as JSON with the fields of rule U3.
     pub(crate) fn to_json(&self) -> Value {
         let Self { code, what, kept, remedy, positions, .. } = self;
         let mut body = json!({"code": code, "what": what, "kept": kept, "do": remedy});
@@ -99,7 +99,7 @@ impl ApiError {
         body
     }
 
-    /// The same inside the response envelope of the REST interface.
+    /// Returns the error's JSON inside the REST response envelope.
     fn to_envelope(&self) -> Value {
         let mut body = self.to_json();
         body["$schema"] = json!("api:standardResponse");

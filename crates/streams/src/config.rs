@@ -5,28 +5,28 @@ use std::time::Duration;
 
 use highwater_kafka::Bootstrap;
 
-/// Says name and state of the connector that writes a topic.
+/// A callback that returns the name and state of the connector that writes a topic.
 pub type WriterOf = Arc<dyn Fn(&str) -> Option<(String, &'static str)> + Send + Sync>;
 
-/// What [`crate::Streams::start`] needs to know.
+/// The configuration for [`crate::Streams::start`].
 #[derive(Clone)]
 pub struct StreamsConfig {
-    /// Where the log is, and how it is spoken to.
+    /// The log's address and connection settings.
     pub bootstrap: Bootstrap,
-    /// Compacted topic that keeps the stream resources; made when missing.
+    /// The compacted topic that stores stream resources. It is created if missing.
     pub state_topic: String,
-    /// Whether other servers change the streams of that topic, too.
+    /// True if other servers also modify the streams in the state topic.
     pub is_shared: bool,
-    /// Whether clients come over TLS, which links and descriptions say.
+    /// True if clients connect over TLS. Determines the scheme in links and AsyncAPI documents.
     pub has_tls: bool,
-    /// For heartbeats; by default it knows of none.
+    /// Looks up a topic's connector for heartbeats. The default finds none.
     pub writer_of: WriterOf,
-    /// Bounds and times.
+    /// Limits and timeouts.
     pub limits: Limits,
 }
 
 impl StreamsConfig {
-    /// The defaults over the log at `bootstrap`.
+    /// Returns the default configuration for the log at `bootstrap`.
     pub fn new(bootstrap: impl Into<Bootstrap>) -> Self {
         Self {
             bootstrap: bootstrap.into(),
@@ -39,32 +39,35 @@ impl StreamsConfig {
     }
 }
 
-/// Bounds and times of streams and sessions.
+/// Limits and timeouts of streams and sessions.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Streams that may exist.
+    /// Maximum number of streams.
     pub streams: usize,
-    /// Connections to all streams together.
+    /// Maximum number of connections across all streams.
     pub sessions: usize,
-    /// How long a position above the end of the log is waited for (rule S2).
+    /// Time to wait for the log to reach a position that is beyond its end (rule S2).
     pub hold_ahead: Duration,
-    /// Records that `begin=now` reads back to learn the marks of the lanes.
+    /// The number of records that `begin=now` reads back to rebuild the duplicate-suppression state
+    /// of each lane.
     pub look_back: u64,
-    /// How far the clock of a source may be ahead of the log's, for a lookup by time (rule L6).
+    /// Maximum time by which a source's clock may be ahead of the log's, for lookups by time (rule
+    /// L6).
     pub lookup_slack: Duration,
-    /// How long the next record of a transaction is waited for, where its end has to be known.
+    /// Time to wait for a transaction's next record while reading ahead to find its end.
     pub transaction_wait: Duration,
-    /// How often an open connection is pinged, at most.
+    /// Maximum interval between pings on an open connection.
     pub ping_every: Duration,
-    /// How long a record waits for the description of its table.
+    /// Time that a record waits for its table description.
     pub table_wait: Duration,
-    /// How long a session goes on trying to reach the log.
+    /// Time for which a session retries an unreachable log.
     pub log_patience: Duration,
-    /// Bytes asked of the log at once, at most.
+    /// Maximum number of bytes per fetch from the log.
     pub fetch_bytes: u32,
-    /// How long a record waits for others to share its message while more are at hand (rule S4).
+    /// Time that a record waits to be batched into a message while more records are available (rule
+    /// S4).
     pub linger: Duration,
-    /// How long a session tries to send its last message and the close frame.
+    /// Timeout for sending a session's last message and close frame.
     pub close_wait: Duration,
 }
 

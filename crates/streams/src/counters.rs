@@ -1,8 +1,8 @@
-//! What the streams count, through the `metrics` facade.
+//! Stream metrics, recorded through the `metrics` facade.
 
 use metrics::{Unit, counter, describe_counter, describe_gauge};
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the stream metrics.
 pub fn describe_metrics() {
     describe_gauge!("highwater_stream_sessions", "Open connections, by stream");
     describe_counter!("highwater_stream_records_total", "Records sent, by stream");
@@ -33,7 +33,7 @@ pub fn describe_metrics() {
         "Stream lag as a fraction of the topic's retention by time or size, by stream. At 1 or above, records \
          can be deleted before they are sent. Disconnected clients are not counted"
     );
-    // There from the start, so that the first of them is an increase.
+    // Initialize to zero so that monitoring sees the first event as an increase.
     for code in ["position_gone", "history_changed"] {
         counter!("highwater_stream_refusals_total", "code" => code).absolute(0);
     }

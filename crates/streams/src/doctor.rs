@@ -1,4 +1,4 @@
-//! What an operator should know of the streams, for `highwater doctor`.
+//! Stream health checks for `highwater doctor`.
 
 use highwater_connector::{Finding, Severity};
 
@@ -7,7 +7,8 @@ use crate::registry::unmatched;
 use crate::service::Service;
 use crate::source::log::TopicPartition;
 
-/// Every stream must be readable, and have the topic that it reads.
+/// Checks that every stream's definition is readable, its topic exists, and its masks and rules
+/// match something.
 pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
     let mut findings = Vec::new();
     for stream in service.registry.all() {

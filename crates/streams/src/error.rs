@@ -1,11 +1,11 @@
-//! Errors of starting the service.
+//! Startup errors of the streams service.
 
 use highwater_kafka::KafkaError;
 
-/// Why the streams service could not start.
+/// An error that prevents the streams service from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StreamsError {
-    /// The topic of the stream resources cannot be made or read.
+    /// The state topic cannot be created or read.
     #[error(
         "STREAMS_STATE_UNREACHABLE: the topic {topic}, which stores the stream definitions, cannot be used: \
          {source}. Kept: everything in the log. Do: check that the log is running, then restart the server."
@@ -13,7 +13,7 @@ pub enum StreamsError {
     State {
         /// The state topic.
         topic: String,
-        /// What the log said.
+        /// The error from the log.
         source: KafkaError,
     },
 }

@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets (rule T5): one plain function per parser, run by `testing/fuzz`. Each accepts
+//! arbitrary bytes. A panic, or a large allocation for a small input, is a bug.
 
 use bytes::Bytes;
 use highwater_cdc::decode::DedupState;
@@ -15,10 +15,10 @@ use crate::resource::qos::QualityOfService;
 use crate::resource::{Resource, is_stream_name, merge};
 use crate::source::log::{TopicPartition, decode};
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// All fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("position-token", token),
     ("position-body", body),
@@ -32,13 +32,13 @@ pub const ENTRIES: &[FuzzEntry] = &[
 fn token(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let sealer = Sealer::new("stream", &TopicPartition::first("topic"), Uuid::nil());
-    // Sealed by nobody who knows the key, it opens only when it is one of ours.
+    // The fuzzer does not know the key, so any token that opens must be a genuine one.
     if let Ok((place, dedup)) = sealer.open(text) {
         assert_eq!(sealer.seal(&place, &dedup), text);
     }
 }
 
-/// What is inside of a token.
+/// Fuzzes the decoder of a token's body.
 fn body(input: &[u8]) {
     let Some((place, dedup)) = token::decode(input) else { return };
     let mut body = Vec::new();
@@ -51,7 +51,7 @@ fn body(input: &[u8]) {
     }
 }
 
-/// A query: `name=value`, joined by `&`.
+/// Fuzzes the connection query string: `name=value` pairs joined by `&`.
 fn begin(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let pair = |text: &str| {
@@ -68,7 +68,7 @@ fn resource(input: &[u8]) {
     round_trip(&value);
 }
 
-/// A resource that is accepted reads the same from what it says of itself.
+/// Checks that an accepted resource parses back unchanged from its own JSON.
 fn round_trip(value: &Value) {
     let Ok(resource) = Resource::parse(value) else { return };
     let again = Resource::parse(&resource.to_json());
@@ -76,7 +76,7 @@ fn round_trip(value: &Value) {
     let _ = resource.contract();
 }
 
-/// A resource and a merge patch, a line each.
+/// Fuzzes merge patches. The input is a resource and a patch, one per line.
 fn patch(input: &[u8]) {
     let mut lines = input.splitn(2, |byte| *byte == b'\n');
     let mut value = || serde_json::from_slice::<Value>(lines.next().unwrap_or_default()).ok();
@@ -85,12 +85,13 @@ fn patch(input: &[u8]) {
     round_trip(&target);
 }
 
-/// A record of the topic that keeps the streams.
+/// Fuzzes the parser of state topic records.
 fn stored(input: &[u8]) {
     let _ = store::parse(&read(Some(input), Vec::new()));
 }
 
-/// The headers `hw` and `hw.states`, a line each, then the value.
+/// Fuzzes the trail record decoder. The input is the `hw` and `hw.states` headers, one per line,
+/// followed by the value.
 fn record(input: &[u8]) {
     let parts: Vec<&[u8]> = input.splitn(3, |byte| *byte == b'\n').collect();
     let mut headers = Vec::new();

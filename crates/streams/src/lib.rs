@@ -1,11 +1,10 @@
-//! Data streams: a change feed that an application can trust, over one topic partition, knowing
-//! no database.
+//! Data streams: a reliable, database-independent change feed over one topic partition.
 //!
-//! A *stream* is a named resource over a trail. A client opens it as a WebSocket and receives
-//! JSON arrays of records, each with an opaque `pos`. It stores the `pos` of the last record whose
-//! effect is durable and gives it back as `begin`; delivery goes on with the next record. What can
-//! be refused is refused before the upgrade, with a typed answer (rule S2), duplicates of a
-//! re-append are suppressed (rules P4 to P6), and a gap is never silent (rule S3).
+//! A *stream* is a named resource over a trail. A client opens it as a WebSocket and receives JSON
+//! arrays of records, each with an opaque `pos`. The client stores the `pos` of the last record
+//! whose effect is durable. When it passes that `pos` as `begin`, delivery resumes with the next
+//! record. Invalid requests are rejected before the upgrade with a typed error (rule S2),
+//! re-appended duplicates are suppressed (rules P4 to P6), and every gap is reported (rule S3).
 //!
 //! `source` fetches a record, and `highwater_cdc::decode` decodes it. `pipeline` decides whether it
 //! is new and wanted, `position` seals its `pos`, and `format` writes its JSON. `fanout` shares the

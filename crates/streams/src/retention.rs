@@ -1,4 +1,5 @@
-//! How long a trail keeps its records, by its settings and by what is written; and how much of that lag has used up.
+//! Estimates how long a trail retains records, from its settings and write rate, and how much of
+//! that time consumer lag has used.
 
 use std::collections::HashSet;
 use std::sync::Weak;
@@ -15,32 +16,36 @@ use crate::source::log::{Log, TopicPartition, first_record};
 
 const MEASURE_EVERY: Duration = Duration::from_secs(15);
 
-/// The recent rate is that of the last so many seconds.
+/// The window for the recent write rate, in seconds.
 const RECENT: i64 = 3_600;
 
-/// What `GET /highwater/v1/streams/NAME/retention` answers.
+/// The response of `GET /highwater/v1/streams/NAME/retention`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Retention {
-    /// What the stream reads.
+    /// The topic that the stream reads.
     pub topic: String,
-    /// Whether only the newest record of each key is sure to stay.
+    /// True if the topic is compacted, so that only the newest record of each key is sure to be
+    /// retained.
     pub compacted: bool,
-    /// `retention.ms` in seconds; `None` where age removes nothing.
+    /// `retention.ms` in seconds, or `None` if records are not deleted by age.
     pub limit_seconds: Option<f64>,
-    /// `retention.bytes`; `None` where size removes nothing.
+    /// `retention.bytes`, or `None` if records are not deleted by size.
     pub limit_bytes: Option<f64>,
-    /// The age of the oldest record: rates were measured over so long.
+    /// The age of the oldest record in seconds, which is the period over which rates were measured.
     pub measured_seconds: f64,
-    /// Offsets a second: of all that is kept, or of the last hour where that is more.
+    /// The write rate in offsets per second, over all retained records or over the last hour,
+    /// whichever is higher.
     pub records_per_second: f64,
-    /// What that makes on disk.
+    /// The write rate in bytes on disk per second.
     pub bytes_per_second: f64,
-    /// Offsets a second at which the slowest connection to this server has caught up, where one had to.
+    /// The catch-up rate of this server's slowest connection in offsets per second, or `None` if no
+    /// connection has had to catch up.
     pub drain_per_second: Option<f64>,
 }
 
 impl Retention {
-    /// Seconds for which a record is kept at this rate; `None` for ever.
+    /// Returns the seconds for which a record is retained at the current rate, or `None` if
+    /// unlimited.
     pub fn kept_seconds(&self) -> Option<f64> {
         let by_size = self.limit_bytes.map(|bytes| bytes / self.bytes_per_second);
         by_size
@@ -90,14 +95,16 @@ async fn limits(log: &dyn Log, topic: &str) -> Result<Retention, KafkaError> {
     })
 }
 
-/// Seconds since the record at or behind an offset was appended; 0 where there is none.
+/// Returns the seconds since the first record at or after `offset` was appended, or 0 if there is
+/// none.
 async fn age(log: &dyn Log, source: &TopicPartition, offset: i64) -> Result<f64, KafkaError> {
     let (record, now) =
         (first_record(log, source, offset).await?, Timestamp::now().as_millisecond());
     Ok(record.map_or(0, |record| now.saturating_sub(record.timestamp).max(0)) as f64 / 1_000.0)
 }
 
-/// Of the connection that is furthest behind: its lag in seconds, and as a share of retention.
+/// Returns the lag of the connection that is furthest behind, in seconds and as a fraction of
+/// retention.
 pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], KafkaError> {
     let (sessions, source) = (stream.sessions(), stream.resource.source());
     let behind = sessions.iter().filter(|session| session.lag() > Some(0));
@@ -120,14 +127,16 @@ pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], Kafk
     Ok([seconds, by_age.max(by_size).max(f64::from(next < start))])
 }
 
-/// Keeps the gauges of lag up to date while the service is there. What cannot be measured is no number.
+/// Updates the lag gauges periodically while the service exists. A failed measurement is reported
+/// as NaN.
 pub(crate) async fn watch(service: Weak<Service>) {
     let mut told = HashSet::new();
     while let Some(service) = service.upgrade() {
         let mut deleted = std::mem::take(&mut told);
         for stream in service.registry.all() {
             tell(&stream.name, lag(service.log.as_ref(), &stream).await.unwrap_or([f64::NAN; 2]));
-            // There also where nobody has ever connected, which is when it matters.
+            // Register the gauge even if no client has ever connected, which is the case that most
+            // needs an alert.
             stream.gauge().increment(0.0);
             deleted.remove(&stream.name);
             told.insert(stream.name.clone());

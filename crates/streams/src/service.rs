@@ -12,21 +12,22 @@ use crate::registry::store;
 use crate::source::log::{Log, TopicPartition};
 use crate::source::schema_cache::SchemaCache;
 
-/// What the handlers share.
+/// The state shared by all handlers and connections.
 pub(crate) struct Service {
     pub(crate) config: StreamsConfig,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) registry: Arc<Registry>,
-    /// Changes of resources happen one after the other. Holds up to where their topic was followed.
+    /// Serializes changes to streams. The value is the offset up to which the state topic has been
+    /// read.
     pub(crate) changing: Mutex<i64>,
-    /// Places for those who read back over a trail.
+    /// Limits the number of concurrent scans of trails.
     pub(crate) scans: Semaphore,
     pub(crate) leases: Leases,
     pub(crate) schemas: Arc<SchemaCache>,
 }
 
 impl Service {
-    /// Waits for the turn to change a stream, and takes in what other servers have changed.
+    /// Acquires the lock for changing streams, and first loads the changes made by other servers.
     pub(crate) async fn turn(&self) -> Result<MutexGuard<'_, i64>, KafkaError> {
         let mut followed = self.changing.lock().await;
         if self.config.is_shared {

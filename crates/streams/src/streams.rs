@@ -20,10 +20,10 @@ use crate::source::kafka_log::KafkaLog;
 use crate::source::log::Log;
 use crate::source::schema_cache::SchemaCache;
 
-/// Connections that may read back over a trail at a time; others wait their turn.
+/// Maximum number of connections that scan a trail concurrently. Others wait.
 const SCANS: usize = 4;
 
-/// How often the changes of other servers are looked for.
+/// The polling interval for changes made by other servers.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 
 /// All data streams of a server. Cheap to clone; clones are the same service.
@@ -52,12 +52,12 @@ impl std::fmt::Debug for Streams {
 }
 
 impl Streams {
-    /// Starts the service over the log that `config` names, with the streams that the state topic
-    /// holds.
+    /// Starts the service on the log that `config` specifies, and loads the streams from the state
+    /// topic.
     ///
     /// # Errors
-    /// When the state topic cannot be made or read. A stream in it that this release cannot read is
-    /// refused by name; the others work.
+    /// Fails if the state topic cannot be created or read. A stored stream that this release cannot
+    /// read is not an error here: requests for it are rejected, and the other streams work.
     pub async fn start(config: StreamsConfig) -> Result<Self, StreamsError> {
         let log = Arc::new(KafkaLog::new(&config.bootstrap));
         Self::start_over(log, config).await
@@ -84,9 +84,9 @@ impl Streams {
         Ok(Self { service })
     }
 
-    /// The routes: `/services/v2/stream…` and `/highwater/v1/streams…`. Who may address them by a
-    /// browser (rule A3) is decided in front of them, as is who may at all: a request bears the
-    /// [`highwater_access::Pass`] of its user as an extension, and without one needs no grant.
+    /// Returns the routes under `/services/v2/stream…` and `/highwater/v1/streams…`. The caller
+    /// must check browser origins (rule A3) and authenticate requests. A request carries its user's
+    /// [`highwater_access::Pass`] as an extension; a request without one needs no grant.
     pub fn router(&self) -> Router {
         rest::router(self.service.clone())
     }
@@ -96,7 +96,7 @@ impl Streams {
         crate::api::status::all(&self.service)
     }
 
-    /// What an operator should know of the streams.
+    /// Runs the stream health checks for `highwater doctor`.
     pub async fn examine(&self) -> Vec<Finding> {
         doctor::examine(&self.service).await
     }

@@ -1,4 +1,4 @@
-//! Times as records show them.
+//! Timestamp formatting for records.
 
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimePrinter;
@@ -10,7 +10,7 @@ const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(6));
 pub(crate) struct Iso(Timestamp);
 
 impl Iso {
-    /// Returns `None` beyond the years that the form has.
+    /// Returns `None` if the time is outside the supported range of years.
     pub(crate) fn new(microseconds: i64) -> Option<Self> {
         Timestamp::from_microsecond(microseconds).ok().map(Self)
     }
@@ -29,7 +29,7 @@ pub(crate) fn iso(microseconds: i64) -> Option<String> {
     Iso::new(microseconds).map(|time| PRINTER.timestamp_to_string(&time.0))
 }
 
-/// The time now.
+/// Returns the current time in ISO 8601 format.
 pub(crate) fn now() -> String {
     iso(Timestamp::now().as_microsecond()).unwrap_or_default()
 }

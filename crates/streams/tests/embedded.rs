@@ -1,5 +1,6 @@
-//! Connections over the real broker and log: purge, cut, a topic made anew, restarts, a slow
-//! reader. What can go wrong in between is tested over a log in memory, in `src/tests`.
+//! Stream connections against the real broker and log: purges, truncation, recreated topics,
+//! restarts and a slow reader. Finer failure cases are tested against an in-memory log in
+//! `src/tests`.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -24,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 
-/// No step takes longer, unless something hangs.
+/// Timeout for any step. Exceeding it means that something hangs.
 const PATIENCE: Duration = Duration::from_secs(30);
 const TRAIL: &str = "shop";
 
@@ -44,7 +45,7 @@ struct Running {
 }
 
 impl Server {
-    /// With an empty trail and a stream `orders` over it.
+    /// Starts a server with an empty trail and a stream `orders` over it.
     async fn start() -> Self {
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut server = Self { dir: tempfile::tempdir().unwrap(), listen, running: None };
@@ -97,7 +98,7 @@ impl Server {
         self.running.as_mut().unwrap()
     }
 
-    /// A producer that lost records of its own to a cut cannot go on.
+    /// Replaces the producer, which cannot continue after a truncation removed its records.
     fn make_writer(&mut self) {
         let bootstrap = self.listen.to_string();
         self.running().writer = at_least_once(&WriterSettings::new(&bootstrap)).unwrap();
@@ -149,7 +150,7 @@ impl Server {
     }
 }
 
-/// Whether an answer has come whole.
+/// Returns true if the HTTP response is complete.
 fn is_whole(answer: &[u8]) -> bool {
     let text = String::from_utf8_lossy(answer).to_ascii_lowercase();
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return false };
@@ -192,7 +193,7 @@ struct Client {
 }
 
 impl Client {
-    /// The next record with a position, or the close code.
+    /// Returns the next record that has a position, or the close code.
     async fn next(&mut self) -> Result<Value, u16> {
         loop {
             while let Some(record) = self.waiting.pop() {
@@ -212,7 +213,7 @@ impl Client {
         }
     }
 
-    /// The ids and positions of the next rows.
+    /// Returns the ids and positions of the next `count` rows.
     async fn rows(&mut self, count: usize) -> (Vec<u64>, Vec<String>) {
         let (mut ids, mut positions) = (Vec::new(), Vec::new());
         for _ in 0..count {
@@ -234,7 +235,7 @@ async fn a_client_sees_everything_once_through_restarts_and_re_appends() {
     drop(client);
     server.down().await;
     server.up().await;
-    // The source delivers again what it does not know to be stored.
+    // The source redelivers the records that it does not know to be stored.
     server.write(31..=70).await;
     let mut client = server.connect(&format!("?begin={}", positions[19])).await;
     let mut now = server.connect("?begin=now").await;
@@ -243,7 +244,7 @@ async fn a_client_sees_everything_once_through_restarts_and_re_appends() {
     server.write(61..=80).await;
     assert_eq!(client.rows(10).await.0, Vec::from_iter(71..=80));
     assert_eq!(now.rows(10).await.0, Vec::from_iter(71..=80));
-    // The same records have the same positions from everywhere.
+    // Records have the same positions regardless of where a connection began.
     let (_, whole) = server.connect("").await.rows(70).await;
     assert_eq!(whole, [positions, later].concat());
     server.down().await;
@@ -260,7 +261,7 @@ async fn a_purged_position_is_gone_and_the_one_before_the_start_is_not() {
     assert_eq!(server.refused(&positions[2]).await, (410, "position_gone".to_owned()));
     let (ids, _) = server.connect(&format!("?begin={}", positions[3])).await.rows(6).await;
     assert_eq!(ids, Vec::from_iter(5..=10));
-    // An idle trail that aged whole: a client at its end has missed nothing.
+    // All records of an idle trail have expired, but a client at its end has missed nothing.
     partition.delete_records(10).unwrap();
     let mut client = server.connect(&format!("?begin={}", positions[9])).await;
     server.write([11]).await;
@@ -270,7 +271,7 @@ async fn a_purged_position_is_gone_and_the_one_before_the_start_is_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cut_or_remade_trail_is_another_history() {
     let mut server = Server::start().await;
-    // Two batches, for a log is cut between batches.
+    // Write two batches, because a log is truncated only at batch boundaries.
     server.write(1..=6).await;
     server.write(7..=10).await;
     let mut client = server.connect("").await;
@@ -308,8 +309,8 @@ async fn a_slow_reader_gets_everything() {
     assert_eq!(client.rows(rest).await.0, Vec::from_iter(2..=ROWS));
 }
 
-/// A part of the change of key `event` to `event + 1000`, as a connector with topics of tables
-/// writes it: the key chooses the partition.
+/// Builds one part of the key change from `event` to `event + 1000`, as a connector with per-table
+/// topics writes it. The key determines the partition.
 fn part(event: u64, part: u32) -> OutgoingRecord {
     let key = |id: u64| Bytes::from(json!({"id": id}).to_string());
     let (old, new) = (event, event + 1_000);
@@ -356,7 +357,7 @@ async fn a_changed_key_is_shown_by_the_streams_of_its_partitions() {
     server.running().writer.commit().await.unwrap();
     let (mut updates, mut halves) = (0, 0);
     for partition in 0..PARTITIONS {
-        // What the topic holds says what a stream has to show, wherever the keys' hashes led.
+        // Derive the expected records from the topic's contents, wherever the keys were hashed to.
         let mut deleted = Vec::new();
         let mut created = Vec::new();
         let mut sort = |record: highwater_kafka::ReadRecord| {

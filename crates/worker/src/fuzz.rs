@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets (rule T5): one function per parser, run by `testing/fuzz`. Each accepts arbitrary
+//! bytes. A panic, or high memory use for a small input, is a bug.
 
 use bytes::Bytes;
 use highwater_connector::{GENERATION_HEADER, TAIL_HEADER};
@@ -8,10 +8,10 @@ use highwater_kafka::ReadRecord;
 use crate::rest::offsets;
 use crate::storage::{ConfigState, offset_store, status_store};
 
-/// A parser's name, and the function that gives it any bytes.
+/// A parser's name and the function that feeds it arbitrary bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// The fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("worker-config-record", config),
     ("worker-offset-record", offset),
@@ -20,7 +20,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("connector-file", connector_file),
 ];
 
-/// Key and value, a line each.
+/// Splits the input into key and value at the first newline.
 fn split(input: &[u8]) -> (Option<&[u8]>, Option<&[u8]>) {
     let mut parts = input.splitn(2, |byte| *byte == b'\n');
     (parts.next(), parts.next())
@@ -34,7 +34,8 @@ fn config(input: &[u8]) {
     assert!(state.is_empty(), "a tombstone takes everything back: {state:?}");
 }
 
-/// Key, headers `hw.tail` and `hw.generation`, and value, a line each.
+/// Fuzzes offset records. The input has one line each for the key, the headers `hw.tail` and
+/// `hw.generation`, and the value.
 fn offset(input: &[u8]) {
     let mut parts = input.splitn(4, |byte| *byte == b'\n').map(Bytes::copy_from_slice);
     let key = parts.next();

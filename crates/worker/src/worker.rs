@@ -1,4 +1,4 @@
-//! The handle that a program holds.
+//! The public handle to a running worker.
 
 use std::sync::Arc;
 
@@ -16,25 +16,25 @@ use crate::rest;
 use crate::status::Blocked;
 use crate::summary::{self, ConnectorSummary};
 
-/// Why a worker could not start.
+/// The reason why a worker could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
-    /// The log refused or could not be reached within the start time-out.
+    /// The log rejected the worker, or could not be reached within the start timeout.
     #[error("the worker cannot use the log at {bootstrap}: {source}")]
     Log {
-        /// Address list that was tried.
+        /// The bootstrap addresses that were tried.
         bootstrap: String,
-        /// What the log said last.
+        /// The last error from the log.
         source: KafkaError,
     },
-    /// The group of workers has members of another kind, such as Kafka Connect's own workers.
+    /// The worker group has members of another protocol type, such as Kafka Connect workers.
     #[error(
         "the worker group {group} is in use by clients that are not Highwater workers: {source}"
     )]
     GroupTaken {
         /// Name of the group.
         group: String,
-        /// What the log said.
+        /// The group coordinator's error.
         source: KafkaError,
     },
 }
@@ -43,16 +43,16 @@ pub enum WorkerError {
 #[derive(Clone)]
 pub struct Worker {
     herder: Arc<Herder>,
-    /// Follows the folder of connector files.
+    /// The task that applies the folder of connector files.
     reconciler: Arc<Mutex<Option<Reconciler>>>,
 }
 
 impl Worker {
-    /// Restores everything from the log and starts the connectors that shall run.
+    /// Restores the state from the log, and starts the connectors that should run.
     ///
     /// # Errors
-    /// When the log cannot be used within [`WorkerConfig::start_timeout`], or the group of workers is
-    /// one of another kind.
+    /// The log cannot be used within [`WorkerConfig::start_timeout`], or the worker group has
+    /// members of another type.
     pub async fn start(config: WorkerConfig, connectors: Vec<Plugin>) -> Result<Self, WorkerError> {
         let (bootstrap, group) = (config.bootstrap.to_string(), config.group_id.clone());
         let (sharing, address) = (config.sharing.clone(), bootstrap.clone());
@@ -71,13 +71,14 @@ impl Worker {
         Ok(Self { herder, reconciler })
     }
 
-    /// Kafka Connect's REST API. It answers unknown paths too, so a router that is merged with it
-    /// must have no fallback of its own.
+    /// Returns Kafka Connect's REST API. It also handles unknown paths, so a router merged with it
+    /// must not have its own fallback.
     pub fn router(&self) -> Router {
         rest::router(Arc::clone(&self.herder))
     }
 
-    /// Name and state of the connector that writes a topic, wherever it runs: RUNNING only where its tasks are.
+    /// Returns the name and state of the connector that writes a topic, on any worker. The state is
+    /// RUNNING only if its tasks are running too.
     pub fn writer_of(&self, topic: &str) -> Option<(String, &'static str)> {
         let writes = |name: &String| match self.herder.plan(name) {
             Ok(plan) => plan.topics.as_ref().is_some_and(|topics| ownership::writes(topics, topic)),
@@ -109,25 +110,26 @@ impl Worker {
         *self.herder.runners.log_full.lock() = full.map(|(cause, since)| Blocked { cause, since });
     }
 
-    /// The numbers of all tasks, in Prometheus' text format.
+    /// Returns the metrics of all local tasks in Prometheus' text format.
     pub fn metrics(&self) -> String {
         self.herder.shared.meters.text()
     }
 
-    /// What an operator should know of the connectors and of their sources.
+    /// Returns the doctor's findings about the connectors and their sources.
     pub async fn examine(&self) -> Vec<Finding> {
-        // Boxed: the whole of it, with a source's connection inside, is too deep for a caller's type.
+        // Boxed, because a future that contains a source's connection exceeds the compiler's type
+        // depth limit.
         Box::pin(connectors::examine(&self.herder)).await
     }
 
-    /// What an operator should know of the cluster that keeps the log: how it keeps the topics that the
-    /// worker relies on, the brokers' clocks and disks.
+    /// Returns the doctor's findings about the Kafka cluster: the settings of the worker's topics,
+    /// and the brokers' clocks and disks.
     pub async fn examine_cluster(&self) -> Vec<Finding> {
         Box::pin(kafka::examine(&self.herder)).await
     }
 
-    /// Drains all tasks to the end of a transaction, each within its bound, and ends them. What
-    /// operators want stays as it is: the next start goes on.
+    /// Drains each task to the end of a transaction, within its drain timeout, and stops it. Target
+    /// states are unchanged, so the next start resumes the connectors.
     pub async fn shutdown(&self) {
         let reconciler = self.reconciler.lock().await.take();
         if let Some(reconciler) = reconciler {

@@ -1,4 +1,5 @@
-//! The AsyncAPI 3.0 document of a stream, as its client sees it: one channel, from which it receives.
+//! The AsyncAPI 3.0 document of a stream, from the client's perspective: one channel that it
+//! receives from.
 
 use serde_json::{Value, json};
 
@@ -7,7 +8,8 @@ use crate::format::schema;
 use crate::resource::edits::EDITABLE;
 use crate::resource::{BASE, Resource};
 
-/// What of one document is another in the second, as a merge patch of `asyncApi`; `None` where more is than may be.
+/// Returns the differences between two documents as a merge patch for `asyncApi`. Returns `None` if
+/// a non-editable field differs.
 pub(super) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
     let mut patch = json!({});
     for (name, place) in EDITABLE {
@@ -21,7 +23,7 @@ pub(super) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
     (before == after).then_some(patch)
 }
 
-/// The document, for a client that reaches the server as `host` by `protocol`.
+/// Builds the document for a client that reaches the server at `host` over `protocol`.
 pub(crate) fn document(name: &str, resource: &Resource, host: &str, protocol: &str) -> Value {
     let mut document = unedited(name, resource, host, protocol);
     for (name, place) in EDITABLE {
@@ -53,7 +55,8 @@ fn unedited(name: &str, resource: &Resource, host: &str, protocol: &str) -> Valu
     })
 }
 
-/// Generated clients ask for every parameter that is described, so the optional ones are not.
+/// Describes the stream's channel. Optional parameters are omitted, because generated clients
+/// require every described parameter.
 fn channel(name: &str) -> Value {
     let begin = json!({
         "type": "string",

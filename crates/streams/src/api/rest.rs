@@ -1,4 +1,4 @@
-//! The REST interface of the resources.
+//! The REST API for stream resources.
 
 use std::sync::Arc;
 
@@ -68,7 +68,8 @@ async fn describe(
     Ok(as_yaml(&document(&service, &*service.registry.get(&name)?, &headers)))
 }
 
-/// Takes the document with its edits, or those alone.
+/// Edits the AsyncAPI document. The body is either the whole edited document or only the changed
+/// fields.
 async fn edit(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
@@ -168,7 +169,8 @@ async fn change(
     Ok(stored(&service, &headers, StatusCode::OK, &stream).await)
 }
 
-/// Answers a change with the stream, and with its warnings as the envelope's messages.
+/// Builds the response to a create or update: the stream, with its warnings as the envelope's
+/// messages.
 async fn stored(
     service: &Service,
     headers: &HeaderMap,
@@ -184,7 +186,7 @@ async fn stored(
     (status, axum::Json(body)).into_response()
 }
 
-/// Applies a merge patch. Connections end when it changes anything.
+/// Applies a merge patch. If the patch changes anything, the stream's connections are closed.
 async fn apply(service: &Service, name: &str, patch: &Value) -> Result<Arc<Stream>, ApiError> {
     let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     let stream = service.registry.get(name)?;
@@ -211,7 +213,7 @@ async fn remove(
     Ok(envelope(StatusCode::OK, json!([]), Value::Null))
 }
 
-/// Stores a stream, then lets it take effect.
+/// Stores a stream, then activates it in the registry.
 async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
     let topic = &service.config.state_topic;
     store::store(service.log.as_ref(), topic, name, &resource).await.map_err(not_stored)?;
@@ -234,7 +236,7 @@ fn checked(document: &Value) -> Result<Resource, ApiError> {
     })
 }
 
-/// A body must say what it is (rule A3).
+/// Requires the body's `Content-Type` to be one of `types` (rule A3).
 fn check_media(headers: &HeaderMap, types: &[&str]) -> Result<(), ApiError> {
     let given = headers.get(header::CONTENT_TYPE).and_then(|given| given.to_str().ok());
     let media = given.and_then(|given| given.split(';').next()).unwrap_or_default().trim();
@@ -273,7 +275,7 @@ fn links(base: &str, name: &str) -> Value {
     ])
 }
 
-/// Absolute links start with this: the client reached the server by it.
+/// Returns the scheme and host by which the client reached the server, for use in absolute links.
 fn base_url(service: &Service, headers: &HeaderMap) -> String {
     format!("{}://{}", if service.config.has_tls { "https" } else { "http" }, host(headers))
 }

@@ -1,4 +1,4 @@
-//! How the streams are doing: `/highwater/v1/streams`.
+//! Stream status endpoints under `/highwater/v1/streams`.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::retention::{self, Retention};
 use crate::service::Service;
 use crate::source::log::TopicPartition;
 
-/// A stream's short status names this many clients.
+/// The number of slowest clients listed in a stream's status summary.
 const SLOWEST_CLIENTS: usize = 5;
 
-/// All streams in short.
+/// Returns a status summary of every stream.
 pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
     Json(json!({"streams": all(&service)}))
 }
@@ -33,7 +33,7 @@ pub(crate) fn all(service: &Service) -> Vec<Value> {
     streams
 }
 
-/// One stream with its connections.
+/// Returns one stream's status, including its connections.
 pub(crate) async fn show(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
@@ -48,7 +48,7 @@ pub(crate) async fn show(
     Ok(Json(status))
 }
 
-/// How long the records of a stream are kept, and how fast they come.
+/// Returns the retention and write rate of a stream's topic.
 pub(crate) async fn retention(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
@@ -76,7 +76,7 @@ fn brief(stream: &Stream) -> Value {
     })
 }
 
-/// One sentence (rule U4).
+/// Summarizes the connections' activity in one sentence (rule U4).
 fn activity(sessions: &[Arc<SessionStatus>]) -> String {
     let lags: Vec<Option<i64>> = sessions.iter().map(|session| session.lag()).collect();
     let behind = lags.iter().filter(|lag| lag.is_some_and(|lag| lag > 0)).count();
@@ -91,7 +91,7 @@ fn activity(sessions: &[Arc<SessionStatus>]) -> String {
     }
 }
 
-/// 64-bit numbers stand as texts (rule U1).
+/// Describes a connection. 64-bit numbers are written as strings (rule U1).
 fn describe(session: &SessionStatus) -> Value {
     let progress = *session.progress.lock();
     json!({
@@ -109,7 +109,7 @@ fn describe(session: &SessionStatus) -> Value {
     })
 }
 
-/// The edges of the trail, or why they are not known.
+/// Returns the trail's watermarks, or the error that prevented reading them.
 async fn trail(service: &Service, source: &TopicPartition) -> Value {
     match service.log.watch(source).await {
         Ok(edges) => {

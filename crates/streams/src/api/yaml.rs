@@ -1,12 +1,14 @@
-//! JSON as YAML in block style. What is not a plain word stands as in JSON, which YAML 1.2 reads alike.
+//! Writes JSON as block-style YAML. Scalars and keys other than plain words keep their JSON form,
+//! which is valid YAML 1.2.
 
 use serde_json::Value;
 
-/// A document of an object.
+/// Renders a JSON object as a YAML document.
 pub(crate) fn document(value: &Value) -> String {
     let mut text = "---".to_owned();
     write(&mut text, value, 0);
-    // JSON has these as they are inside of a text; YAML does not, or takes them for the end of a line.
+    // JSON allows these characters unescaped in a string. YAML rejects them or reads them as line
+    // breaks.
     let escaped = |c| match c {
         '\u{7f}'..='\u{9f}' | '\u{fffe}' | '\u{ffff}' => format!("\\u{:04x}", u32::from(c)),
         _ => c.to_string(),

@@ -16,34 +16,35 @@ use crate::source::cursor::{Cursor, Interruption};
 use crate::source::overlap;
 use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 
-/// Bytes at which a chunk ends, however much its records grow on the way out.
+/// Maximum size of a chunk in bytes. Records can grow considerably when they are formatted.
 const LONGEST: usize = 4 << 20;
 
-/// See the module.
+/// The formatted records of one fetch, shared by all connections at the same position.
 pub(crate) struct Chunk {
     pub(crate) pieces: Vec<Piece>,
     pub(crate) bytes: usize,
-    /// Duplicates that were left out.
+    /// The number of duplicates that were suppressed.
     pub(crate) suppressed: u64,
-    /// Where reading stands behind it, or why it cannot go on. What stands before a fault is whole, and is sent.
+    /// The read state after this chunk, or the reason to close. Records before an error are
+    /// complete and are still sent.
     pub(crate) next: Result<Arc<Reading>, CloseReason>,
 }
 
-/// All that decides what the next chunk is.
+/// The read state that determines the next chunk.
 #[derive(Clone)]
 pub(crate) struct Reading {
     pub(crate) cursor: Cursor,
     pub(crate) processor: Processor,
     pub(crate) on_gone: OnGone,
-    /// A position that begins here, where one may be stored.
+    /// A `pos` that resumes from here, or None if this is not a safe point to store one.
     pub(crate) pos: Option<String>,
     pub(crate) schemas: Arc<SchemaCache>,
-    /// The descriptions used last, by the server's name.
+    /// The most recently used schema topic, with its server name.
     pub(crate) tables: Option<(String, Arc<SchemaTopic>)>,
 }
 
 impl Reading {
-    /// Whether two of the same fan-out group will read the same.
+    /// Returns true if two readings in the same fan-out group will produce the same chunks.
     pub(crate) fn stands_with(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || (self.cursor.stands_with(&other.cursor)
@@ -51,7 +52,8 @@ impl Reading {
                 && self.processor.stands_with(&other.processor))
     }
 
-    /// Waits for records, and makes a chunk of those below the offset that `end` chooses for the end of the fetch.
+    /// Waits for records and formats them as a chunk. `end` receives the fetch's end offset and
+    /// returns the offset at which the chunk should stop.
     pub(crate) async fn read(mut self, end: impl FnOnce(i64) -> i64) -> Chunk {
         let mut batch = self.processor.begin_batch();
         let mut suppressed = 0;
@@ -83,7 +85,7 @@ impl Reading {
                 Outcome::NeedsOverlap(from) => self.read_back(record.offset, from).await?,
                 Outcome::NeedsEnd(mut extent) => {
                     self.processor.extend(&mut extent, behind)?;
-                    // What stands before a transaction does not wait for its end.
+                    // Send the records before this transaction now, instead of waiting for its end.
                     if extent.is_open() && last.is_some() {
                         break;
                     }
@@ -110,18 +112,19 @@ impl Reading {
         Ok(())
     }
 
-    /// Reads on until the end of a transaction is found, or no more of it comes.
+    /// Reads ahead until the transaction's end is found, or until no further record of it arrives
+    /// within the timeout.
     async fn read_ahead(&mut self, mut extent: Extent) -> Result<(), CloseReason> {
         let mut ahead = self.cursor.clone();
         let patience = ahead.limits.transaction_wait;
         let mut deadline = Instant::now() + patience;
-        // What is in the log already is read, however long that takes.
+        // Records that are already in the log are read regardless of the timeout.
         let known = ahead.edges().borrow().last_stable;
         while extent.is_open() {
             let reached = extent.reached();
             match timeout_at(deadline, ahead.read()).await {
                 Ok(Ok(records)) => self.processor.extend(&mut extent, &records)?,
-                // The reading's own cursor comes to the gap, too, and tells of it.
+                // The main cursor will reach the gap too, and will report it.
                 Err(_) | Ok(Err(Interruption::Purged { .. })) => break,
                 Ok(Err(interruption)) => {
                     return Err(CloseReason::interrupted(&ahead, interruption));
@@ -135,7 +138,7 @@ impl Reading {
         Ok(())
     }
 
-    /// Goes on behind a gap where that was asked for; else says why not.
+    /// Resumes after purged records if `onGone` allows it. Otherwise returns the reason to close.
     async fn interrupted(
         &mut self,
         interruption: Interruption,
@@ -153,7 +156,7 @@ impl Reading {
         );
         self.processor.lose_track(Transactions::default());
         self.cursor.skip_to(until);
-        // Who stored the old one again would take the gap for dealt with.
+        // A client that stored the old `pos` again would wrongly consider the gap handled.
         self.pos = None;
         Ok(())
     }

@@ -1,7 +1,9 @@
-//! Frame once, send many: the connections to a stream that have asked for the same share their chunks.
+//! Connections to a stream with the same options share their chunks, so each chunk is formatted
+//! once and sent many times.
 //!
-//! A chunk is made by a task of its own, so no client can hold up another. Who falls behind what is kept here has
-//! its chunks made from the log again, and meets the others where one of theirs begins.
+//! Each chunk is built by its own task, so no client can block another. A client that falls behind
+//! the cached chunks has its chunks rebuilt from the log, and rejoins the others at one of their
+//! chunk boundaries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -21,19 +23,21 @@ use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{ConnectionRequest, Sending};
 use crate::resource::qos::{OnGone, QualityOfService};
 
-/// Bytes of chunks that are kept for each connection but one, and at most.
+/// Cache size in bytes per connection beyond the first. `KEPT_MOST` is the upper limit.
 const KEPT_EACH: usize = 2 << 20;
 const KEPT_MOST: usize = 32 << 20;
-/// What a chunk is taken to weigh beside its text.
+/// Estimated memory of a chunk in bytes, excluding its text.
 const OVERHEAD: usize = 4 << 10;
-/// Nothing is kept of a trail that is quiet for so long.
+/// The idle time of a trail after which the cache is emptied.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// What decides, beside its stream and where it stands, what a connection gets.
+/// The key of a fan-out group: everything besides the stream and position that determines a
+/// connection's output.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Terms {
     topic: (Uuid, i32),
-    /// In force when it was opened. What was read before a log was cut, which raises it, is for nobody who came after.
+    /// The leader epoch when the connection opened. Truncation raises the epoch, so later
+    /// connections never share chunks read before it.
     leader_epoch: Option<i32>,
     sight: Option<Sight>,
     asked: (QualityOfService, Sending, OnGone),
@@ -55,27 +59,28 @@ impl Terms {
     }
 }
 
-/// Connections of the same terms; each holds it once.
+/// The connections with equal `Terms`. Each holds one reference, so the reference count is the
+/// number of connections.
 pub(crate) struct FanoutGroup {
     pub(crate) terms: Terms,
     pub(crate) log_status: LogStatusCache,
     shelf: Mutex<Shelf>,
 }
 
-/// A chunk that is made, or will be as long as somebody holds this.
+/// A chunk that is built or being built. Dropping the last reference cancels the work.
 pub(crate) struct Coming {
     pub(crate) from: Arc<Reading>,
-    /// `None` where its task was ended.
+    /// Resolves to `None` if the task was aborted or panicked.
     pub(crate) chunk: Shared<BoxFuture<'static, Option<Arc<Chunk>>>>,
 }
 
 #[derive(Default)]
 struct Shelf {
-    /// By the offset at which they begin.
+    /// The live chunks, by start offset.
     known: BTreeMap<i64, Vec<Weak<Coming>>>,
-    /// Additions to `known` before what is no more is taken out of it.
+    /// The number of insertions left before dead entries are removed from `known`.
     until_sweep: usize,
-    /// The newest, each with its weight.
+    /// The most recent chunks, each with its size in bytes.
     kept: VecDeque<(Arc<Coming>, usize)>,
     bytes: usize,
 }
@@ -85,7 +90,8 @@ impl FanoutGroup {
         Arc::new(Self { terms, log_status: LogStatusCache::default(), shelf: Mutex::default() })
     }
 
-    /// The next chunk of a connection that stands there.
+    /// Returns the next chunk for a connection at `from`, and starts building it if no matching
+    /// chunk exists.
     pub(crate) fn next(self: &Arc<Self>, from: &Arc<Reading>) -> Arc<Coming> {
         let mut shelf = self.shelf.lock();
         let known = shelf.known.get(&from.cursor.next()).into_iter().flatten().rev();
@@ -121,7 +127,8 @@ async fn make(group: Weak<FanoutGroup>, from: Arc<Reading>, own: Weak<Coming>) -
 }
 
 impl Coming {
-    /// What has failed is tried anew.
+    /// Returns true if this chunk can be used for `from`. A failed chunk is not reused, so that the
+    /// read is retried.
     fn serves(&self, from: &Reading) -> bool {
         let is_good = |chunk: Arc<Chunk>| chunk.next.is_ok();
         self.from.stands_with(from)
@@ -136,14 +143,14 @@ impl Shelf {
         coming
     }
 
-    /// How many offsets are left.
+    /// Removes dead entries and returns the number of remaining offsets.
     fn sweep(&mut self) -> usize {
         self.known.values_mut().for_each(|all| all.retain(|it| it.strong_count() > 0));
         self.known.retain(|_, all| !all.is_empty());
         self.known.len()
     }
 
-    /// The last offset above `from` and up to `end` at which a chunk begins.
+    /// Returns the highest offset above `from` and up to `end` at which a chunk starts.
     fn last_beginning(&self, from: i64, end: i64) -> Option<i64> {
         Some(*self.known.range(..=end).next_back()?.0).filter(|offset| *offset > from)
     }

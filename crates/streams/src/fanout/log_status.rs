@@ -1,4 +1,4 @@
-//! What heartbeats say of the trail and of what writes it, asked once for many connections.
+//! The trail and connector status reported in heartbeats, queried once for many connections.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::pipeline::stream_context::StreamContext;
 use crate::source::log::Log;
 use crate::time;
 
-/// How long the log may take to tell, and how long what it told is repeated.
+/// The timeout of a status query, and the time for which its result is cached.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// Members of a heartbeat; each is null where there is none, or it is not known.
+/// Status fields of a heartbeat. Each is null if it does not apply or is unknown.
 #[derive(Clone)]
 pub(crate) struct LogStatus {
     pub(crate) oldest: Value,
@@ -27,7 +27,7 @@ pub(crate) struct LogStatus {
     made: Instant,
 }
 
-/// The latest status.
+/// A cache of the latest `LogStatus`.
 #[derive(Default)]
 pub(crate) struct LogStatusCache(Mutex<Option<LogStatus>>);
 
@@ -42,7 +42,7 @@ impl LogStatusCache {
         let mut newest = self.0.lock().await;
         match newest.as_ref().filter(|status| status.made.elapsed() < FRESH) {
             Some(status) => status.clone(),
-            // Boxed: each connection would else have room for all these requests, for ever.
+            // Boxed, or every connection would permanently reserve memory for this future.
             None => {
                 let status = Box::pin(make(log, writer_of, context, edges, newest.as_ref())).await;
                 newest.insert(status).clone()
@@ -74,7 +74,8 @@ async fn make(
     }
 }
 
-/// The log start, and the record there, which is read once: it may be large.
+/// Returns the log start offset and a description of the record there. The record may be large, so
+/// it is read again only when the log start changes.
 async fn oldest(
     log: &dyn Log,
     context: &StreamContext,
@@ -88,7 +89,8 @@ async fn oldest(
     Some((start, oldest))
 }
 
-/// Rule L8.
+/// Describes the open transaction that holds back the last stable offset, if there is one (rule
+/// L8).
 async fn held_by(log: &dyn Log, context: &StreamContext, edges: Watermarks) -> Option<Value> {
     if edges.last_stable >= edges.high_watermark {
         return None;

@@ -1,4 +1,4 @@
-//! Records as text, in runs that connections can share.
+//! Formatted records, grouped into runs that connections can share.
 
 use std::sync::Arc;
 
@@ -9,45 +9,45 @@ use uuid::Uuid;
 
 use crate::format::cloud_event;
 
-/// Bytes of a run of several records, at most: one fits into the smallest message.
+/// Maximum size in bytes of a run of several records. It fits into the smallest allowed message.
 const LONGEST_RUN: usize = 60 << 10;
 
-/// The position of a record that was put into a run.
+/// The offset and `pos` of a record in a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Sent {
     pub(crate) offset: i64,
     pub(crate) pos: String,
 }
 
-/// Records that go into the same message.
+/// Consecutive records that are always sent in the same message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Run {
     /// A JSON array, never empty.
     pub(crate) text: Bytes,
     pub(crate) records: u64,
-    /// The last data record in it.
+    /// The last data record in the run.
     pub(crate) last: Option<Sent>,
 }
 
-/// What a batch is made of.
+/// An element of a batch.
 #[derive(Debug)]
 pub(crate) enum Piece {
     Run(Run),
-    /// Rows of this shape follow; a client that does not know it is told here.
+    /// The description of the rows that follow. It is sent to a client that does not have it yet.
     Table(Arc<TableDescription>),
 }
 
-/// Records that are being written.
+/// A builder for a sequence of runs and table descriptions.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pieces: Vec<Piece>,
-    /// Of all records.
+    /// Total size in bytes of all records.
     bytes: usize,
-    /// Of the run that is open, as the next two.
+    /// The text of the open run. `records` and `last` also describe that run.
     text: Vec<u8>,
     records: u64,
     last: Option<Sent>,
-    /// `source` of the CloudEvents that records are put into, if they are.
+    /// The CloudEvents `source`, or None if records are not wrapped in CloudEvents.
     event_source: Option<String>,
 }
 
@@ -79,13 +79,13 @@ impl Batch {
         self.text = text;
     }
 
-    /// Adds a record that is none of the trail.
+    /// Adds a metadata record, which has no position in the trail.
     pub(crate) fn add(&mut self, record: &Value) {
         let write = |out: &mut Vec<u8>| out.extend_from_slice(record.to_string().as_bytes());
         self.push(cloud_event::METADATA, || Uuid::new_v4().to_string(), write);
     }
 
-    /// Adds a record of the trail, which `write` appends with its position.
+    /// Adds a data record. `write` appends its JSON and receives its `pos`.
     pub(crate) fn add_change(
         &mut self,
         id: &str,
@@ -110,7 +110,7 @@ impl Batch {
         self.pieces.extend(run.map(Piece::Run));
     }
 
-    /// The run that is open, if one is.
+    /// Finishes and returns the open run, or None if it is empty.
     pub(crate) fn take(&mut self) -> Option<Run> {
         let records = Some(std::mem::take(&mut self.records)).filter(|records| *records > 0)?;
         self.text.push(b']');

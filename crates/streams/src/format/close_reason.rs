@@ -1,4 +1,4 @@
-//! Why a connection ends: the close code, and the record before it that says more.
+//! The reasons for closing a connection: the close code, and the error record sent before it.
 
 use highwater_cdc::decode::DecodeError;
 use highwater_kafka::KafkaError;
@@ -10,49 +10,49 @@ use crate::resource::metafields::Meta;
 use crate::source::cursor::{Cursor, Interruption};
 use crate::source::log::TopicPartition;
 
-/// WebSocket close codes. Those from 4000 on are ours.
+/// WebSocket close codes. Codes from 4000 are specific to Highwater.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CloseCode {
-    /// The server stops.
+    /// The server is shutting down.
     GoingAway = 1001,
-    /// The client broke the rules of frames.
+    /// The client violated the WebSocket framing rules.
     ProtocolError = 1002,
-    /// A text from the client is not UTF-8.
+    /// A text message from the client is not valid UTF-8.
     NotText = 1007,
     /// A message from the client is too large.
     TooLarge = 1009,
-    /// What the client logged in with is no longer good.
+    /// The client's credential is no longer valid.
     CredentialEnded = 4000,
-    /// It may read less than it could.
+    /// The client's read permissions were reduced.
     GrantWithdrawn = 4001,
-    /// The client sent what it must not send.
+    /// The client sent an unexpected message.
     Unexpected = 4002,
-    /// Another connection has taken its name.
+    /// Another connection took over this consumer name.
     Fenced = 4003,
-    /// The client did not show that it lives.
+    /// The client failed the liveness check.
     Liveness = 4004,
-    /// The client takes nothing of what waits for it.
+    /// The client has stopped reading its pending messages.
     Slow = 4011,
     /// The stream was changed or deleted.
     Reconfigured = 4012,
-    /// A record cannot be cut to `maxRecordSize`.
+    /// A record cannot be truncated to fit `maxRecordSize`.
     RecordTooLarge = 4013,
     /// Records were purged before they could be sent.
     Purged = 4014,
-    /// The log went on differently below the connection.
+    /// The topic was truncated or recreated while the connection was open.
     HistoryChanged = 4015,
-    /// The trail holds a record that cannot be shown.
+    /// The trail contains a record that cannot be decoded.
     Undecodable = 4016,
     /// The log cannot be read.
     LogUnavailable = 4020,
 }
 
-/// Why a connection ends.
+/// The reason that a connection ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum CloseReason {
-    /// The client closed it, or the network did.
+    /// The client disconnected, or the network failed.
     Left,
-    /// The server closes it.
+    /// The server closes the connection with an error record.
     Closed { close: CloseCode, code: &'static str, what: String, remedy: String },
 }
 
@@ -182,7 +182,7 @@ impl CloseReason {
         )
     }
 
-    /// The last record of a connection.
+    /// Returns the error record to send last, or None if the client has disconnected.
     pub(crate) fn record(&self, encoding: &Encoding) -> Option<Value> {
         let Self::Closed { close, code, what, remedy } = self else { return None };
         Some(json!({

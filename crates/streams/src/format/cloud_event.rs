@@ -1,13 +1,14 @@
-//! A record inside of a CloudEvent (version 1.0, JSON format).
+//! Wraps a record in a CloudEvent (version 1.0, JSON format).
 
 use super::json_writer::ObjectWriter;
 
-/// `type` of a record of the trail; its `id` is the `record_id`, so that a repeat is the same event.
+/// The event `type` of a data record. Its `id` is the `record_id`, so a redelivery is the same
+/// event.
 pub(crate) const CHANGE: &str = "io.highwater.stream.change";
-/// `type` of all others, each with an `id` of its own.
+/// The event `type` of all other records. Each gets a random `id`.
 pub(crate) const METADATA: &str = "io.highwater.stream.metadata";
 
-/// Appends an event whose data `write` appends.
+/// Appends a CloudEvent to `out`. `write` appends the event's data.
 pub(crate) fn write(
     out: &mut Vec<u8>,
     source: &str,

@@ -14,48 +14,48 @@ use crate::resource::encoding::{Encoding, Model};
 use crate::resource::metafields::Meta;
 use crate::time;
 
-/// What the names of types have whose values may be of any size, whatever the source.
+/// Substrings of source type names that identify values of unbounded size, for any source.
 const LARGE_TYPES: [&str; 7] = ["lob", "text", "bytea", "json", "xml", "long", "(max)"];
 
-/// What a record says that it does not show as it is.
+/// The values that a record truncates, withholds or masks.
 #[derive(Default)]
 struct Omitted {
-    /// True sizes in bytes: of `ddl`, and of columns by image.
+    /// Original sizes in bytes of truncated values: `ddl`, and columns by image.
     cut: Map<String, Value>,
     withheld: BTreeSet<String>,
     masked: BTreeSet<String>,
 }
 
-/// Most records omit nothing, and do not pay for the collections.
+/// Optional and boxed, so that records that omit nothing do not pay for the collections.
 type Omissions = Option<Box<Omitted>>;
 
-/// What a record says of its place in its transaction.
+/// A record's position within its transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TransactionInfo {
-    /// `transInd`.
+    /// The value of `transInd`.
     pub(crate) indicator: Option<&'static str>,
-    /// Its number among those that rules show, from 0.
+    /// The record's index among the transaction's records that pass the rules, from 0.
     pub(crate) ordinal: Option<u64>,
-    /// It is the first that comes of a transaction whose beginning did not.
+    /// True for the first delivered record of a transaction whose beginning was not delivered.
     pub(crate) is_headless: bool,
-    /// The end of its transaction was not found.
+    /// True if the transaction's end was not found.
     pub(crate) is_unfinished: bool,
 }
 
-/// All that a record is made of.
+/// The inputs needed to format one data record.
 pub(crate) struct DataRecord<'a> {
     pub(crate) encoding: &'a Encoding,
     pub(crate) redaction: &'a Redaction,
     pub(crate) change: &'a ChangeEvent<'a>,
-    /// Where the encoding [reads it](Encoding::reads_tables).
+    /// The table description, if the encoding [needs it](Encoding::reads_tables).
     pub(crate) table: Option<&'a TableDescription>,
     pub(crate) info: TransactionInfo,
-    /// Bytes to which large values and DDL are cut so that the record fits.
+    /// The size in bytes to which large values and DDL are truncated so that the record fits.
     pub(crate) longest: Option<u64>,
 }
 
 impl DataRecord<'_> {
-    /// Appends it to `out`.
+    /// Appends the record's JSON to `out`.
     pub(crate) fn write(&self, out: &mut Vec<u8>, pos: &str) {
         let (mut record, mut omissions) = (ObjectWriter::begin(out), Omissions::default());
         self.write_meta(&mut record, pos);
@@ -108,7 +108,7 @@ impl DataRecord<'_> {
         record.encoded(member(Meta::RecordId), Some(change.id.as_str()), write_text);
     }
 
-    /// What is off by default.
+    /// Writes the metadata fields that are disabled by default.
     fn write_further_meta(&self, record: &mut ObjectWriter<'_>) {
         if let (Some(name), Some(table)) = (self.name(Meta::PrimaryKeys), self.table) {
             let keys = table.columns.iter().filter(|column| column.key).map(|column| &column.name);
@@ -128,7 +128,7 @@ impl DataRecord<'_> {
         record.optional(self.name(Meta::OpTsMicroSecs), self.change.commit_time_us().as_ref());
     }
 
-    /// What only some operations have.
+    /// Writes the fields that are specific to some operations.
     fn write_marks(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
         let envelope = &self.change.envelope;
         match self.change.operation {
@@ -208,7 +208,7 @@ impl DataRecord<'_> {
         }
     }
 
-    /// Most images go out as they stand in the log.
+    /// Returns true if row images must be rewritten. Most are copied unchanged from the log.
     fn changes_images(&self) -> bool {
         let Self { encoding, change, .. } = self;
         !change.states.is_empty()
@@ -238,7 +238,8 @@ impl DataRecord<'_> {
                 omissions.get_or_insert_default().withheld.insert(column.to_string());
                 continue;
             }
-            // A placeholder stands in the image after the change; a real value before it stays.
+            // The after image contains a placeholder for a missing value. A real value in the
+            // before image is kept.
             let is_placeholder = change.lacks(column)
                 && after
                     .as_ref()
@@ -256,7 +257,8 @@ impl DataRecord<'_> {
         }
     }
 
-    /// Gives its true size where it was cut.
+    /// Writes a column value, masked or truncated as required. Returns the original size if it was
+    /// truncated.
     fn write_value(
         &self,
         out: &mut ObjectWriter<'_>,
@@ -282,7 +284,7 @@ impl DataRecord<'_> {
         None
     }
 
-    /// Whether a column may be cut: a key never is.
+    /// Returns true if a column may be truncated. Key columns never are.
     fn is_large(&self, name: &str) -> bool {
         let is_large = |column: &Column| {
             let source_type = column.source_type.to_lowercase();
@@ -293,7 +295,8 @@ impl DataRecord<'_> {
             .is_some_and(is_large)
     }
 
-    /// Of a JSON text above so many bytes, the whole characters within them, and its size.
+    /// Truncates a JSON string that exceeds the byte limit, at a character boundary. Returns the
+    /// prefix and the original size, or None if nothing is truncated.
     fn cut(&self, json: &str, most: Option<u64>) -> Option<(String, usize)> {
         let most = most.into_iter().chain(self.longest).min();
         let most = usize::try_from(most?).ok().filter(|most| json.len() > *most)?;

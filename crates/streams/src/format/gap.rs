@@ -1,29 +1,31 @@
-//! The gap record (rule S3): what is missing is said, with both edges.
+//! The gap record, which reports missing records and both ends of the gap (rule S3).
 
 use serde_json::{Value, json};
 
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
-/// Records that a client will not get.
+/// Records that a client will not receive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Gap {
-    /// They are no longer kept.
+    /// The records were deleted from the log.
     Purged {
-        /// Last offset before the gap: the one that the client had come to; -1 where it began at a time.
+        /// The last offset before the gap, which is the one that the client had reached. It is -1
+        /// if the client began at a timestamp.
         after: i64,
-        /// First offset behind the gap: where delivery goes on.
+        /// The first offset after the gap, where delivery resumes.
         until: i64,
     },
-    /// From here on, those of a grant that its position was given under.
+    /// The client lost a grant that it had when its position was issued. That data is omitted from
+    /// here on.
     Withdrawn,
-    /// The rest of a transaction inside of which another generation began.
+    /// The rest of a transaction is missing, because a new generation began in the middle of it.
     Cut,
 }
 
 impl Gap {
-    /// The record. It has no `pos`: until another record is processed, the old position stands
-    /// for how far the client has come.
+    /// Builds the gap record. It has no `pos`, so the client keeps its previous position until it
+    /// processes another record.
     pub(crate) fn record(self, encoding: &Encoding) -> Value {
         let op_type = encoding.meta_fields.name_or_default(Meta::OpType);
         let told = |code: &str, what: &str| json!({op_type: "GAP", "code": code, "what": what});

@@ -1,5 +1,5 @@
-//! Writing a JSON object member by member, so that a value read from the log goes out as the text
-//! it was and no number passes through a float.
+//! Writes JSON objects member by member. Values from the log are copied as text, so no number is
+//! converted to a float.
 
 use highwater_connector::Json;
 use serde::Serialize;
@@ -17,17 +17,17 @@ impl<'a> ObjectWriter<'a> {
         Self { out, empty: true }
     }
 
-    /// A member whose value is given as JSON text.
+    /// Writes a member whose value is raw JSON text.
     pub(super) fn raw(&mut self, name: &str, json: &str) {
         self.name(name).extend_from_slice(json.as_bytes());
     }
 
-    /// A member whose value serialises.
+    /// Writes a member with a serializable value.
     pub(crate) fn value(&mut self, name: &str, value: &(impl Serialize + ?Sized)) {
         write_json(self.name(name), value);
     }
 
-    /// A member that is left out without a value.
+    /// Writes a member, unless its name or value is None.
     #[inline]
     pub(super) fn optional(
         &mut self,
@@ -39,14 +39,15 @@ impl<'a> ObjectWriter<'a> {
         }
     }
 
-    /// As [`Self::optional`], of a text.
+    /// Like [`Self::optional`], for a string value.
     pub(crate) fn text(&mut self, name: Option<&str>, text: Option<&str>) {
         if let (Some(name), Some(text)) = (name, text) {
             write_text(self.name(name), text);
         }
     }
 
-    /// Writes a member whose name is given in JSON with its colon, unless the name or the value is missing.
+    /// Writes a member whose name is already JSON-encoded, including the colon. Does nothing if the
+    /// name or value is None.
     #[inline(always)]
     pub(super) fn encoded<T>(
         &mut self,
@@ -68,7 +69,7 @@ impl<'a> ObjectWriter<'a> {
         }
     }
 
-    /// Writes a name; the value is to follow.
+    /// Writes a member name and returns the buffer for the caller to append the value.
     #[inline]
     pub(crate) fn name(&mut self, name: &str) -> &mut Vec<u8> {
         self.separate();
@@ -87,7 +88,7 @@ pub(super) fn write_text(out: &mut Vec<u8>, text: &str) {
     if Json::is_plain(text) { write_quoted(out, text) } else { write_json(out, text) }
 }
 
-/// Writes a text that is known to need no escapes.
+/// Writes a string that is known to need no escaping.
 #[inline]
 pub(super) fn write_quoted(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
@@ -95,7 +96,7 @@ pub(super) fn write_quoted(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// Texts, numbers and flags always serialise into a buffer.
+/// Serializes a value into `out`. This cannot fail for strings, numbers and booleans.
 pub(super) fn write_json(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
     let written = serde_json::to_writer(out, value);
     debug_assert!(written.is_ok(), "{written:?}");

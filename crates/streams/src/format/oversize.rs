@@ -1,4 +1,4 @@
-//! Records under `maxRecordSize`: one above it is cut and marked, or sent in chunks.
+//! Enforces `maxRecordSize`. A larger record is either truncated and marked, or sent in chunks.
 
 use serde_json::{Value, json};
 
@@ -8,10 +8,10 @@ use super::data_record::DataRecord;
 use crate::resource::encoding::{Encoding, Oversize};
 use crate::resource::metafields::Meta;
 
-/// More than a chunk has beside its text.
+/// Upper bound in bytes on a chunk record's size, excluding its text.
 const FRAME: usize = 1 << 10;
 
-/// Adds a record so that none has more than `most` bytes.
+/// Adds a record, truncated or chunked so that no output record exceeds `most` bytes.
 pub(crate) fn add(
     mut record: DataRecord<'_>,
     most: usize,
@@ -37,9 +37,10 @@ pub(crate) fn add(
     Ok(())
 }
 
-/// None has a position: that is inside of what they make up.
+/// Splits a record's JSON into chunk records. Chunks have no `pos`; it is inside the reassembled
+/// record.
 fn chunks(mut json: &str, most: usize, encoding: &Encoding) -> impl Iterator<Item = Value> {
-    // Inside of a text no byte of JSON takes more than two.
+    // Escaping JSON text inside a string at most doubles its size.
     let length = (most - FRAME) / 2;
     let op_type = encoding.meta_fields.name_or_default(Meta::OpType);
     (0_u64..).map_while(move |index| {

@@ -1,4 +1,4 @@
-//! What of a record a client may see: by its grants, and by the masks of the stream. In doubt it sees nothing.
+//! Applies a client's grants and a stream's masks to records. In doubtful cases the data is hidden.
 
 use std::sync::Arc;
 
@@ -8,16 +8,17 @@ use highwater_connector::TableDescription;
 
 use crate::resource::masks::Mask;
 
-/// See the module; by default it hides nothing.
+/// The grants and masks that apply to a connection. The default hides nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Redaction {
-    /// `None` where no grant is needed.
+    /// The client's readable tables and columns, or `None` if no grant is needed.
     pub(crate) sight: Option<Sight>,
     pub(crate) masks: Vec<Mask>,
 }
 
 impl Redaction {
-    /// The text of DDL may hold values of any column, so it takes the whole table.
+    /// Returns true if the client may see the record. DDL text can contain values of any column, so
+    /// it requires a grant on the whole table.
     pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
         self.sight.as_ref().is_none_or(|sight| match change.qualified_table() {
             Some(table) if change.operation != Operation::Ddl => sight.has_some_of(table),
@@ -25,7 +26,7 @@ impl Redaction {
         })
     }
 
-    /// Whether a column of the table may be withheld or masked.
+    /// Returns true if any column of the table might be withheld or masked.
     pub(super) fn covers(&self, table: Option<&str>) -> bool {
         self.sight.as_ref().is_some_and(|sight| !sight.has_table(table.unwrap_or_default()))
             || self.masks.iter().any(|mask| mask.covers_table(table))
@@ -37,7 +38,7 @@ impl Redaction {
             .is_some_and(|sight| !sight.has_column(table.unwrap_or_default(), column))
     }
 
-    /// Of several, the one that keeps least.
+    /// Returns the mask for a column. If several match, the one that reveals the least applies.
     pub(super) fn mask(&self, table: Option<&str>, column: &str) -> Option<&Mask> {
         let masks = self
             .masks
@@ -46,7 +47,7 @@ impl Redaction {
         masks.min_by_key(|mask| mask.keep_last)
     }
 
-    /// A table as its rows are shown: what is masked is text.
+    /// Returns the table description as the client sees it, with masked columns typed as strings.
     pub(crate) fn describe(&self, table: &Arc<TableDescription>) -> Arc<TableDescription> {
         let mut shown = table.clone();
         for (at, column) in table.columns.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! JSON Schema records (draft 4), which tell a client the shape of what follows.
+//! JSON Schema records (draft 4), which describe the structure of the records that follow.
 
 use highwater_connector::TableDescription;
 use serde_json::{Map, Value, json};
@@ -16,7 +16,7 @@ const MARKS: [(&str, &str); 4] = [
     ("_truncated", "object"),
 ];
 
-/// Schemas of the record families that belong to no table.
+/// Returns the schemas of the record types that belong to no table.
 pub(crate) fn preamble(stream: &str, encoding: &Encoding) -> Vec<Value> {
     vec![
         stream_metadata(stream, encoding),
@@ -67,7 +67,7 @@ fn ddl(stream: &str, encoding: &Encoding) -> Value {
     schema(&format!("{stream}/ddl"), "DDL", properties, json!(["ddl"]))
 }
 
-/// Schema of the records of a table from one version on.
+/// Returns the schema of the records of one table version.
 pub(crate) fn table(stream: &str, encoding: &Encoding, table: &TableDescription) -> Value {
     let mut properties = row_members(encoding);
     let columns: Map<String, Value> = table
@@ -92,7 +92,7 @@ pub(crate) fn table(stream: &str, encoding: &Encoding, table: &TableDescription)
     schema
 }
 
-/// What the records of every table may have beside columns.
+/// Returns the properties that any row record may have besides its columns.
 fn row_members(encoding: &Encoding) -> Map<String, Value> {
     let labels = &encoding.operation_strings;
     let mut properties =
@@ -106,7 +106,7 @@ fn row_members(encoding: &Encoding) -> Map<String, Value> {
     properties
 }
 
-/// Schemas of all kinds of records, whatever their table, by name.
+/// Returns the table-independent schemas of all record types, by name.
 pub(crate) fn families(encoding: &Encoding) -> Map<String, Value> {
     let (text, number) = (json!({"type": "string"}), json!({"type": "integer"}));
     let name = |meta| encoding.meta_fields.name_or_default(meta);
@@ -173,8 +173,8 @@ fn any_row(encoding: &Encoding) -> Value {
     })
 }
 
-/// What a value of a column may be. A number may stand as text where JSON has no number for it,
-/// such as `NaN`.
+/// Returns the schema of a column value. A number that JSON cannot represent, such as `NaN`,
+/// appears as a string.
 fn column_type(encoding: &Encoding, json_type: &str) -> Value {
     match json_type {
         _ if encoding.treat_all_columns_as_strings => json!({"type": ["string", "null"]}),
@@ -183,7 +183,7 @@ fn column_type(encoding: &Encoding, json_type: &str) -> Value {
     }
 }
 
-/// The metadata that every data record may have.
+/// Returns the schemas of the metadata fields that any data record may have.
 fn meta(encoding: &Encoding, labels: &[&str]) -> Map<String, Value> {
     [
         (Meta::OpType, json!({"enum": labels})),
@@ -209,7 +209,7 @@ fn meta(encoding: &Encoding, labels: &[&str]) -> Map<String, Value> {
     .collect()
 }
 
-/// The members that no record of a table lacks.
+/// Returns the members that every row record has.
 fn required(encoding: &Encoding) -> Vec<&str> {
     [Meta::OpType, Meta::QualifiedTable, Meta::Pos, Meta::RecordId]
         .into_iter()

@@ -1,5 +1,4 @@
-//! The oldest and the newest record that a trail still holds, for an answer that refuses a
-//! position.
+//! Finds the oldest and newest records of a trail, for the error that rejects a position.
 
 use highwater_cdc::decode::DedupState;
 use highwater_kafka::{KafkaError, ReadRecord, Watermarks};
@@ -10,7 +9,7 @@ use crate::pipeline::transaction::Transactions;
 use crate::source::log::{Log, Scan, decode, first_record};
 use crate::time;
 
-/// What is retained, with the values that `begin` can take.
+/// The retained range of a trail, with the `begin` values that a client can use.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Bounds {
     /// Generation of the newest record.
@@ -24,9 +23,9 @@ pub(crate) struct Edge {
     offset: String,
     /// Commit time.
     time: Option<String>,
-    /// The position of this record: begins with the record behind it.
+    /// This record's `pos`, which resumes with the next record.
     pos: String,
-    /// What begins with this record (oldest) or behind it (newest).
+    /// The `begin` value that starts at this record (oldest) or after it (newest).
     begin: &'static str,
 }
 
@@ -46,7 +45,7 @@ pub(crate) async fn read(
     })
 }
 
-/// The first record of a trail that starts there.
+/// Describes the record at `log_start`, the first one in the trail.
 pub(crate) async fn oldest(
     log: &dyn Log,
     context: &StreamContext,
@@ -74,8 +73,8 @@ fn edge(
     })
 }
 
-/// Reads the last `look_back` offsets of a trail: the marks and the transactions at its end, and its last
-/// record.
+/// Scans the last `look_back` offsets of a trail. Returns the duplicate-suppression state, the open
+/// transactions and the last record.
 pub(crate) async fn scan(
     log: &dyn Log,
     context: &StreamContext,
@@ -94,7 +93,7 @@ pub(crate) async fn scan(
             (dedup, transactions, last) = Default::default();
         }
         let Some(record) = next else { break };
-        // What cannot be decoded stops a session that comes to it; a look back passes it.
+        // An undecodable record ends a session that reaches it, but this scan skips it.
         if let Ok(change) = decode(&record) {
             if !dedup.is_duplicate(&change.hw) {
                 transactions.enter(&change.hw, &dedup);

@@ -1,10 +1,10 @@
-//! A changed key on a topic of a table is a delete, a tombstone and a create, the parts of one event;
-//! a stream that reads all of them shows one update (rule R3).
+//! Merges a key change into one update. On a per-table topic, a key change is one event written as
+//! a delete, a tombstone and a create (rule R3).
 //!
-//! The delete is held until its create comes, and waits for it only where the new key chooses the
-//! partition that is read. Its writer puts nothing of another event in between, so another record
-//! that is new says that the create went elsewhere: the number of partitions was another one then.
-//! A position is given out for the create alone; whoever resumes before it reads the delete again.
+//! The delete is held until its create arrives, but only if the new key maps to the partition being
+//! read. The writer never interleaves other events. Any other new record therefore means that the
+//! create went to another partition, because the partition count was different then. Only the
+//! create gets a position, so a client that resumes before it reads the delete again.
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::Hw;
@@ -12,23 +12,23 @@ use highwater_kafka::ReadRecord;
 
 use crate::format::batch::Sent;
 
-/// The delete of a key change whose create is still to come.
+/// The delete of a key change, held until its create arrives.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Held {
     pub(crate) record: ReadRecord,
     pub(crate) hw: Hw,
-    /// Its position, given out only if it has to stand alone.
+    /// The delete's position, used only if the delete is sent on its own.
     pub(crate) sent: Sent,
 }
 
-/// What a record is to the delete that is held.
+/// The relation of a record to the held delete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
-    /// The same delete, delivered again: its source was stopped before the create was safe.
+    /// A repeat of the same delete. The source stopped before the create was durable.
     Again,
     Tombstone,
     Create,
-    /// None of this event.
+    /// A record of another event.
     Other,
 }
 

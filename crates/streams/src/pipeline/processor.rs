@@ -1,4 +1,5 @@
-//! What a connection sends for each record of the trail: the pure heart of a session.
+//! Decides what a connection sends for each trail record. This is the core of a session, and does
+//! no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,20 +21,21 @@ use crate::resource::encoding::Encoding;
 use crate::resource::qos::QualityOfService;
 use crate::source::log::decode;
 
-/// What became of a record.
+/// The result of processing a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
-    /// It was written into the batch.
+    /// The record was written to the batch.
     Sent,
-    /// It is a duplicate and was left out.
+    /// The record is a duplicate and was suppressed.
     Suppressed,
-    /// It has nothing of its own to say: a tombstone, or a part of an event that is shown with its
-    /// last part; or rules leave it out.
+    /// The record produces no output: it is a tombstone, an early part of a multi-part event, or
+    /// excluded by the rules.
     Passed,
-    /// The description of its table is needed first. Nothing changed; offer the record again
-    /// after [`Processor::describe`].
+    /// The table description is needed first. No state changed; offer the record again after
+    /// [`Processor::describe`].
     NeedsTable(Needed),
-    /// The same of the end of its transaction, and [`Processor::learn`].
+    /// The end of the record's transaction is needed first. Offer the record again after
+    /// [`Processor::learn`].
     NeedsEnd(Extent),
     /// The earlier records that were committed at this time or later are needed first: see [`Processor::recall`].
     NeedsOverlap(i64),
@@ -43,19 +45,19 @@ pub(crate) enum Outcome {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Needed {
     pub(crate) key: TableKey,
-    /// Name of the server in whose schema topic it stands.
+    /// The name of the server whose schema topic holds the description.
     pub(crate) server: String,
 }
 
-/// A way through the trail.
+/// The state machine that turns trail records into output records.
 #[derive(Clone, Debug)]
 pub(crate) struct Processor {
     context: Arc<StreamContext>,
     qos: QualityOfService,
     dedup: DedupState,
-    /// None until a record asks for it.
+    /// The recently seen records of an unordered source. None until a record needs them.
     overlap: Option<Overlap>,
-    /// The tables of the batch that is being written.
+    /// The tables already described in the current batch.
     described: BTreeMap<String, Arc<TableDescription>>,
     held: Option<Held>,
     sending: Sending,
@@ -85,19 +87,20 @@ impl Processor {
         Self { sending, ..self }
     }
 
-    /// The client has not had what lies before the next record, of which the server knows this much.
+    /// Notes that the client did not receive the preceding records. `known` is the server's
+    /// transaction state at this point.
     pub(crate) fn lose_track(&mut self, known: Transactions) {
         if self.reads_ahead() {
             self.transactions = known.unseen(&self.dedup);
         }
     }
 
-    /// Takes what reading ahead has found.
+    /// Stores the transaction extent found by reading ahead.
     pub(crate) fn learn(&mut self, extent: Extent) {
         self.transactions.learn(extent);
     }
 
-    /// Takes what reading back has found.
+    /// Stores the overlap found by reading back.
     pub(crate) fn recall(&mut self, overlap: Overlap) {
         self.overlap = Some(overlap);
     }
@@ -106,8 +109,8 @@ impl Processor {
         self.context.counts || self.sending == Sending::Whole
     }
 
-    /// The position behind the record that was offered last, unless one before it is still to be sent, or a
-    /// client may hold the part of a transaction.
+    /// Returns the position after the last processed record. Returns None if an earlier record is
+    /// still held, or if the client may have a partial transaction.
     pub(crate) fn pos_behind(&self, last: &ReadRecord) -> Option<String> {
         self.context
             .pos_behind(last, &self.dedup)
@@ -127,7 +130,8 @@ impl Processor {
             == (&other.dedup, &other.held, &other.transactions, &other.overlap)
     }
 
-    /// Each batch names its tables anew: who sends it may not have sent the one before.
+    /// Starts a batch. Each batch describes its tables again, because a connection that sends it
+    /// may not have sent the previous one.
     pub(crate) fn begin_batch(&mut self) -> Batch {
         self.described = BTreeMap::new();
         Batch::new(self.context.event_source.clone())
@@ -137,7 +141,7 @@ impl Processor {
         decode(record).map_err(|error| CloseReason::undecodable(&self.context.source, &error))
     }
 
-    /// Looks for the end of a transaction among records that lie ahead.
+    /// Searches `records`, which were read ahead, for the end of a transaction.
     pub(crate) fn extend(
         &self,
         extent: &mut Extent,
@@ -151,10 +155,10 @@ impl Processor {
         Ok(())
     }
 
-    /// Offers the next record of the trail.
+    /// Processes the next record of the trail.
     ///
     /// # Errors
-    /// When it is none of a trail of ours.
+    /// Fails if the record is not a valid Highwater trail record.
     pub(crate) fn take(
         &mut self,
         record: &ReadRecord,
@@ -176,7 +180,8 @@ impl Processor {
                 Ok(Outcome::Passed)
             }
             Part::Create => self.join(held, record, change, out),
-            // Delivery began again further back, so the delete that is held will come again too.
+            // The source is replaying from an earlier point, so the held delete will be repeated
+            // too.
             Part::Other if self.dedup.is_duplicate(&change.hw) => {
                 let outcome = self.show(record, &change, out);
                 self.held.get_or_insert(held);
@@ -189,10 +194,11 @@ impl Processor {
         }
     }
 
-    /// Shows what is held, since its create is not to come; what is needed first, if anything.
+    /// Emits the held delete, because its create will not arrive. Returns the table description
+    /// that is needed first, if any.
     ///
     /// # Errors
-    /// None in fact: what is held was decoded before.
+    /// Never fails in practice, because the held record was already decoded once.
     pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<Needed>, CloseReason> {
         match self.held.take() {
             Some(held) => self.release(held, out),
@@ -200,7 +206,7 @@ impl Processor {
         }
     }
 
-    /// Shows a record of a source that has no order, unless it is a repeat.
+    /// Emits a record from an unordered source, unless it is a duplicate.
     fn show_unordered(
         &mut self,
         record: &ReadRecord,
@@ -219,7 +225,7 @@ impl Processor {
         Ok(outcome)
     }
 
-    /// Shows a record that stands alone.
+    /// Emits a record that is not part of a held key change.
     fn show(
         &mut self,
         record: &ReadRecord,
@@ -228,7 +234,7 @@ impl Processor {
     ) -> Result<Outcome, CloseReason> {
         let duplicate = self.dedup.is_duplicate(&change.hw);
         if change.operation == Operation::Tombstone {
-            // Unless compaction took the delete before it, that one has said everything.
+            // The preceding delete already reported this change, unless compaction removed it.
             if duplicate || self.dedup.continues(&change.hw) {
                 self.dedup.advance(&change.hw);
                 return Ok(Outcome::Passed);
@@ -259,7 +265,7 @@ impl Processor {
         if is_followed {
             return self.show_in_transaction(record, change, out);
         }
-        // Where transactions are followed, a repeat stands outside of them.
+        // When transactions are tracked, a duplicate is sent outside of any transaction.
         let info = if self.reads_ahead() {
             TransactionInfo::default()
         } else {
@@ -288,7 +294,8 @@ impl Processor {
         Ok(Outcome::Sent)
     }
 
-    /// How many records of a transaction rules have shown so far, where that is counted.
+    /// Returns how many of the transaction's records have passed the rules so far, or None if they
+    /// are not counted.
     fn shown(&self, hw: &Hw) -> Option<u64> {
         self.context.counts.then(|| self.dedup.within(hw).map_or(0, |mark| mark.shown))
     }
@@ -305,7 +312,8 @@ impl Processor {
         self.held = Some(Held { record: record.clone(), hw: change.hw.clone(), sent });
     }
 
-    /// Whether the record is the delete of a key change whose create will stand in this partition.
+    /// Returns true if the record is the delete of a key change whose create belongs in this
+    /// partition.
     fn awaits_create(&self, change: &ChangeEvent<'_>) -> bool {
         let StreamContext { partitions, source, .. } = &*self.context;
         let new_key = change.other_key.filter(|_| change.operation == Operation::Delete);
@@ -313,7 +321,7 @@ impl Processor {
             .is_some_and(|key| partition_of(&change.as_key(key), *partitions) == source.partition)
     }
 
-    /// Shows the delete that is held and its create as one update.
+    /// Emits the held delete and its create as one update.
     fn join(
         &mut self,
         held: Held,
@@ -336,7 +344,7 @@ impl Processor {
         Ok(Outcome::Sent)
     }
 
-    /// Shows the delete that was held by itself, marked as one half of a key change.
+    /// Emits the held delete on its own, marked as one half of a key change.
     fn release(&mut self, held: Held, out: &mut Batch) -> Result<Option<Needed>, CloseReason> {
         let delete = self.decode(&held.record)?;
         if let Some(needed) = self.needed(&delete) {
@@ -349,8 +357,8 @@ impl Processor {
         Ok(None)
     }
 
-    /// Takes note of a record, and gives its position: marks depend on nothing but what stands
-    /// before it in the log, whether it was shown or not (rule S1).
+    /// Advances the duplicate-suppression state over a record and returns its position. The state
+    /// depends only on the preceding log records, whether or not they were sent (rule S1).
     fn pass(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
         self.context.advance(&mut self.dedup, change);
         Sent { offset: record.offset, pos: self.context.pos(record, change, &self.dedup) }
@@ -374,7 +382,7 @@ impl Processor {
         Ok(())
     }
 
-    /// The description that must be sent before the record.
+    /// Returns the table description that must be sent before the record, if any.
     fn needed(&self, change: &ChangeEvent<'_>) -> Option<Needed> {
         let (table, version) = change.table_key().filter(|key| self.must_describe(*key))?;
         let server = change.server().unwrap_or(&self.context.source.topic).to_owned();
@@ -389,7 +397,7 @@ impl Processor {
             && self.described.get(table).is_none_or(|table| table.version != version)
     }
 
-    /// Takes the description of a table, before the first row that it shapes.
+    /// Adds a table description to the batch, before the first row that uses it.
     pub(crate) fn describe(&mut self, table: &Arc<TableDescription>, out: &mut Batch) {
         out.add_table(self.context.redaction.describe(table));
         self.described.insert(table.table.clone(), Arc::clone(table));

@@ -1,4 +1,4 @@
-//! A stream over one partition, as a connection sees it.
+//! A connection's view of a stream over one partition.
 
 use std::sync::Arc;
 
@@ -18,31 +18,31 @@ use crate::resource::rules::Rules;
 use crate::resource::{BASE, Resource};
 use crate::source::log::{TopicPartition, decode};
 
-/// Everything about a stream that shapes records and positions.
+/// The stream settings that determine records and positions.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamContext {
     pub(crate) stream: String,
     pub(crate) source: TopicPartition,
     pub(crate) topic_id: Uuid,
-    /// Partitions of the topic.
+    /// The topic's partition count.
     pub(crate) partitions: i32,
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
     pub(crate) redaction: Redaction,
-    /// Digest of the redaction's sight.
+    /// Digest of the client's grants, or None if no grant is needed.
     grants: Option<u64>,
-    /// Whether some readers may not see all values.
+    /// True if masks or grants can hide values from some readers.
     is_restricted: bool,
-    /// Whether the records that are shown are counted, transaction by transaction.
+    /// True if the records that pass the rules are counted per transaction.
     pub(crate) counts: bool,
-    /// `source` of the CloudEvents that records are put into, if they are.
+    /// The CloudEvents `source`, or None if records are not wrapped in CloudEvents.
     pub(crate) event_source: Option<String>,
     pub(crate) contract: ContractHash,
     pub(crate) sealer: Sealer,
 }
 
 impl StreamContext {
-    /// The context of a stream.
+    /// Creates the context for a stream resource and a client's grants.
     pub(crate) fn of(
         stream: &str,
         topic: &TopicDescription,
@@ -62,7 +62,7 @@ impl StreamContext {
         }
     }
 
-    /// The context of all records of `partition` of a topic.
+    /// Creates an unfiltered context for one partition of a topic.
     pub(crate) fn new(
         stream: &str,
         topic: &TopicDescription,
@@ -87,7 +87,7 @@ impl StreamContext {
         }
     }
 
-    /// The text of a record that is none of the trail.
+    /// Formats a metadata record as a `Run` that contains only this record.
     pub(crate) fn run_of(&self, record: &Value) -> Option<Run> {
         let mut batch = Batch::new(self.event_source.clone());
         batch.add(record);
@@ -98,12 +98,13 @@ impl StreamContext {
         self.redaction.shows(change) && self.rules.show(change)
     }
 
-    /// A token can be opened by whoever has it, and a hash of hidden values would let them be guessed.
+    /// Returns a record's fingerprint. A restricted stream hashes only the record's id, because
+    /// anyone can open a token and a hash would let them guess hidden values.
     pub(crate) fn fingerprint(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Fingerprint {
         Fingerprint::of((!self.is_restricted).then_some(record), &change.id)
     }
 
-    /// Moves marks over a record.
+    /// Advances the duplicate-suppression state over a record, and counts the record if required.
     pub(crate) fn advance(&self, dedup: &mut DedupState, change: &ChangeEvent<'_>) {
         let counts = self.counts && !dedup.is_duplicate(&change.hw) && self.shows(change);
         dedup.advance(&change.hw);
@@ -112,19 +113,19 @@ impl StreamContext {
         }
     }
 
-    /// As [`Self::pos`], of a record that may not be one of a trail.
+    /// Like [`Self::pos`], but decodes the record first. Returns None if it cannot be decoded.
     pub(crate) fn pos_behind(&self, record: &ReadRecord, dedup: &DedupState) -> Option<String> {
         Some(self.pos(record, &decode(record).ok()?, dedup))
     }
 
-    /// The same position, knowing that no record stands between it and offset `next`.
+    /// Returns `pos` extended with the fact that no record exists between it and offset `next`.
     pub(crate) fn pos_up_to(&self, pos: &str, next: i64) -> Option<String> {
         let (place, dedup) = self.sealer.open(pos).ok()?;
         let vacant = u32::try_from(next - place.offset - 1).unwrap_or(0).max(place.vacant);
         Some(self.sealer.seal(&RecordPosition { vacant, ..place }, &dedup))
     }
 
-    /// Whether all that was granted at a position still is.
+    /// Returns true if the client still has all grants under which the position was issued.
     pub(crate) fn has_grants_of(&self, place: &RecordPosition) -> bool {
         self.redaction
             .sight
@@ -132,7 +133,7 @@ impl StreamContext {
             .is_none_or(|sight| place.grants.is_some_and(|it| sight.has_grown_from(it)))
     }
 
-    /// The position of a record, given the marks that hold with it.
+    /// Returns the `pos` token of a record. `dedup` is the state after that record.
     pub(crate) fn pos(
         &self,
         record: &ReadRecord,

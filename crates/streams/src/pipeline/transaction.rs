@@ -1,7 +1,8 @@
-//! Where a record stands among those of its transaction that a client gets.
+//! Tracks a record's position among the records of its transaction that a client receives.
 //!
-//! Rules may leave out the record that ends a transaction, and a client may want none of it before all is in the
-//! log. Both are answered by reading ahead to its end; it is then sent from the log, so its size does not matter.
+//! Rules may exclude the last record of a transaction, and a client may ask to receive a
+//! transaction only once it is complete. Both cases are handled by reading ahead to its end. The
+//! transaction is then sent from the log, so its size does not matter.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,14 +15,15 @@ use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
 impl TransactionInfo {
-    /// By the record alone (rule P6). One outside every lane belongs to no transaction.
+    /// Derives the transaction info from the record's header alone (rule P6). A record without a
+    /// lane belongs to no transaction.
     pub(crate) fn of(hw: &Hw) -> Self {
         let indicator = hw.lane.as_ref().map(|_| indicator(hw.index == 0, is_last(hw)));
         Self { indicator, ..Self::default() }
     }
 }
 
-/// Whether more of its transaction follows a record.
+/// Returns true if more records of the same transaction follow this one.
 fn is_inside(hw: &Hw) -> bool {
     hw.lane.is_some() && !is_last(hw)
 }
@@ -39,12 +41,12 @@ const fn indicator(is_first: bool, is_last: bool) -> &'static str {
     }
 }
 
-/// What reading ahead has found of one transaction.
+/// The result of reading ahead in one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Extent {
-    /// Of its furthest record that was read.
+    /// The header of the transaction's last record read so far.
     reached: Hw,
-    /// Index of its last record that is shown.
+    /// The index of the transaction's last record that passes the rules.
     last_shown: u64,
     end: End,
 }
@@ -53,12 +55,12 @@ pub(crate) struct Extent {
 enum End {
     Ahead,
     Found,
-    /// Another generation began inside of it.
+    /// A new generation began in the middle of the transaction.
     Cut,
 }
 
 impl Extent {
-    /// From a record that is shown.
+    /// Starts an extent at a record that passes the rules.
     pub(crate) fn from(hw: &Hw) -> Self {
         let end = if is_last(hw) { End::Found } else { End::Ahead };
         Self { reached: hw.clone(), last_shown: hw.index, end }
@@ -68,12 +70,13 @@ impl Extent {
         self.end == End::Ahead
     }
 
-    /// Index of its furthest record that was read.
+    /// Returns the index of the transaction's last record read so far.
     pub(crate) const fn reached(&self) -> u64 {
         self.reached.index
     }
 
-    /// Takes the next record of the trail. Repeats, and records of other lanes, may stand inside of a transaction.
+    /// Extends the extent with the next trail record. Duplicates and records of other lanes may be
+    /// interleaved with a transaction.
     pub(crate) fn take(&mut self, hw: &Hw, is_shown: impl FnOnce() -> bool) {
         if hw.generation != self.reached.generation {
             self.end = End::Cut;
@@ -81,7 +84,7 @@ impl Extent {
             let last_shown = if is_shown() { hw.index } else { self.last_shown };
             *self = Self { last_shown, ..Self::from(hw) };
         } else if hw.lane == self.reached.lane && hw.position > self.reached.position {
-            // Its last change became a dead letter.
+            // The transaction's last change is missing because it became a dead letter.
             self.end = End::Found;
         }
     }
@@ -92,7 +95,7 @@ impl Extent {
     }
 }
 
-/// The transactions that one connection is inside of, by lane.
+/// The transactions in progress on one connection, by lane.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Transactions {
     extents: HashMap<String, Extent>,
@@ -103,19 +106,22 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    /// The client has not had what lies before here: no transaction that was open may be told as whole.
+    /// Marks the open transactions as headless, because the client did not receive the preceding
+    /// records.
     pub(super) fn unseen(self, dedup: &DedupState) -> Self {
         Self { headless: dedup.lanes.keys().cloned().collect(), ..self }
     }
 
-    /// Forgets the generations before that of a new record; whether a transaction of them was sent without its end.
+    /// Drops the transactions of generations other than this record's. Returns true if one of them
+    /// was sent without its end.
     pub(super) fn are_cut_by(&mut self, hw: &Hw) -> bool {
         let earlier =
             self.extents.extract_if(|_, extent| extent.reached.generation != hw.generation);
         earlier.filter(|(_, extent)| extent.end != End::Found).count() > 0
     }
 
-    /// A new record is read, shown or not; `marks` are those before it.
+    /// Updates the open transactions for a new record, whether or not it is sent. `dedup` is the
+    /// state before that record.
     pub(super) fn enter(&mut self, hw: &Hw, dedup: &DedupState) {
         if dedup.generation != Some(hw.generation) {
             self.open.clear();
@@ -145,12 +151,13 @@ impl Transactions {
         hw.lane.as_ref().is_some_and(|lane| self.after_gap.contains(lane))
     }
 
-    /// Whether every transaction that was entered has ended.
+    /// Returns true if no transaction is open.
     pub(crate) fn have_ended(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// The last record of a transaction that was sent unfinished, if a new record ends it and cannot say so itself.
+    /// Detects the end of a transaction that was sent as unfinished. Returns its last header if the
+    /// new record ends it but cannot carry the end indicator itself.
     pub(super) fn late_end(&mut self, hw: &Hw, is_shown: bool) -> Option<Hw> {
         let extent = self.extents.get_mut(hw.lane.as_ref()?)?;
         if !extent.is_open() || (is_shown && extent.has(hw)) {
@@ -165,7 +172,7 @@ impl Transactions {
         (extent.has(hw) && hw.index <= extent.reached()).then_some(extent)
     }
 
-    /// Whether it has to be read ahead before a record is shown.
+    /// Returns true if the transaction must be read ahead before this record is sent.
     pub(super) fn needs_extent(&self, hw: &Hw) -> bool {
         hw.lane.is_some() && self.extent(hw).is_none()
     }
@@ -174,7 +181,8 @@ impl Transactions {
         self.extents.extend(extent.reached.lane.clone().map(|lane| (lane, extent)));
     }
 
-    /// Of a record that is shown now, behind so many others of its transaction.
+    /// Returns the transaction info for a record that is about to be sent. `ordinal` is the number
+    /// of the transaction's records sent before it.
     pub(crate) fn info(&mut self, hw: &Hw, ordinal: Option<u64>) -> TransactionInfo {
         let is_headless = hw.lane.as_ref().is_some_and(|lane| self.headless.remove(lane));
         let Some(extent) = self.extent(hw) else { return TransactionInfo::default() };
@@ -184,14 +192,15 @@ impl Transactions {
         TransactionInfo { indicator, ordinal, is_headless, is_unfinished }
     }
 
-    /// The last record of the transaction, if that is shown to its end with this one.
+    /// Returns the transaction's last header if this record is the last one to be sent.
     pub(crate) fn end(&self, hw: &Hw, info: TransactionInfo) -> Option<&Hw> {
         let extent = self.extent(hw).filter(|_| matches!(info.indicator, Some("E" | "W")))?;
         Some(&extent.reached)
     }
 }
 
-/// The record that follows a transaction, of which rules have shown so many records.
+/// Builds the COMMIT record that follows a transaction. `shown` is the number of its records that
+/// passed the rules.
 pub(crate) fn commit(last: &Hw, shown: Option<u64>, encoding: &Encoding) -> Value {
     let name = |meta| encoding.meta_fields.name_or_default(meta);
     json!({

@@ -1,5 +1,5 @@
-//! The fingerprint of a record: tells whether the record at an offset is still the one that a
-//! position was given for (rule S2).
+//! Record fingerprints, which verify that an offset still holds the record that a position was
+//! issued for (rule S2).
 
 use highwater_kafka::ReadRecord;
 use sha2::{Digest, Sha256};
@@ -11,8 +11,8 @@ use crate::resource::contract::first;
 pub(crate) struct Fingerprint(pub(crate) [u8; 8]);
 
 impl Fingerprint {
-    /// Of a record that is known by `id`. Its offset and timestamp take no part: they say where
-    /// and when it was appended, not what it is.
+    /// Hashes a record's `id` and, if given, its key and value. The offset and timestamp are
+    /// excluded, because they describe the append and not the record.
     pub(crate) fn of(content: Option<&ReadRecord>, id: &str) -> Self {
         let mut hash = Sha256::new();
         let content = content.into_iter().flat_map(|record| [&record.key, &record.value]);

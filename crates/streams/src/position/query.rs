@@ -1,4 +1,4 @@
-//! The query of a connection: where to begin, and how.
+//! Parses a connection's query parameters.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use crate::api_error::ApiError;
 use crate::resource::fields::choose;
 use crate::resource::qos::{OnGone, QualityOfService};
 
-/// Where a connection begins.
+/// The starting point of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Begin {
-    /// The oldest record that is kept.
+    /// The oldest retained record.
     Earliest,
-    /// Behind the newest record.
+    /// After the newest record.
     Now,
     /// The first record that was committed at this time or later.
     Time(Timestamp),
-    /// Behind the record with this token.
+    /// After the record that this token identifies.
     Position(String),
 }
 
@@ -33,32 +33,32 @@ impl Begin {
     }
 }
 
-/// When the records of a transaction are sent.
+/// The delivery mode for transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sending {
     AsTheyCome,
-    /// Once all of them are in the log, with a COMMIT record behind them.
+    /// Send a transaction once all its records are in the log, followed by a COMMIT record.
     Whole,
 }
 
-/// What a client asks of a connection.
+/// The options that a client requests for a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ConnectionRequest {
     pub(crate) begin: Begin,
     pub(crate) quality_of_service: QualityOfService,
     pub(crate) on_gone: OnGone,
     pub(crate) transactions: Sending,
-    /// How often it is told where it stands, if at all.
+    /// The heartbeat interval, or None for no heartbeats.
     pub(crate) heartbeat: Option<Duration>,
-    /// A name that no other connection of its user may bear meanwhile.
+    /// The consumer name. Only one of a user's connections to the stream can hold it at a time.
     pub(crate) consumer: Option<String>,
 }
 
 impl ConnectionRequest {
-    /// Reads the decoded pairs of a query. `default` is the stream's quality of service.
+    /// Parses the decoded query pairs. `default` is the stream's quality of service.
     ///
     /// # Errors
-    /// A parameter that is unknown, repeated or malformed.
+    /// Fails on an unknown, repeated or malformed parameter.
     pub(crate) fn parse(
         pairs: &[(String, String)],
         default: QualityOfService,
@@ -85,7 +85,7 @@ impl ConnectionRequest {
 const KNOWN: [&str; 6] =
     ["begin", "onGone", "qualityOfService", "transactions", "heartbeat", "consumer"];
 
-/// The value of a parameter that may stand at most once.
+/// Returns the value of a parameter, and rejects a repeated one.
 fn one<'a>(pairs: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, ApiError> {
     let mut values = pairs.iter().filter(|(given, _)| given == name).map(|(_, value)| value);
     let first = values.next().map(String::as_str);
@@ -113,7 +113,8 @@ fn begin(value: Option<&str>) -> Result<Begin, ApiError> {
     }
 }
 
-/// The plus of an offset that was not percent-encoded arrives as a blank.
+/// Parses a timestamp. A `+` in the UTC offset that was not percent-encoded arrives as a space, and
+/// is accepted.
 fn time(value: &str) -> Result<Timestamp, ApiError> {
     let with_plus =
         || value.rsplit_once(' ').and_then(|(time, zone)| format!("{time}+{zone}").parse().ok());
@@ -146,14 +147,14 @@ fn consumer(name: &str) -> Result<String, ApiError> {
         .ok_or_else(|| one_of("consumer", name, "1 to 64 letters, digits and - _ ."))
 }
 
-/// A date at the front: four digits, a dash, two digits, a dash.
+/// Returns true if the value starts like a date: `YYYY-MM-`.
 fn looks_like_time(value: &str) -> bool {
     let shape: String =
         value.chars().take(8).map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
     shape == "0000-00-"
 }
 
-/// Characters of a token, and more of them than any word has.
+/// Returns true if the value has only token characters and is longer than any keyword.
 fn looks_like_token(value: &str) -> bool {
     (16..=LONGEST).contains(&value.len())
         && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')

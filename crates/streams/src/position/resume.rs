@@ -1,58 +1,58 @@
-//! Where a saved position resumes (rule S2): a decision from facts, without I/O.
+//! Decides where a saved position resumes (rule S2), without I/O.
 
 use highwater_kafka::{EpochEnd, Watermarks};
 
 use super::fingerprint::Fingerprint;
 use super::token::RecordPosition;
 
-/// What is known of the log; [`decide`] says which fact it lacks.
+/// The known state of the log. [`decide`] requests any fact that is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Facts {
     pub(crate) edges: Watermarks,
     pub(crate) record: Option<Found>,
     pub(crate) epoch: Option<Epoch>,
-    /// Whether the log was given its time to catch up.
+    /// True if the server has already waited for the log to catch up.
     pub(crate) held: bool,
 }
 
-/// What stands at the offset of the position.
+/// The content of the log at the position's offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
-    /// A record, with its fingerprint if it is one of a trail.
+    /// A record, with its fingerprint if it is a valid trail record.
     Record(Option<Fingerprint>),
-    /// No record: compacted away.
+    /// No record, because compaction removed it.
     Nothing,
 }
 
-/// What the log says of the position's leader epoch.
+/// The log's information about the position's leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Epoch {
-    /// The answer of OffsetForLeaderEpoch.
+    /// The OffsetForLeaderEpoch result.
     pub(crate) end: EpochEnd,
-    /// The epoch in force, when the log says it.
+    /// The current leader epoch, if the log reports it.
     pub(crate) current: Option<i32>,
 }
 
-/// What to do with a saved position.
+/// The next step for a saved position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {
-    /// Find out what stands at the offset.
+    /// Fetch the record at the offset.
     AskRecord,
-    /// Find out where the epoch ended.
+    /// Look up the end offset of the epoch.
     AskEpoch,
     /// Wait for the log to reach the offset.
     Hold,
-    /// Go on at this offset.
+    /// Resume at this offset.
     Resume(i64),
-    /// What follows the position is no longer kept.
+    /// The records after the position were deleted.
     Gone,
-    /// The log no longer holds what the position was given for.
+    /// The log no longer contains the record that the position was issued for.
     HistoryChanged,
     /// The log has not reached the position.
     AheadOfLog,
 }
 
-/// Decides, or says what must be known to decide.
+/// Returns the decision, or the fact that is needed to make it.
 pub(crate) fn decide(place: &RecordPosition, facts: &Facts) -> Decision {
     if place.offset >= facts.edges.last_stable {
         ahead(place, facts)
@@ -63,7 +63,8 @@ pub(crate) fn decide(place: &RecordPosition, facts: &Facts) -> Decision {
     }
 }
 
-/// Above the end: either the log was cut and went on differently, or it is late.
+/// Decides for a position at or beyond the end of the log. Either the log was truncated and has
+/// diverged, or it is lagging.
 fn ahead(place: &RecordPosition, facts: &Facts) -> Decision {
     let Some(Epoch { end, current }) = facts.epoch else { return Decision::AskEpoch };
     let left = current.is_some_and(|current| current > place.leader_epoch)
@@ -75,8 +76,8 @@ fn ahead(place: &RecordPosition, facts: &Facts) -> Decision {
     }
 }
 
-/// Below the start: gone, unless the very next record is the first that is kept. A client that had
-/// come to the end of a trail whose records all aged since has missed nothing.
+/// Decides for a position before the log start. It is gone unless its next record is the first
+/// retained one: a client that had read to the end before all records expired has missed nothing.
 fn below(place: &RecordPosition, facts: &Facts) -> Decision {
     let log_start = facts.edges.log_start;
     if log_start - place.offset - 1 > place.vacant.into() {
@@ -91,7 +92,8 @@ fn below(place: &RecordPosition, facts: &Facts) -> Decision {
     }
 }
 
-/// Inside: the record itself is the proof; where compaction took it, its epoch is.
+/// Decides for a position within the log by comparing the record's fingerprint. If compaction
+/// removed the record, its epoch is checked instead.
 fn inside(place: &RecordPosition, facts: &Facts) -> Decision {
     match (facts.record, facts.epoch) {
         (None, _) => Decision::AskRecord,
@@ -108,7 +110,7 @@ fn inside(place: &RecordPosition, facts: &Facts) -> Decision {
 }
 
 impl Epoch {
-    /// Whether the log had the position's epoch beyond the position's offset.
+    /// Returns true if the position's epoch extends beyond the position's offset.
     fn holds(&self, place: &RecordPosition) -> bool {
         self.end.leader_epoch == place.leader_epoch && self.end.end_offset > place.offset
     }
@@ -196,7 +198,7 @@ mod tests {
 
     #[test]
     fn an_ended_epoch_that_reaches_beyond_the_position_holds_it_still() {
-        // Its record is in the log and not readable yet.
+        // The record is in the log but not yet readable.
         let waiting = Facts { epoch: epoch(3, 15, Some(4)), ..log(0, 10) };
         assert_eq!(decide(&place(12, 3), &waiting), Decision::Hold);
     }

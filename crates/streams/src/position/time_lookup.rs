@@ -1,7 +1,7 @@
-//! Where a time stands in a trail (rule L6).
+//! Finds the offset of a commit time in a trail (rule L6).
 //!
-//! The log's index knows when records were appended, and a client asks when they were committed. No record is
-//! appended before its commit, but for what two clocks differ by: so the index says where to start looking.
+//! The log's index holds append times, but clients ask for commit times. Apart from clock skew, no
+//! record is appended before its commit, so the index gives the offset at which to start scanning.
 
 use std::time::Duration;
 
@@ -10,16 +10,19 @@ use jiff::Timestamp;
 
 use crate::source::log::{Log, Scan, TopicPartition, decode};
 
-/// What a lookup found.
+/// The result of a lookup by time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lookup {
-    /// The first record that was committed at the time or later has this offset; the end where there is none.
+    /// The offset of the first record committed at or after the time, or the end of the log if
+    /// there is none.
     At(i64),
-    /// Nothing earlier is kept, and records were purged: they may have been committed at the time or later.
+    /// No earlier record is retained, so deleted records may have been committed at or after the
+    /// time.
     Gone,
 }
 
-/// Looks for the first record in the order of the log, whatever the times of those behind it.
+/// Finds the first record, in log order, that was committed at or after `time`. Later records may
+/// have earlier commit times.
 pub(crate) async fn by_time(
     log: &dyn Log,
     source: &TopicPartition,
@@ -28,7 +31,7 @@ pub(crate) async fn by_time(
     slack: Duration,
 ) -> Result<Lookup, KafkaError> {
     let appended = time.checked_sub(slack).unwrap_or(Timestamp::MIN);
-    // Below zero a timestamp asks for something else.
+    // Negative timestamps have special meanings in ListOffsets.
     let entry =
         log.list_offset(source, OffsetSpec::Timestamp(appended.as_millisecond().max(0))).await?;
     let entry = entry.map_or(edges.last_stable, |entry| entry.offset.min(edges.last_stable));
@@ -37,7 +40,7 @@ pub(crate) async fn by_time(
     let mut scan = Scan::new(log, source, entry..edges.last_stable);
     let offset = loop {
         let Some(record) = scan.next().await? else { break scan.reached() };
-        // What cannot be decoded is not passed over: the session stops there, and says why.
+        // Do not skip an undecodable record: the session must stop there and report it.
         let Ok(change) = decode(&record) else { break record.offset };
         if change.commit_time_us().is_some_and(|commit| commit >= time.as_microsecond()) {
             break record.offset;

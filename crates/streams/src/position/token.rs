@@ -1,12 +1,12 @@
-//! The position token (rule S1): what `pos` holds, sealed, the same bytes for the same record
-//! wherever and whenever it is made.
+//! The position token (rule S1): the sealed content of `pos`. The same record always yields the
+//! same token, on any server and at any time.
 //!
-//! A token is base64url without padding of a head and a sealed body. The head says in clear, as
-//! short hashes, which stream, topic and topic id the token belongs to, with a checksum of its own,
-//! so that a token used in the wrong place is told apart from a damaged one. The body is AES-GCM-SIV
-//! under a key derived from topic id and stream; that cipher keeps its promise under the fixed
-//! nonce which determinism asks for (RFC 8452). The key is no secret and the token no credential:
-//! sealing keeps clients from building on its content.
+//! A token is a header and a sealed body, encoded as unpadded base64url. The unencrypted header
+//! holds short hashes of the stream, topic and topic id, and its own checksum. This distinguishes a
+//! token used in the wrong place from a damaged one. The body is encrypted with AES-GCM-SIV under a
+//! key derived from the topic id and stream. That cipher stays secure with the fixed nonce that
+//! determinism requires (RFC 8452). The key is not secret and the token is not a credential:
+//! sealing only keeps clients from depending on its content.
 
 use std::sync::Arc;
 
@@ -24,36 +24,37 @@ use crate::source::log::TopicPartition;
 
 /// Version of the layout.
 const VERSION: u8 = 1;
-/// Bytes of the head: version, three hashes of four bytes, three bytes of checksum.
+/// Header size in bytes: the version, three 4-byte hashes and a 3-byte checksum.
 const HEAD: usize = 16;
-/// A token is never longer than this; bounds what a request can make the server decode.
+/// Maximum token length in bytes. It bounds how much a request can make the server decode.
 pub(crate) const LONGEST: usize = 16 << 10;
 
-/// Where a record stands in the log, and what it was.
+/// A record's location in the log and its identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RecordPosition {
     pub(crate) offset: i64,
     pub(crate) leader_epoch: i32,
     pub(crate) contract: ContractHash,
     pub(crate) fingerprint: Fingerprint,
-    /// Digest of the grants under which it was read, where it took any.
+    /// Digest of the grants under which the record was read, or None if no grant was needed.
     pub(crate) grants: Option<u64>,
-    /// Offsets behind it that are known to hold no record: markers, and what was aborted.
+    /// The number of following offsets known to hold no record, because they are transaction
+    /// markers or aborted.
     pub(crate) vacant: u32,
 }
 
-/// Why a token cannot be used.
+/// The reason that a token cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TokenFault {
-    /// Not a token in full: bits or bytes were changed or lost.
+    /// The token is corrupted or truncated.
     Damaged,
-    /// Made by a release that this one cannot read.
+    /// The token has a version that this release cannot read.
     Version(u8),
-    /// Given out by another stream.
+    /// The token was issued by another stream.
     OtherStream,
-    /// Given out by this stream when it read another topic or partition.
+    /// The token was issued while this stream read another topic or partition.
     OtherTopic,
-    /// The topic was deleted and one of the same name made since.
+    /// The topic was deleted and recreated after the token was issued.
     TopicRemade,
 }
 
@@ -89,13 +90,13 @@ impl Sealer {
         Self { head, cipher: cipher.map(|key| Arc::new(LessSafeKey::new(key))) }
     }
 
-    /// The token of the record at `place`, with the marks that hold once it was sent.
+    /// Returns the token for the record at `place`. `dedup` is the state after that record.
     pub(crate) fn seal(&self, place: &RecordPosition, dedup: &DedupState) -> String {
         let mut token = Vec::with_capacity(160);
         token.extend_from_slice(&self.head);
         write_body(&mut token, place, dedup);
         let (head, body) = token.split_at_mut(HEAD);
-        // The cipher refuses only messages of many gigabytes.
+        // The cipher fails only for messages of many gigabytes.
         let seal = |cipher: &LessSafeKey| {
             cipher.seal_in_place_separate_tag(nonce(), Aad::from(head), body).ok()
         };
@@ -104,10 +105,10 @@ impl Sealer {
         URL_SAFE_NO_PAD.encode(token)
     }
 
-    /// What a token says.
+    /// Verifies and decodes a token.
     ///
     /// # Errors
-    /// When it is damaged or belongs elsewhere.
+    /// Fails if the token is damaged, has another version, or belongs to another stream or topic.
     pub(crate) fn open(&self, token: &str) -> Result<(RecordPosition, DedupState), TokenFault> {
         let bytes = if token.len() > LONGEST { None } else { URL_SAFE_NO_PAD.decode(token).ok() };
         let mut bytes = bytes.ok_or(TokenFault::Damaged)?;
@@ -135,17 +136,17 @@ fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-/// A short hash of one thing that a token is bound to.
+/// Returns a short hash of one value that a token is bound to.
 fn short(kind: &str, what: &[u8]) -> [u8; 4] {
     first(&Sha256::new().chain_update(kind).chain_update([0]).chain_update(what).finalize())
 }
 
-/// Checksum over the first 13 bytes of a head.
+/// Returns the checksum of a header's first 13 bytes.
 fn checksum(head: &[u8; HEAD]) -> [u8; 3] {
     first(&Sha256::new().chain_update(b"head").chain_update(&head[..13]).finalize())
 }
 
-/// The body: varints, fixed bytes and texts behind their length, in this order.
+/// Encodes a token's body as varints, fixed-size fields and length-prefixed strings.
 pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &DedupState) {
     varint(out, place.offset as u64);
     varint(out, u64::from(place.leader_epoch as u32));
@@ -165,7 +166,7 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
         varint(out, mark.index);
         varint(out, u64::from(mark.part));
     }
-    // Streams without rules have tokens without these.
+    // Tokens of streams without rules omit these counts.
     if dedup.lanes.values().any(|mark| mark.shown > 0) {
         dedup.lanes.values().for_each(|mark| varint(out, mark.shown));
     }
@@ -199,7 +200,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
     body.0.is_empty().then_some((place, dedup))
 }
 
-/// LEB128.
+/// Appends an unsigned LEB128 integer.
 fn varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -213,7 +214,7 @@ fn text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// What is still to be read of a body.
+/// The unread remainder of a token's body.
 struct Body<'a>(&'a [u8]);
 
 impl Body<'_> {

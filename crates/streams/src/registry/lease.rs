@@ -1,6 +1,7 @@
-//! Named consumers: of the connections that bear one name, the newest stays.
+//! Named consumers: the newest connection with a given name fences the older ones.
 //!
-//! Servers of one log tell each other of their claims through a topic, whose order says which is the newest.
+//! Servers that share a log publish their claims to a topic. The order in that topic determines the
+//! newest claim.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -12,7 +13,7 @@ use uuid::Uuid;
 use crate::format::close_reason::{CloseCode, CloseReason};
 use crate::source::log::{Log, Scan, TopicPartition};
 
-/// The right of a connection to its name.
+/// A connection's lease on its consumer name.
 pub(crate) struct Lease(oneshot::Receiver<Infallible>);
 
 /// Waits until another connection has taken the name.
@@ -26,21 +27,22 @@ pub(crate) async fn loss(lease: Option<Lease>) -> CloseReason {
 
 /// The leases of one server.
 pub(crate) struct Leases {
-    /// Of claims, where there are other servers.
+    /// The topic of claims, or None if there are no other servers.
     topic: Option<TopicPartition>,
-    /// Held while a claim is written, so that this server's are in the topic in their order.
+    /// Locked while a claim is written, so that this server's claims reach the topic in order.
     book: Mutex<Book>,
 }
 
 #[derive(Default)]
 struct Book {
     holders: HashMap<Vec<u8>, Holder>,
-    /// Up to where the topic was read.
+    /// The next offset to read from the claims topic.
     followed: i64,
 }
 
 struct Holder {
-    /// Its claim, until that was read back: those of others before it are older.
+    /// The holder's claim id, until it is read back from the topic. Other claims read before then
+    /// are older.
     unread: Option<Uuid>,
     lease: oneshot::Sender<Infallible>,
 }
@@ -50,7 +52,7 @@ impl Leases {
         Self { topic: topic.map(TopicPartition::first), book: Mutex::default() }
     }
 
-    /// Takes a name from whoever has it.
+    /// Claims a name and fences its current holder.
     pub(crate) async fn claim(&self, log: &dyn Log, name: &str) -> Result<Lease, KafkaError> {
         let (mut book, claim) = (self.book.lock().await, Uuid::new_v4());
         book.holders.retain(|_, holder| !holder.lease.is_closed());
@@ -66,7 +68,7 @@ impl Leases {
         Ok(Lease(taken))
     }
 
-    /// Takes in what other servers have claimed.
+    /// Reads other servers' claims, and revokes the leases that they supersede.
     pub(crate) async fn follow(&self, log: &dyn Log) -> Result<(), KafkaError> {
         let mut book = self.book.lock().await;
         let Some(topic) = self.topic.as_ref().filter(|_| !book.holders.is_empty()) else {

@@ -25,16 +25,16 @@ use crate::resource::qos::QualityOfService;
 use crate::time;
 use store::{Restored, Unreadable};
 
-/// What the connections of a stream are told.
+/// A stream's state, as broadcast to its connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Notice {
-    /// Go on.
+    /// The stream is running.
     Open,
-    /// The configuration is another one now.
+    /// The configuration has changed.
     Reconfigured,
-    /// The stream is no more.
+    /// The stream was deleted.
     Deleted,
-    /// The server stops.
+    /// The server is shutting down.
     Stopping,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Stream {
     groups: Mutex<Vec<Weak<FanoutGroup>>>,
 }
 
-/// What one connection has done; read by the status endpoint.
+/// The status of one connection, as reported by the status endpoint.
 #[derive(Debug)]
 pub(crate) struct SessionStatus {
     pub(crate) id: u64,
@@ -59,7 +59,7 @@ pub(crate) struct SessionStatus {
     pub(crate) edges: Mutex<Option<watch::Receiver<Watermarks>>>,
 }
 
-/// How far a connection has come.
+/// A connection's delivery progress.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     /// Offset of the last record sent.
@@ -69,14 +69,15 @@ pub(crate) struct Progress {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) suppressed: u64,
-    /// Since when, and from which offset on, more has always been at hand.
+    /// The time and offset at which the connection fell behind, or None if it has caught up.
     behind: Option<(Instant, i64)>,
-    /// Offsets a second, when it last was behind for long enough to tell.
+    /// The catch-up rate in offsets per second, from the last time that the connection was behind
+    /// long enough to measure it.
     pub(crate) drain_rate: Option<f64>,
 }
 
 impl Progress {
-    /// Seconds; before, it is the buffers of the network that are measured.
+    /// Minimum measurement time in seconds. A shorter one would only measure the network buffers.
     const LONG_ENOUGH: f64 = 5.0;
 
     pub(crate) fn reach(&mut self, next: i64, is_drained: bool) {
@@ -92,7 +93,8 @@ impl Progress {
 }
 
 impl SessionStatus {
-    /// Records between what was read and the end of what may be read; `None` when unknown.
+    /// Returns the number of offsets between the read position and the last stable offset, or
+    /// `None` if unknown.
     pub(crate) fn lag(&self) -> Option<i64> {
         let last_stable = self.edges.lock().as_ref()?.borrow().last_stable;
         Some((last_stable - self.progress.lock().next).max(0))
@@ -118,7 +120,7 @@ impl Stream {
         self.sessions.lock().values().cloned().collect()
     }
 
-    /// The fan-out group of these terms; a new one where nobody has them.
+    /// Returns the fan-out group for these terms, and creates it if necessary.
     pub(crate) fn group(&self, terms: Terms) -> Arc<FanoutGroup> {
         let mut all = self.groups.lock();
         all.retain(|group| group.strong_count() > 0);
@@ -130,7 +132,7 @@ impl Stream {
         })
     }
 
-    /// Of its connections.
+    /// Returns the gauge of this stream's open connections.
     pub(crate) fn gauge(&self) -> metrics::Gauge {
         metrics::gauge!("highwater_stream_sessions", "stream" => self.name.clone())
     }
@@ -173,8 +175,10 @@ impl Registry {
         self.unreadable.read().values().cloned().collect()
     }
 
+    /// Returns the stream with this name.
+    ///
     /// # Errors
-    /// When there is no such stream, or it cannot be read.
+    /// Fails if the stream does not exist or its definition is unreadable.
     pub(crate) fn get(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
         if let Some(unreadable) = self.unreadable.read().get(name) {
             return Err(unreadable.error());
@@ -182,21 +186,21 @@ impl Registry {
         self.streams.read().get(name).cloned().ok_or_else(|| ApiError::not_found(name))
     }
 
-    /// Whether a stream of this name is stored, be it readable or not.
+    /// Checks that a stream with this name is stored, whether or not it is readable.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails if there is no such stream.
     pub(crate) fn known(&self, name: &str) -> Result<(), ApiError> {
         let known = self.unreadable.read().contains_key(name);
         if known { Ok(()) } else { self.get(name).map(drop) }
     }
 
-    /// Whether another stream may be made.
+    /// Returns true if the stream limit has been reached.
     pub(crate) fn is_full(&self) -> bool {
         self.streams.read().len() + self.unreadable.read().len() >= self.limits.streams
     }
 
-    /// Puts a stream in the place of the one of its name.
+    /// Adds or replaces a stream. The connections of a replaced stream are closed.
     pub(crate) fn put(&self, stream: Arc<Stream>) {
         let before = self.streams.write().insert(stream.name.clone(), stream);
         if let Some(before) = before {
@@ -212,7 +216,8 @@ impl Registry {
         }
     }
 
-    /// Becomes what is stored; connections to streams that are as they were go on.
+    /// Synchronizes the registry with the stored streams. Connections to unchanged streams stay
+    /// open.
     pub(crate) fn follow(&self, stored: Restored) {
         let is_stored = |name: &str| stored.streams.iter().any(|stream| stream.name == name);
         self.all()
@@ -232,7 +237,8 @@ impl Registry {
     pub(crate) async fn stop(&self) {
         self.all().iter().for_each(|stream| stream.end(Notice::Stopping));
         let mut open = self.open.subscribe();
-        // The sender lives in self, so the channel cannot close; sessions bound their own end.
+        // `self` owns the sender, so the channel cannot close. Sessions apply their own close
+        // timeouts.
         let closed = open.wait_for(|open| *open == 0);
         let bound = self.limits.close_wait * 2;
         if tokio::time::timeout(bound, closed).await.is_err() {
@@ -240,11 +246,11 @@ impl Registry {
         }
     }
 
-    /// Takes a place for a connection.
+    /// Reserves a connection slot.
     ///
     /// # Errors
-    /// When there are too many, or the server stops: a client that comes back at once would keep
-    /// it from ending.
+    /// Fails at the connection limit. Also fails during shutdown, because a client that reconnects
+    /// immediately would delay it.
     pub(crate) fn admit(
         self: &Arc<Self>,
         stream: &Arc<Stream>,
@@ -297,7 +303,7 @@ fn too_many(stream: &str, limits: &Limits) -> ApiError {
     )
 }
 
-/// A connection's place; given back when dropped.
+/// A connection slot, released on drop.
 pub(crate) struct Admission {
     registry: Arc<Registry>,
     pub(crate) stream: Arc<Stream>,
@@ -305,7 +311,8 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// It reads no more; its place is taken as long as its socket is open.
+    /// Removes the connection from the stream's status. Its slot stays reserved until the socket is
+    /// closed.
     pub(crate) fn leave(&self) {
         if self.stream.sessions.lock().remove(&self.status.id).is_some() {
             self.stream.gauge().decrement(1.0);

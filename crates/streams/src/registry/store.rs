@@ -1,4 +1,5 @@
-//! Stream resources in their compacted topic: key the stream's name, value its configuration.
+//! Stores stream resources in a compacted topic. The key is the stream's name and the value is its
+//! configuration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,14 +24,15 @@ struct Stored {
     stream: Value,
 }
 
-/// A stored stream that this release cannot read. It is refused by name; the others work.
+/// A stored stream that this release cannot read. Requests for it are rejected; other streams are
+/// not affected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Unreadable {
     pub(crate) stream: String,
-    /// The topic of state.
+    /// The state topic.
     pub(crate) topic: String,
     pub(crate) offset: i64,
-    /// What is wrong.
+    /// The parse error.
     pub(crate) detail: String,
 }
 
@@ -52,18 +54,18 @@ impl Unreadable {
     }
 }
 
-/// What the topic of state holds.
+/// The streams loaded from the state topic.
 #[derive(Default)]
 pub(crate) struct Restored {
     pub(crate) streams: Vec<Arc<Stream>>,
     pub(crate) unreadable: Vec<Unreadable>,
 }
 
-/// Makes the topic when it is missing, and reads the streams that it holds.
+/// Creates the state topic if it is missing, and loads its streams.
 pub(crate) async fn restore(log: &dyn Log, topic: &str) -> Result<Restored, StreamsError> {
     let failed = |source| StreamsError::State { topic: topic.to_owned(), source };
     let new = NewTopic {
-        // It is read whole at start: small segments have compaction keep it small.
+        // The whole topic is read at startup. Small segments let compaction keep it small.
         configs: [
             ("cleanup.policy".to_owned(), "compact".to_owned()),
             ("segment.bytes".to_owned(), "16777216".to_owned()),
@@ -76,7 +78,7 @@ pub(crate) async fn restore(log: &dyn Log, topic: &str) -> Result<Restored, Stre
     read(log, topic).await.map_err(failed)
 }
 
-/// The streams that the topic holds.
+/// Loads the streams from the state topic.
 pub(crate) async fn read(log: &dyn Log, topic: &str) -> Result<Restored, KafkaError> {
     let newest = read_newest(log, topic).await?;
     let mut restored = Restored::default();
@@ -101,7 +103,7 @@ fn unreadable(topic: &str, name: &str, record: &ReadRecord, detail: String) -> U
     Unreadable { stream, topic, offset: record.offset, detail }
 }
 
-/// The newest record of each name.
+/// Returns the newest record of each stream that has not been deleted.
 async fn read_newest(
     log: &dyn Log,
     topic: &str,
@@ -149,7 +151,7 @@ pub(crate) fn parse(record: &ReadRecord) -> Result<Resource, String> {
     Resource::parse(&stored.stream).map_err(|problems| Problem::summary(&problems))
 }
 
-/// Stores a stream; returns once it is safe.
+/// Stores a stream, and returns once it is durable.
 pub(crate) async fn store(
     log: &dyn Log,
     topic: &str,
@@ -161,7 +163,7 @@ pub(crate) async fn store(
     log.put(topic, name, Some(serde_json::to_vec(&stored).unwrap_or_default())).await
 }
 
-/// Removes a stream; returns once that is safe.
+/// Deletes a stream, and returns once the deletion is durable.
 pub(crate) async fn remove(log: &dyn Log, topic: &str, name: &str) -> Result<(), KafkaError> {
     log.put(topic, name, None).await
 }

@@ -1,4 +1,4 @@
-//! Whether a topic can be streamed, asked when a stream is made.
+//! Checks that a topic can be streamed, when a stream is created or changed.
 
 use axum::http::StatusCode;
 use highwater_kafka::{KafkaError, ReadRecord};
@@ -7,10 +7,10 @@ use crate::api_error::ApiError;
 use crate::resource::Resource;
 use crate::source::log::{Log, TopicPartition, decode};
 
-/// Checks that the topic exists, has the partition, and holds records that can be shown at both ends.
+/// Checks that the topic and partition exist, and that the first and last records can be decoded.
 ///
 /// # Errors
-/// What is wrong with it, or that the log cannot be asked.
+/// Fails if a check fails or the log is unavailable.
 pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), ApiError> {
     let source = resource.source();
     let topic = &source.topic;
@@ -33,7 +33,7 @@ pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), ApiE
     check_records(log, &source).await
 }
 
-/// A stream reads one partition, and which one is never guessed.
+/// Checks that the partition exists. If the topic has several, the stream must specify one.
 fn check_partition(resource: &Resource, partitions: i32) -> Result<(), ApiError> {
     let TopicPartition { topic, partition } = resource.source();
     let last = partitions - 1;
@@ -72,7 +72,7 @@ async fn check_records(log: &dyn Log, source: &TopicPartition) -> Result<(), Api
     }
 }
 
-/// The first and the last record; neither when the topic is empty.
+/// Returns the first and last records, or none if the partition is empty.
 pub(crate) async fn ends(
     log: &dyn Log,
     at: &TopicPartition,

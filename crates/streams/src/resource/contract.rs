@@ -1,4 +1,4 @@
-//! The contract of a stream: everything that shapes its records.
+//! A stream's contract: all settings that affect the content of its records.
 
 use std::fmt;
 
@@ -6,21 +6,21 @@ use sha2::{Digest, Sha256};
 
 use super::encoding::Encoding;
 
-/// Hash of a contract. A position is bound to it: the same offset under another contract is
-/// another record.
+/// The hash of a contract. Positions are bound to it, because the same offset yields a different
+/// record under another contract.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ContractHash(pub(crate) [u8; 8]);
 
 impl ContractHash {
-    /// Of a stream without filters. Quality of service and buffer sizes take no part: they decide
-    /// what is sent when, not what a record looks like.
+    /// Returns the hash for a stream without filters. Quality of service and buffer sizes are
+    /// excluded, because they affect delivery and not record content.
     pub(crate) fn of(encoding: &Encoding) -> Self {
-        // A tree of texts and flags always serialises.
+        // Serializing strings and booleans cannot fail.
         let text = serde_json::to_vec(&encoding.contracted()).unwrap_or_default();
         Self(first(&Sha256::new().chain_update(b"contract 1").chain_update(text).finalize()))
     }
 
-    /// With one more thing that shapes records.
+    /// Returns the hash extended with another setting that affects records.
     pub(crate) fn and(self, more: &impl serde::Serialize) -> Self {
         let text = serde_json::to_vec(more).unwrap_or_default();
         Self(first(&Sha256::new().chain_update(self.0).chain_update(text).finalize()))
@@ -33,7 +33,7 @@ impl fmt::Display for ContractHash {
     }
 }
 
-/// The first `N` bytes of a hash.
+/// Returns the first `N` bytes of a hash.
 pub(crate) fn first<const N: usize>(hash: &[u8]) -> [u8; N] {
     let mut out = [0; N];
     out.iter_mut().zip(hash).for_each(|(to, from)| *to = *from);

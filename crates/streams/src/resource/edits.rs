@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::fields::Fields;
 
-/// What may be edited, as behind a proxy: each member with where it stands. All else follows from the stream.
+/// The editable members, each with the JSON pointer of its parent. They are edited, for example,
+/// for a proxy. Everything else is derived from the stream.
 pub(crate) const EDITABLE: [(&str, &str); 5] = [
     ("title", "/info"),
     ("description", "/info"),
@@ -15,7 +16,7 @@ pub(crate) const EDITABLE: [(&str, &str); 5] = [
     ("address", "/channels/stream"),
 ];
 
-/// The attribute `asyncApi`: the members that were edited.
+/// The `asyncApi` attribute, which holds the edited members.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Edits(pub(crate) Value);
 

@@ -1,4 +1,4 @@
-//! How records are written: the attribute `encoding`.
+//! The `encoding` attribute, which controls how records are written.
 
 use std::collections::HashSet;
 
@@ -24,7 +24,7 @@ const FIXED_NAMES: [&str; 13] = [
     "withheld",
     "masked",
 ];
-/// Labels of records that cannot be renamed.
+/// The `op_type` labels that cannot be renamed.
 const FIXED_LABELS: [&str; 10] = [
     "SNAPSHOT_BEGIN",
     "SNAPSHOT_END",
@@ -37,13 +37,13 @@ const FIXED_LABELS: [&str; 10] = [
     "CAUGHT_UP",
     "HEARTBEAT",
 ];
-/// Constant fields that a stream may add to its records.
+/// Maximum number of static fields that a stream may add to its records.
 const MOST_STATIC_FIELDS: usize = 64;
 
-/// The JSON encoding, every default spelled out.
+/// The JSON encoding settings, with all defaults filled in.
 ///
-/// Its serialised form is hashed into the contract: a field that a later release adds must be left
-/// out while it has its default, or every stored position would be refused after the upgrade.
+/// The serialized form is hashed into the contract. A field added in a later release must be
+/// omitted while it has its default, or every stored position would be rejected after the upgrade.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Encoding {
@@ -72,12 +72,13 @@ pub(crate) struct Encoding {
     pub(crate) max_record_size: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) truncate_or_chunk: Option<Oversize>,
-    /// Kept for who brings a configuration along; records are the items of an array.
+    /// Accepted for compatibility with existing GoldenGate configurations, but unused: records are
+    /// elements of a JSON array.
     #[serde(skip_serializing_if = "Option::is_none")]
     delimiter: Option<String>,
 }
 
-/// What becomes of a record above `maxRecordSize`.
+/// The handling of a record that exceeds `maxRecordSize`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Oversize {
@@ -85,13 +86,14 @@ pub(crate) enum Oversize {
     Chunk,
 }
 
-/// Where the columns of a row stand in its record.
+/// The layout of a row's columns in its record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Model {
-    /// In the images before and after.
+    /// Columns are in the before and after images.
     Op,
-    /// Beside the metadata, of one image: that after, of a delete that before.
+    /// Columns are at the top level, next to the metadata. They come from the after image, or from
+    /// the before image for a delete.
     Row,
 }
 
@@ -219,25 +221,28 @@ impl Encoding {
         self.meta_fields = fields.nested("metaFields", MetaFields::parse).unwrap_or_default();
     }
 
-    /// What of it is in the contract. Who is stopped at a record that is too large must be able to go on from there.
+    /// Returns the part of the encoding that belongs to the contract. The record size limit is
+    /// excluded, so that a client stopped by an oversized record can resume after the limit is
+    /// changed.
     pub(super) fn contracted(&self) -> Self {
         Self { max_record_size: None, truncate_or_chunk: None, delimiter: None, ..self.clone() }
     }
 
-    /// Whether records are written by the description of their table.
+    /// Returns true if formatting a record requires its table description.
     pub(crate) fn reads_tables(&self) -> bool {
         self.max_lob_size.is_some()
             || self.max_record_size.is_some()
             || self.meta_fields.name(Meta::PrimaryKeys).is_some()
     }
 
-    /// Whether columns stand in objects of their own.
+    /// Returns true if columns are nested in image objects.
     pub(crate) fn has_images(&self) -> bool {
         self.model == Model::Op && !self.flatten
     }
 
-    /// The name of a column that stands beside the metadata. A column named `pos` must not be taken for the
-    /// position, so one whose name is taken has that of its image in front, and so has one named `after.pos`.
+    /// Returns the member name of a top-level column. A column named `pos` must not be mistaken for
+    /// the position, so a name that is taken gets the image name as a prefix. So does a column
+    /// named `after.pos`, to keep the two distinct.
     pub(crate) fn member(&self, image: &str, column: &str) -> String {
         let is_taken = |name: &str| self.names().any(|taken| taken == name);
         let is_joined =
@@ -253,14 +258,14 @@ impl Encoding {
         [image, self.flatten_delimiter.as_deref().unwrap_or("."), column].concat()
     }
 
-    /// All members that a record may have beside columns.
+    /// Returns all member names that a record may have besides its columns.
     fn names(&self) -> impl Iterator<Item = &str> {
         let images = [self.before_image_name.as_str(), self.after_image_name.as_str()];
         let constants = self.static_fields.keys().map(String::as_str);
         FIXED_NAMES.into_iter().chain(images).chain(self.meta_fields.names()).chain(constants)
     }
 
-    /// No two members of a record may share a name.
+    /// Reports a problem if two members of a record would have the same name.
     fn check_names(&self, fields: &mut Fields<'_>) {
         let mut seen = HashSet::new();
         for name in self.names() {

@@ -1,13 +1,13 @@
-//! Reading the attributes of a resource, collecting everything that is wrong at once.
+//! Parses the attributes of a resource and collects all problems in one pass.
 
 use std::ops::RangeInclusive;
 
 use serde_json::{Map, Value};
 
-/// Items of a list, at most.
+/// Maximum number of items in a list.
 pub(crate) const MOST: usize = 1_024;
 
-/// The items of a list that is neither empty nor too long.
+/// Returns the items of a JSON array, or None if it is not an array, is empty or is too long.
 pub(crate) fn list(value: &Value) -> Option<&Vec<Value>> {
     value.as_array().filter(|items| (1..=MOST).contains(&items.len()))
 }
@@ -22,14 +22,14 @@ pub(crate) fn choose<T: Copy>(choices: Choices<T>, text: &str) -> Result<T, Stri
     found.ok_or_else(|| choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", "))
 }
 
-/// One thing wrong with a configuration.
+/// A validation error in a configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Problem {
     /// Path of the attribute, such as `encoding.json.model`.
     pub(crate) attribute: String,
-    /// What is wrong and what would be right.
+    /// A description of the error and of the valid values.
     pub(crate) message: String,
-    /// Whether it is right but not implemented yet.
+    /// True if the setting is valid but not implemented yet.
     pub(crate) later: bool,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// The attributes of `value`, which must be an object.
+    /// Starts parsing `value`, and reports a problem if it is not an object.
     pub(crate) fn of(path: &str, value: &'a Value) -> Self {
         let mut fields = Self {
             path: path.to_owned(),
@@ -69,7 +69,7 @@ impl<'a> Fields<'a> {
         fields
     }
 
-    /// The value of an attribute; `null` counts as absent, and so stands for the default.
+    /// Returns an attribute's value. `null` counts as absent, so it selects the default.
     pub(crate) fn get(&mut self, name: &'static str) -> Option<&'a Value> {
         self.known.push(name);
         self.values?.get(name).filter(|value| !value.is_null())
@@ -95,7 +95,7 @@ impl<'a> Fields<'a> {
         self.optional_integer(name, range).unwrap_or(default)
     }
 
-    /// A whole number that need not be given.
+    /// Reads an optional integer within `range`.
     pub(super) fn optional_integer(
         &mut self,
         name: &'static str,
@@ -109,7 +109,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// A text whose number of characters is in `length`.
+    /// Reads an optional string whose character count is within `length`.
     pub(crate) fn text(
         &mut self,
         name: &'static str,
@@ -139,7 +139,7 @@ impl<'a> Fields<'a> {
         self.get(name).map(|value| self.object(name, value, parse))
     }
 
-    /// An object with attributes of its own.
+    /// Parses `value` as a nested object and collects its problems.
     pub(crate) fn object<T>(
         &mut self,
         name: &str,
@@ -152,7 +152,7 @@ impl<'a> Fields<'a> {
         parsed
     }
 
-    /// A list of such.
+    /// Reads an optional attribute that is a list of objects.
     pub(super) fn objects<T>(
         &mut self,
         name: &'static str,
@@ -170,14 +170,15 @@ impl<'a> Fields<'a> {
             .collect()
     }
 
-    /// A discriminator: absent or exactly this text.
+    /// Checks that a discriminator attribute is either absent or equal to `text`.
     pub(super) fn constant(&mut self, name: &'static str, text: &str) {
         if self.get(name).is_some_and(|value| value != text) {
             self.wrong(name, &format!("must be {text} or omitted"));
         }
     }
 
-    /// An attribute that this release takes only at its default, so that it is never ignored.
+    /// Accepts an unimplemented attribute only with its default value, so that a setting is never
+    /// silently ignored.
     pub(crate) fn later(&mut self, name: &'static str, default: &Value, instead: &str) {
         if self.get(name).is_some_and(|value| value != default) {
             self.not_yet(name, instead);
@@ -197,12 +198,12 @@ impl<'a> Fields<'a> {
         self.problems.push(Problem { attribute, message: message.to_owned(), later });
     }
 
-    /// Path of an attribute of this object.
+    /// Returns the full path of an attribute of this object.
     fn path_of(&self, name: &str) -> String {
         if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) }
     }
 
-    /// All problems, those with attributes that nobody asked for among them.
+    /// Returns all problems, including one for each unknown attribute.
     pub(super) fn finish(mut self) -> Vec<Problem> {
         let names = self.values.into_iter().flat_map(Map::keys);
         let unknown: Vec<&String> =

@@ -1,4 +1,4 @@
-//! Columns whose values no reader of a stream gets: the attribute `masks`.
+//! The `masks` attribute: columns whose values are hidden from all readers of a stream.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,13 +16,14 @@ pub(crate) const SO_FAR: &str = "that the source has delivered so far";
 /// The tables that a warning names.
 const NAMED: usize = 5;
 
-/// Hides the values of the columns that fit, in the tables that fit. Its serialised form is hashed into the contract.
+/// A mask that hides the values of matching columns in matching tables. Its serialized form is
+/// hashed into the contract.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Mask {
     table: String,
     column: String,
-    /// Characters at the end that stay.
+    /// The number of trailing characters that stay visible.
     pub(crate) keep_last: usize,
 }
 
@@ -42,12 +43,14 @@ impl Mask {
         Self { table, column, keep_last: fields.integer("keepLast", 0..=64, 0) as usize }
     }
 
-    /// A record that does not name its table may be of any.
+    /// Returns true if the mask applies to the table. A record without a table name matches every
+    /// mask.
     pub(crate) fn covers_table(&self, table: Option<&str>) -> bool {
         table.is_none_or(|table| fits(&self.table, table))
     }
 
-    /// The pattern may be qualified, as in grants: `public.customers.card` or `customers.card`.
+    /// Returns true if the mask applies to the column. The pattern may be qualified, as in grants:
+    /// `public.customers.card` or `customers.card`.
     pub(crate) fn covers_column(&self, table: Option<&str>, column: &str) -> bool {
         let is_qualified = |(qualifier, name): (&str, &str)| {
             let fits_table =
@@ -86,7 +89,8 @@ impl Mask {
         ))
     }
 
-    /// What stands for a value, which is given as JSON. Nothing is kept where that would be more than its half.
+    /// Returns the masked form of a JSON value. No characters stay visible if `keep_last` would
+    /// reveal more than half of them.
     pub(crate) fn apply(&self, json: &str) -> Value {
         let text = match serde_json::from_str::<Option<String>>(json) {
             Ok(None) => return Value::Null,

@@ -1,4 +1,4 @@
-//! Which metadata each record carries, and under which name.
+//! The metadata fields of records, and their names.
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Value, json};
@@ -26,7 +26,8 @@ pub(crate) enum Meta {
     OpTsMicroSecs,
 }
 
-/// Each kind, in their order, with its attribute and the name it has in records unless renamed.
+/// All metadata kinds in declaration order, each with its attribute name and its default name in
+/// records.
 const ALL: [(Meta, &str, &str); 16] = [
     (Meta::OpType, "opType", "op_type"),
     (Meta::QualifiedTable, "qualifiedTable", "qual_table"),
@@ -46,18 +47,18 @@ const ALL: [(Meta, &str, &str); 16] = [
     (Meta::OpTsMicroSecs, "opTsMicroSecs", "op_ts_us"),
 ];
 
-/// Known kinds that no source has.
+/// Recognized metadata kinds that no source provides.
 const LATER: [&str; 4] = ["tokens", "userTokens", "env", "sys"];
 
 impl Meta {
-    /// The reader of a change feed wants `csn`, `opSeqno` and `transInd`, and `record_id` is its
-    /// idempotency key (rule S1).
+    /// Returns true if the field is enabled by default. Change feed consumers need `csn`, `opSeqno`
+    /// and `transInd`, and `record_id` is their idempotency key (rule S1).
     fn is_default(self) -> bool {
         self <= Self::RecordId
     }
 }
 
-/// The name of each kind of metadata that is on.
+/// The names of the enabled metadata fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MetaFields {
     names: [Option<Name>; ALL.len()],
@@ -83,7 +84,7 @@ impl Default for MetaFields {
 }
 
 impl MetaFields {
-    /// The name under which records carry it; `None` when it is off.
+    /// Returns the field's name in records, or `None` if it is disabled.
     pub(crate) fn name(&self, meta: Meta) -> Option<&str> {
         Some(&self.names.get(meta as usize)?.as_ref()?.text)
     }
@@ -94,18 +95,20 @@ impl MetaFields {
         Some(&self.names.get(meta as usize)?.as_ref()?.member)
     }
 
-    /// The name in metadata records, which carry it always.
+    /// Returns the field's name, or its default name if it is disabled. Metadata records always
+    /// include their fields.
     pub(crate) fn name_or_default(&self, meta: Meta) -> &str {
         let default = ALL.iter().find(|(kind, _, _)| *kind == meta).map_or("", |entry| entry.2);
         self.name(meta).unwrap_or(default)
     }
 
-    /// All names in use.
+    /// Returns the names of all enabled fields.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.names.iter().flatten().map(|name| name.text.as_str())
     }
 
-    /// Reads the attribute `metaFields`: a switch each, a new name, or `{"name": new name}`.
+    /// Parses the `metaFields` attribute. Each entry is a boolean, a new name, or
+    /// `{"name": new name}`.
     pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
         let mut parsed = Self::default();
         for ((_, attribute, default), name) in ALL.iter().zip(parsed.names.iter_mut()) {
@@ -126,7 +129,7 @@ impl MetaFields {
     }
 }
 
-/// What one entry says: off, on, or on under another name.
+/// Parses one entry. Returns the field's name, or None if it is disabled.
 fn switch(value: &Value, default: &str) -> Result<Option<String>, &'static str> {
     let name = match value {
         Value::Bool(on) => return Ok(on.then(|| default.to_owned())),

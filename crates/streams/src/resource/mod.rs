@@ -24,7 +24,7 @@ use rules::Rules;
 /// The URL path of the stream resources.
 pub(crate) const BASE: &str = "/services/v2/stream";
 
-/// A checked stream configuration, every default spelled out.
+/// A validated stream configuration, with all defaults filled in.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Resource {
@@ -34,15 +34,15 @@ pub(crate) struct Resource {
     description: Option<String>,
     source: Source,
     pub(crate) quality_of_service: QualityOfService,
-    /// Bytes at which a message is sent though more records are at hand.
+    /// The message size in bytes at which a message is sent even if more records are available.
     pub(crate) buffer_size: u64,
-    /// Seconds that a client may neither answer a ping nor take any data; pings go out three times
-    /// as often, or every [`crate::Limits::ping_every`].
+    /// Seconds that a client may go without answering a ping or reading data. Pings are sent at a
+    /// third of this interval, or every [`crate::Limits::ping_every`] if that is shorter.
     pub(crate) tcp_keep_alive_timeout: u64,
     pub(crate) cloud_events_format: bool,
     #[serde(skip_serializing_if = "Rules::is_empty")]
     pub(crate) rules: Rules,
-    /// Whether a reader gets only the tables and columns that it is granted.
+    /// True if a reader receives only the tables and columns that it has been granted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) require_grants: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -52,18 +52,19 @@ pub(crate) struct Resource {
     encoding: EncodingAttribute,
 }
 
-/// What a stream reads.
+/// The topic that a stream reads.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(untagged)]
 enum Source {
     /// A trail, which has one partition (rule R2).
     Trail {
         trail: String,
-        /// Kept for who brings a configuration along; a topic has no folder.
+        /// Accepted for compatibility with existing GoldenGate configurations, but unused: a topic
+        /// has no directory.
         #[serde(skip_serializing_if = "Option::is_none")]
         path: Option<String>,
     },
-    /// One partition of a topic of a table; the only one when none is named.
+    /// One partition of a per-table topic. Without `partition`, the topic must have only one.
     Topic {
         topic: String,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,10 +78,10 @@ struct EncodingAttribute {
 }
 
 impl Resource {
-    /// Checks a configuration.
+    /// Parses and validates a configuration.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn parse(value: &Value) -> Result<Self, Vec<Problem>> {
         let mut fields = Fields::of("", value);
         fields.constant("$schema", "ogg:dataStream");
@@ -111,7 +112,7 @@ impl Resource {
         if problems.is_empty() { Ok(resource) } else { Err(problems) }
     }
 
-    /// Topic and partition that it reads.
+    /// Returns the topic and partition that the stream reads.
     pub(crate) fn source(&self) -> TopicPartition {
         match &self.source {
             Source::Trail { trail, .. } => TopicPartition::first(trail),
@@ -121,12 +122,12 @@ impl Resource {
         }
     }
 
-    /// Whether it reads a trail, which has all records of a transaction.
+    /// Returns true if the stream reads a trail, which contains all records of each transaction.
     pub(crate) const fn reads_trail(&self) -> bool {
         matches!(self.source, Source::Trail { .. })
     }
 
-    /// Whether the partition is named, and not taken to be the only one.
+    /// Returns true if the partition is specified explicitly.
     pub(crate) const fn names_partition(&self) -> bool {
         matches!(self.source, Source::Topic { partition: Some(_), .. })
     }
@@ -149,7 +150,7 @@ impl Resource {
 
     /// The configuration as JSON.
     pub(crate) fn to_json(&self) -> Value {
-        // A tree of texts, numbers and flags always serialises.
+        // Serializing strings, numbers and booleans cannot fail.
         serde_json::to_value(self).unwrap_or_default()
     }
 }
@@ -190,7 +191,7 @@ fn source(fields: &mut Fields<'_>) -> Source {
     })
 }
 
-/// The topic that an attribute names, if it stands there.
+/// Reads an optional attribute that names a topic.
 fn topic(source: &mut Fields<'_>, attribute: &'static str) -> Option<String> {
     let name = source.text(attribute, 1..=512)?;
     if !name.chars().all(allowed_in_trail) {
@@ -199,19 +200,21 @@ fn topic(source: &mut Fields<'_>, attribute: &'static str) -> Option<String> {
     Some(name)
 }
 
-/// The original's alphabet and the dot, which topic names are full of.
+/// Returns true for the characters of GoldenGate's trail names, and for the dot, which is common in
+/// topic names.
 fn allowed_in_trail(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_#$/-.".contains(c)
 }
 
-/// Whether a stream may have this name.
+/// Returns true if `name` is a valid stream name.
 pub(crate) fn is_stream_name(name: &str) -> bool {
     (1..=32).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-/// Applies a JSON Merge Patch (RFC 7396): `null` brings a default back.
+/// Applies a JSON Merge Patch (RFC 7396). A `null` removes the attribute, which restores its
+/// default.
 pub(crate) fn merge(target: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *target = patch.clone();

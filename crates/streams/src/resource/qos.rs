@@ -1,20 +1,20 @@
-//! Quality of service: what happens to duplicates and to a position that has gone.
+//! Quality of service: the handling of duplicates and of positions whose records were deleted.
 
 use serde::Serialize;
 
 use super::fields::Choices;
 
-/// How a connection treats duplicates in the trail and a saved position that has gone; a later
-/// variant is stricter.
+/// The delivery guarantee of a connection, which controls the handling of duplicates and gaps.
+/// Later variants are stricter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[allow(clippy::enum_variant_names, reason = "the field's own names")]
 pub(crate) enum QualityOfService {
-    /// Duplicates are suppressed; a gap is reported and passed over.
+    /// Duplicates are suppressed. A gap is reported and skipped.
     AtMostOnce,
-    /// Duplicates pass; a gap is refused.
+    /// Duplicates are delivered. A gap is an error.
     AtLeastOnce,
-    /// Duplicates are suppressed; a gap is refused.
+    /// Duplicates are suppressed. A gap is an error.
     ExactlyOnce,
 }
 
@@ -33,7 +33,7 @@ impl QualityOfService {
         !matches!(self, Self::AtLeastOnce)
     }
 
-    /// What a connection that does not say does about a gap.
+    /// Returns the default `onGone` for this quality of service.
     pub(crate) const fn on_gone(self) -> OnGone {
         match self {
             Self::AtMostOnce => OnGone::Next,
@@ -42,15 +42,15 @@ impl QualityOfService {
     }
 }
 
-/// What to do when the records after a saved position are no longer kept.
+/// The action to take when the records after a saved position have been deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OnGone {
-    /// Refuse.
+    /// Fail with an error.
     Fail,
-    /// Report the gap and begin anew at the oldest record, knowing nothing of what was sent.
+    /// Report the gap and restart at the oldest record, without the duplicate-suppression state.
     Earliest,
-    /// Report the gap and go on with the next record that is kept, still suppressing duplicates of
-    /// what was sent.
+    /// Report the gap and continue with the oldest retained record, still suppressing duplicates of
+    /// records already sent.
     Next,
 }
 

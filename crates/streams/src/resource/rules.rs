@@ -1,7 +1,8 @@
-//! Which records a stream shows: the attribute `rules`.
+//! The `rules` attribute, which selects the records that a stream delivers.
 //!
-//! A record is shown if no rule excludes it and, where there are rules that include, one of them does. A record may
-//! not tell what a filter asks, as an update without its unchanged columns: in doubt it is shown.
+//! A record is delivered if no rule excludes it and, when there are include rules, at least one
+//! includes it. A record may lack the data that a filter tests, such as an update without its
+//! unchanged columns. In that case it is delivered.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::fields::{Fields, MOST, list};
 const OPERATION_TYPES: [&str; 7] =
     ["DML", "INSERT", "UPDATE", "DELETE", "UPSERT", "TRUNCATE", "DDL"];
 
-/// See the module. Their serialised form is hashed into the contract.
+/// A stream's include and exclude rules. Their serialized form is hashed into the contract.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub(crate) struct Rules(Vec<Rule>);
 
@@ -35,7 +36,8 @@ enum Action {
     Exclude,
 }
 
-/// All that it names must hold, of each list one item.
+/// The conditions of a rule. Every non-empty condition must hold, and a list holds if any of its
+/// items matches.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Filter {
@@ -47,7 +49,7 @@ struct Filter {
     column_values: BTreeMap<String, Vec<Value>>,
 }
 
-/// Whether a record is what a filter names; of several conditions the least counts.
+/// A three-valued match result. The conjunction of several conditions is their minimum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Match {
     No,
@@ -144,7 +146,8 @@ impl Filter {
         let images = [change.envelope.before, change.envelope.after].into_iter().flatten();
         let mut images =
             images.filter_map(Image::parse).map(|image| self.has_values(&image, change));
-        // A row that an update moves into or out of what is named is both, as may be one whose past is not told.
+        // An update that moves a row into or out of the filter is an uncertain match, and so is one
+        // without a before image.
         let row = match (images.next(), images.next()) {
             (Some(one), None) if change.operation != Operation::Update => one,
             (Some(before), Some(after)) if before == after => after,
@@ -163,7 +166,7 @@ impl Filter {
 
     fn has_type(&self, operation: Operation) -> Match {
         let names: &[&str] = match operation {
-            // The ends of a snapshot go with its rows.
+            // Snapshot begin and end markers are filtered like snapshot rows.
             Operation::Insert
             | Operation::SnapshotRow
             | Operation::SnapshotBegin
@@ -198,7 +201,8 @@ impl Filter {
     }
 }
 
-/// Decimals stand as text in a row, and with `treatAllColumnsAsStrings` a client sees everything so.
+/// Compares two values, treating a number or boolean as equal to its text. Rows store decimals as
+/// strings, and with `treatAllColumnsAsStrings` a client sees every value as a string.
 fn compare(one: &Value, other: &Value) -> Match {
     if one.is_null() || other.is_null() || (one.is_string() && other.is_string()) {
         return (one == other).into();
@@ -207,12 +211,12 @@ fn compare(one: &Value, other: &Value) -> Match {
     if one == other {
         return Match::Yes;
     }
-    // One number in two notations, or two that floating point does not tell apart.
+    // Either one number in two notations, or two numbers that are equal as floats.
     let is_near = one.parse::<f64>().is_ok_and(|one| other.parse() == Ok(one));
     Match::from(is_near).min(Match::Perhaps)
 }
 
-/// The text of a value, without the zeros that end a fraction.
+/// Returns a value as text, without trailing zeros in its fraction.
 fn plain(value: &Value) -> String {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let ends_with_fraction = text.contains('.') && !text.contains(['e', 'E']);
@@ -223,9 +227,9 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// Whether the whole of a name fits a pattern in which `*` stands for any text, whatever the case.
+/// Returns true if the whole name matches the pattern, ignoring case. `*` matches any text.
 pub(crate) fn fits(pattern: &str, name: &str) -> bool {
-    // The lower case of a sigma depends on what stands behind it.
+    // Use upper case, because the lower case of a Greek sigma depends on the following character.
     let (pattern, name) = (pattern.to_uppercase(), name.to_uppercase());
     let mut parts = pattern.split('*');
     let (Some(head), Some(tail)) = (parts.next(), parts.next_back()) else {

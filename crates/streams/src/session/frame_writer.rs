@@ -1,7 +1,7 @@
-//! Frames on their way to a client.
+//! Writes WebSocket frames to a client.
 //!
-//! The WebSocket library copies what it sends into a buffer of each connection, which never shrinks. Here the bytes
-//! that connections share go to the socket as they are.
+//! The WebSocket library copies outgoing data into a per-connection buffer that never shrinks. This
+//! writer sends the bytes that connections share directly to the socket.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -19,20 +19,21 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpC
 
 use crate::format::close_reason::CloseReason;
 
-/// Parts that one call of the system takes.
+/// Maximum number of buffers per vectored write.
 const AT_ONCE: usize = 64;
 
-/// Pings and pongs that may wait for a client that takes nothing.
+/// Maximum number of pings and pongs queued for a client that is not reading.
 const MOST_CONTROLS: usize = 256;
 
-/// The sending half of a connection, for the futures of one task. A frame whose sender gives up is ended by the next.
+/// The write half of a connection, shared by the futures of one task. If a send is cancelled, the
+/// next one finishes its frame.
 pub(crate) struct FrameWriter(Mutex<Queue>);
 
 struct Queue {
     socket: Pin<Box<dyn AsyncWrite + Send>>,
     unsent: VecDeque<Bytes>,
     has_message: bool,
-    /// Whether the network took nothing the last time.
+    /// True if the last write found the socket full.
     was_full: bool,
     controls: usize,
     alive: Instant,
@@ -51,13 +52,13 @@ impl FrameWriter {
         }))
     }
 
-    /// Sends the parts of a text as one message, and waits until the network took it.
+    /// Sends `parts` as one text message, and waits until the socket has accepted it.
     pub(crate) async fn send(&self, parts: Vec<Bytes>) -> Result<(), CloseReason> {
         self.0.lock().push(OpCode::Data(Data::Text), parts);
         self.flush().await
     }
 
-    /// Has a control frame sent behind what waits.
+    /// Queues a control frame after the pending data.
     pub(super) fn control(&self, kind: Control, payload: Bytes) {
         let mut queue = self.0.lock();
         if queue.controls < MOST_CONTROLS || kind == Control::Close {
@@ -69,7 +70,7 @@ impl FrameWriter {
         poll_fn(|cx| self.0.lock().poll_flush(cx)).await.map_err(|_| CloseReason::Left)
     }
 
-    /// Says that nothing more comes.
+    /// Shuts down the write half of the socket.
     pub(super) async fn shut_down(&self) -> Result<(), CloseReason> {
         poll_fn(|cx| self.0.lock().socket.as_mut().poll_shutdown(cx))
             .await
@@ -84,7 +85,7 @@ impl FrameWriter {
         self.0.lock().has_message
     }
 
-    /// The client has shown that it lives.
+    /// Records a sign of life from the client.
     pub(super) fn lives(&self) {
         self.0.lock().alive = Instant::now();
     }
@@ -124,7 +125,8 @@ impl Queue {
         Poll::Ready(Ok(()))
     }
 
-    /// That a client makes room is a sign of life: it may be too busy to come to a ping that stands behind the data.
+    /// Removes written bytes from the queue. Progress on a full socket counts as a sign of life,
+    /// because a busy client may not reach a ping that is queued after the data.
     fn taken(&mut self, mut bytes: usize) {
         if std::mem::take(&mut self.was_full) {
             self.alive = Instant::now();

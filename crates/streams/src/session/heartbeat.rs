@@ -1,6 +1,6 @@
-//! What a client that asks for it is told beside its records: that it has caught up, and now and then where it
-//! stands. The position goes on over what rules leave out, so that retention does not pass a client to which nothing
-//! is shown for long.
+//! Optional status records: `CAUGHT_UP` once, and periodic heartbeats with the current position.
+//! That position advances past records that the rules exclude, so retention does not overtake a
+//! client that receives nothing for a long time.
 
 use std::time::Duration;
 
@@ -27,7 +27,9 @@ impl Heartbeats {
         Self { interval, due: Instant::now() + interval, to_reach: Some(end) }
     }
 
-    /// The edges to tell. Watched ones lag, and who has written and then connects must get that before `CAUGHT_UP`.
+    /// Returns the watermarks to report, raised to the end offset seen at connect. Watched
+    /// watermarks lag, and a client that writes and then connects must receive that write before
+    /// `CAUGHT_UP`.
     pub(crate) fn edges(&self, watched: Watermarks) -> Watermarks {
         let last_stable = watched.last_stable.max(self.to_reach.unwrap_or(0));
         Watermarks {
@@ -41,7 +43,7 @@ impl Heartbeats {
         self.due
     }
 
-    /// The `op_type` of the record that is due, if one is.
+    /// Returns the `op_type` of the status record that is due, if any.
     pub(crate) fn take(&mut self, is_drained: bool) -> Option<&'static str> {
         let arrives = is_drained && self.to_reach.take().is_some();
         if !arrives && Instant::now() < self.due {
@@ -52,7 +54,7 @@ impl Heartbeats {
     }
 }
 
-/// The record of a connection that has sent all before `reading`.
+/// Builds the status record for a connection that has sent everything before `reading`.
 pub(crate) fn record(
     op_type: &str,
     reading: &Reading,

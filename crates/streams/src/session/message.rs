@@ -1,4 +1,4 @@
-//! Runs joined into one JSON array, without a copy of them.
+//! Joins runs into one JSON array without copying them.
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -11,9 +11,9 @@ pub(crate) struct Message {
     pub(crate) parts: Vec<Bytes>,
     pub(crate) bytes: u64,
     pub(crate) records: u64,
-    /// Offset of its last data record.
+    /// The offset of the message's last data record.
     pub(crate) last: Option<i64>,
-    /// When its first record was added.
+    /// The time at which the first record was added.
     pub(crate) since: Option<Instant>,
 }
 
@@ -21,7 +21,7 @@ impl Message {
     pub(crate) fn add(&mut self, run: &Run) {
         let mut text = run.text.clone();
         if let Some(before) = self.parts.last_mut() {
-            // A comma takes the place of two brackets.
+            // Replace the adjacent `]` and `[` with a comma.
             before.truncate(before.len() - 1);
             self.parts.push(Bytes::from_static(b","));
             text = text.split_off(1);

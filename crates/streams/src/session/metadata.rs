@@ -9,7 +9,7 @@ use crate::pipeline::stream_context::StreamContext;
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
-/// What a connection sends before any data.
+/// Returns the records that a connection sends before any data.
 pub(crate) fn preamble(context: &StreamContext, begin: &Beginning) -> Vec<Value> {
     let encoding = &context.encoding;
     let schemas =
@@ -18,7 +18,7 @@ pub(crate) fn preamble(context: &StreamContext, begin: &Beginning) -> Vec<Value>
     schemas.into_iter().flatten().chain(metadata).collect()
 }
 
-/// What it sends before the first row of a version of a table.
+/// Returns the records that precede the first row of a table version.
 pub(crate) fn table(context: &StreamContext, table: &TableDescription) -> Vec<Value> {
     let encoding = &context.encoding;
     let schema = encoding
@@ -28,7 +28,8 @@ pub(crate) fn table(context: &StreamContext, table: &TableDescription) -> Vec<Va
     schema.into_iter().chain(metadata).collect()
 }
 
-/// Says who produces the stream, from what, and where delivery begins.
+/// Builds the `STREAM_METADATA` record, which gives the producer, the source and the starting
+/// offset.
 pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
     let StreamContext { source, topic_id, encoding, .. } = context;
     let mut file = json!({"file": source.topic, "topic_id": topic_id.to_string()});
@@ -44,7 +45,7 @@ pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
     })
 }
 
-/// Says what columns a table has from one version on.
+/// Builds the `OBJECT_METADATA` record, which lists the columns of a table version.
 pub(crate) fn object(encoding: &Encoding, table: &TableDescription) -> Value {
     let columns: Map<String, Value> = table
         .columns

@@ -67,7 +67,8 @@ impl Session {
         self.note(&reason);
         if let CloseReason::Closed { close: CloseCode::Fenced, .. } = reason {
             self.admission.leave();
-            // A busy client that missed this would come back, and end the connection that has ended its own.
+            // Wait longer here. A busy client that missed this message would reconnect and fence
+            // the connection that replaced it.
             tokio::select! {
                 biased;
                 () = self.part(&writer, inbox, &reason, silence) => {}
@@ -78,7 +79,7 @@ impl Session {
         }
     }
 
-    /// The closing handshake, each half within a time: the client may be gone.
+    /// Runs the closing handshake. Each half has a timeout, because the client may be gone.
     async fn part(
         &self,
         writer: &FrameWriter,
@@ -91,7 +92,7 @@ impl Session {
         }
     }
 
-    /// Where its reading stands at first.
+    /// Builds the connection's initial read state.
     pub(crate) async fn reading(&self) -> Result<Arc<Reading>, CloseReason> {
         let Self { service, context, start, request, .. } = self;
         let (log, limits) = (&service.log, &service.config.limits);
@@ -147,7 +148,7 @@ impl Session {
     }
 }
 
-/// Waits until the stream tells its connections to end.
+/// Waits until the stream is changed or deleted, or the server stops.
 async fn told(notice: &mut watch::Receiver<Notice>, stream: &str) -> CloseReason {
     match notice.wait_for(|notice| *notice != Notice::Open).await.as_deref() {
         Ok(Notice::Stopping) | Err(_) => CloseReason::shutdown(),

@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::Control;
 
 use super::websocket;
 
-/// How long a rejected client has to read the message.
+/// The time that a rejected client has to read the message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_BODY_BYTES: usize = 64 << 10;
 

@@ -1,4 +1,4 @@
-//! A connection ends when its credential does, or a grant that it stands on.
+//! Closes a connection when its credential becomes invalid or its grants change.
 
 use std::time::Duration;
 
@@ -9,12 +9,13 @@ use crate::registry::Stream;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The tables and columns that a client may read of a stream; `None` for all.
+/// Returns the tables and columns that a client may read from a stream, or `None` for all.
 pub(crate) fn sight(pass: &Pass, stream: &Stream) -> Option<Sight> {
     stream.resource.require_grants.then(|| pass.sight())?
 }
 
-/// Waits until a connection that was opened with this sight may not go on.
+/// Waits until the credential becomes invalid or the grants differ from `had`, and returns the
+/// reason to close.
 pub(super) async fn lapse(
     pass: Option<&Pass>,
     stream: &Stream,

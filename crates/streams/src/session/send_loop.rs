@@ -1,8 +1,9 @@
-//! From chunks to one client: joins their runs into messages, with what this client alone is told.
+//! Sends chunks to one client. It joins their runs into messages and adds the records that are
+//! specific to this client.
 //!
-//! A message goes out when nothing more is at hand, when it is full, or when its first record has
-//! waited for the linger (rule S4). So a single record is sent at once, messages grow with the load,
-//! and no record waits long for others.
+//! A message is sent when no more records are available, when it is full, or when its first record
+//! has waited for the linger time (rule S4). A single record is therefore sent immediately,
+//! messages grow with the load, and no record waits long.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -24,14 +25,14 @@ use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
 use crate::session::Session;
 
-/// Moves records to the client. It holds two chunks, of which the second is made while the first is sent, and one
-/// message.
+/// The loop that sends records to the client. It holds one message and two chunks: the next chunk
+/// is built while the current one is sent.
 pub(crate) struct SendLoop<'a> {
     session: &'a Session,
     writer: &'a FrameWriter,
     message: Message,
     heartbeats: Option<Heartbeats>,
-    /// The version of each table that the client was told last.
+    /// The version of each table that was last described to the client.
     described: HashMap<String, u32>,
     records: Counter,
     bytes: Counter,
@@ -76,12 +77,13 @@ impl<'a> SendLoop<'a> {
         }
     }
 
-    /// When the message that is being filled has to go out; `None` while it is empty.
+    /// Returns the deadline for sending the current message, or `None` if it is empty.
     fn deadline(&self) -> Option<Instant> {
         Some(self.message.since? + self.session.service.config.limits.linger)
     }
 
-    /// Meanwhile a message and a heartbeat go out when their time has come.
+    /// Waits for the next chunk. Meanwhile it sends the pending message and heartbeats when they
+    /// are due.
     async fn wait_for(&mut self, coming: Arc<Coming>) -> Result<Arc<Chunk>, CloseReason> {
         let cursor = &coming.from.cursor;
         self.session.admission.status.progress.lock().reach(cursor.next(), cursor.is_drained());
@@ -108,7 +110,7 @@ impl<'a> SendLoop<'a> {
         let Some(op_type) = heartbeats.take(edges.last_stable <= reading.cursor.next()) else {
             return Ok(());
         };
-        // No record waits for what the log is asked.
+        // Flush first, so that no record waits for the status query.
         self.flush().await?;
         let Session { group, service, context, .. } = self.session;
         let status =
@@ -139,7 +141,7 @@ impl<'a> SendLoop<'a> {
         self.tell(metadata::table(&self.session.context, table)).await
     }
 
-    /// Adds records that are none of the trail.
+    /// Adds metadata records to the current message.
     async fn tell(&mut self, records: impl IntoIterator<Item = Value>) -> Result<(), CloseReason> {
         for record in records {
             if let Some(run) = self.session.context.run_of(&record) {
@@ -149,7 +151,8 @@ impl<'a> SendLoop<'a> {
         Ok(())
     }
 
-    /// Only a single record makes a message larger than `bufferSize`: the default of that is the limit of some clients.
+    /// Adds a run to the current message, and flushes as needed. Only a single oversized record can
+    /// make a message exceed `bufferSize`, whose default is some clients' message size limit.
     async fn add(&mut self, run: &Run) -> Result<(), CloseReason> {
         let most = self.session.admission.stream.resource.buffer_size;
         if self.message.bytes + run.text.len() as u64 > most {
@@ -165,7 +168,8 @@ impl<'a> SendLoop<'a> {
             return Ok(());
         }
         self.writer.send(parts).await?;
-        // The buffers of the network take heartbeats for hours, whether anybody reads them or not.
+        // Only data counts as a sign of life: network buffers can absorb heartbeats for hours
+        // without a reader.
         if last.is_some() {
             self.writer.lives();
         }

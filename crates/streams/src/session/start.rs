@@ -1,4 +1,5 @@
-//! Deciding where a connection begins, before it is upgraded: the I/O around `resume`.
+//! Resolves a connection's starting point before the upgrade. It performs the I/O for the decisions
+//! in `resume`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +25,11 @@ use crate::resource::qos::OnGone;
 use crate::source::cursor::LastRead;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
 
-/// Questions that one decision takes, at most: two, asked again after a purge and after a wait.
+/// Maximum number of steps in one decision. It needs two queries, which are repeated after a purge
+/// and after a wait.
 const MOST_QUESTIONS: usize = 12;
 
-/// Where a connection begins, for the client to see.
+/// The starting point of a connection, as reported to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Beginning {
     /// `earliest`, `now`, `time` or `pos`.
@@ -36,21 +38,22 @@ pub(crate) struct Beginning {
     pub(crate) offset: i64,
 }
 
-/// Where a connection begins and what it knows there.
+/// A connection's starting point and its initial state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Start {
     pub(crate) begin: Beginning,
     pub(crate) dedup: DedupState,
-    /// The record before, if there is one.
+    /// The record before the starting point, if there is one.
     pub(crate) last: Option<LastRead>,
-    /// A position that begins here, too.
+    /// A `pos` that resumes at the starting point, if there is one.
     pub(crate) pos: Option<String>,
     pub(crate) gap: Option<Gap>,
-    /// Whether its position was given under a grant that is gone.
+    /// True if the position was issued under a grant that the client no longer has.
     pub(crate) lacks_grant: bool,
-    /// Those that it begins inside of, not having had their beginnings.
+    /// The transactions that are already open at the starting point.
     pub(crate) transactions: Transactions,
-    /// The last stable offset when it was opened, as the log answered: the watch may still lag behind that.
+    /// The last stable offset at connect, as queried from the log. The watched value may still lag
+    /// behind it.
     pub(crate) end: i64,
 }
 
@@ -69,14 +72,14 @@ impl Start {
     }
 }
 
-/// Opens one connection to a trail.
+/// Resolves the starting point of one connection.
 pub(crate) struct StartResolver<'a> {
     pub(crate) log: &'a Arc<dyn Log>,
     pub(crate) context: &'a StreamContext,
     pub(crate) limits: &'a Limits,
     scans: &'a Semaphore,
     edges: watch::Receiver<Watermarks>,
-    /// The last stable offset that the log answered last.
+    /// The last stable offset from the most recent query.
     end: i64,
 }
 
@@ -92,10 +95,10 @@ impl<'a> StartResolver<'a> {
         Ok(Self { log, context, limits, scans, edges, end: 0 })
     }
 
-    /// Decides where the connection begins.
+    /// Resolves the requested starting point.
     ///
     /// # Errors
-    /// Everything that can be refused.
+    /// Fails if the position or time is rejected, or the log is unavailable.
     pub(crate) async fn start(&mut self, request: &ConnectionRequest) -> Result<Start, ApiError> {
         let start = match &request.begin {
             Begin::Earliest => Ok(Start::new("earliest", self.asked_edges().await?.log_start)),
@@ -112,7 +115,7 @@ impl<'a> StartResolver<'a> {
         }
     }
 
-    /// The edges as the log tells them now.
+    /// Returns the current watched watermarks.
     fn edges(&mut self) -> Watermarks {
         *self.edges.borrow_and_update()
     }
@@ -141,12 +144,13 @@ impl<'a> StartResolver<'a> {
         }
     }
 
-    /// Behind what lies within the edges, knowing the marks there, so that a re-append of something
-    /// older is recognised.
+    /// Starts at `edges.last_stable`. It first rebuilds the duplicate-suppression state, so that
+    /// re-appended older records are recognized.
     async fn behind(&self, requested: &'static str, edges: Watermarks) -> Result<Start, ApiError> {
         let scanned = bounds::scan(self.log.as_ref(), self.context, edges, self.limits.look_back);
         let (dedup, transactions, last) = scanned.await.map_err(|error| self.unavailable(error))?;
-        // Who resumed inside of a transaction would not be told that it lacks the beginning.
+        // Issue no `pos` inside a transaction, because a client resuming from it would not be told
+        // that the beginning is missing.
         let between = last.as_ref().filter(|_| transactions.have_ended());
         let pos = between.and_then(|last| self.context.pos_behind(last, &dedup));
         let last =
@@ -179,14 +183,14 @@ impl<'a> StartResolver<'a> {
                 Ok(Start { lacks_grant, ..self.behind_gap(&place).await? })
             }
             (decision, _) => {
-                // The watched edges know the log start only from the last fetch.
+                // The watched log start offset is only as recent as the last fetch.
                 let edges = self.asked_edges().await?;
                 Err(position_refused(stream, &place, decision, edges))
             }
         }
     }
 
-    /// What is retained; nothing when that cannot be read now.
+    /// Returns the retained range, or None if it cannot be read now.
     async fn bounds(&mut self) -> Option<Bounds> {
         let edges = self.asked_edges().await.ok()?;
         let _place = self.scans.acquire().await.ok()?;
@@ -199,14 +203,14 @@ impl<'a> StartResolver<'a> {
         Ok(Start { gap, ..Start::new("pos", until) })
     }
 
-    /// Asks the log until the decision stands.
+    /// Queries the log until the resume decision is final.
     async fn decide(&mut self, place: &RecordPosition) -> Result<Decision, ApiError> {
         let mut facts = Facts { edges: self.asked_edges().await?, ..Facts::default() };
         for _ in 0..MOST_QUESTIONS {
             match resume::decide(place, &facts) {
                 Decision::AskRecord => match self.found(place).await? {
                     Some(found) => facts.record = Some(found),
-                    // Retention passed the position while it was being looked at.
+                    // Retention deleted the position's offset in the meantime.
                     None => facts = Facts { edges: self.asked_edges().await?, ..facts },
                 },
                 Decision::AskEpoch => facts.epoch = Some(self.epoch(place).await?),
@@ -223,7 +227,8 @@ impl<'a> StartResolver<'a> {
         }))
     }
 
-    /// What stands at the position's offset; `None` when the offset is not in the log any more.
+    /// Looks up the record at the position's offset. Returns `None` if the offset is no longer in
+    /// the log.
     async fn found(&self, place: &RecordPosition) -> Result<Option<Found>, ApiError> {
         let fetched = match self.log.fetch(&self.context.source, place.offset, 1).await {
             Err(error) if error.code() == Some(OFFSET_OUT_OF_RANGE) => return Ok(None),
@@ -238,7 +243,7 @@ impl<'a> StartResolver<'a> {
         }))
     }
 
-    /// The edges by question, not by watch, which may lag a moment behind.
+    /// Queries the watermarks from the log, because the watched ones may lag slightly.
     async fn asked_edges(&mut self) -> Result<Watermarks, ApiError> {
         let edges = self.edges();
         let earliest = self.listed(OffsetSpec::Earliest).await?;
@@ -262,10 +267,10 @@ impl<'a> StartResolver<'a> {
         Ok(Epoch { end, current: latest.and_then(|latest| latest.leader_epoch) })
     }
 
-    /// Waits for the log to come past the position.
+    /// Waits up to `time` for the log to advance past the position.
     async fn hold(&mut self, place: &RecordPosition, time: Duration) {
         let passed = self.edges.wait_for(|edges| edges.last_stable > place.offset);
-        // Whether it came or not is read off the edges afterwards.
+        // The caller checks the watermarks afterwards, so a timeout needs no handling.
         let _ = tokio::time::timeout(time, passed).await;
     }
 

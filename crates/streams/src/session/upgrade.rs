@@ -1,5 +1,5 @@
-//! From a request to a connection. All is decided before the upgrade, so that a refusal is an answer that a client can
-//! read.
+//! Upgrades an HTTP request to a stream connection. All checks run before the upgrade, so that a
+//! client can read a rejection as an HTTP response.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(crate) async fn connect(
     let answer = websocket::accept(&http)?;
     let request = asked(http.uri(), &stream.resource)?;
     let session = open(service, stream, request, http.extensions().get().cloned()).await?;
-    // Last, so that a connection that is refused ends no other.
+    // Claim the name last, so that a rejected connection never fences another.
     let lease = claim(&session).await?;
     tokio::spawn(session.run(hyper::upgrade::on(http), lease));
     Ok(answer)
@@ -76,7 +76,8 @@ pub(crate) async fn open(
     Ok(Session { service: service.clone(), pass, admission, context, group, start, request })
 }
 
-/// A name is its user's own: nobody can end the connections of another.
+/// Claims the connection's consumer name, if it has one. Names are scoped by user, so nobody can
+/// fence another user's connections.
 async fn claim(session: &Session) -> Result<Option<Lease>, ApiError> {
     let Session { service, pass, context, request, .. } = session;
     let Some(consumer) = &request.consumer else { return Ok(None) };

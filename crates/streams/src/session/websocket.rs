@@ -1,4 +1,5 @@
-//! The client's end of a connection (RFC 6455): the upgrade, what it may send, signs of life, the closing handshake.
+//! The WebSocket protocol (RFC 6455): the upgrade, incoming frames, liveness checks and the closing
+//! handshake.
 
 use std::time::Duration;
 
@@ -25,12 +26,13 @@ use super::frame_writer::FrameWriter;
 use crate::api_error::{ApiError, UPGRADE_MALFORMED};
 use crate::format::close_reason::{CloseCode, CloseReason};
 
-/// Largest message taken from a client, which has none to send. Memory is made for a frame before it comes.
+/// Maximum size of an incoming message. Clients have no reason to send one, and a frame's memory is
+/// allocated before it arrives.
 const LARGEST_MESSAGE: usize = 64 << 10;
-/// What a client sends is read in pieces of this size; control frames are smaller.
+/// Size of the read buffer in bytes. Control frames are smaller.
 const READ_BUFFER: usize = 256;
 
-/// The answer that takes an upgrade.
+/// Validates an upgrade request and builds the response that accepts it.
 pub(super) fn accept(request: &Request) -> Result<Response, ApiError> {
     let refused = |why: String| {
         let what = format!("invalid WebSocket upgrade request: {why}");
@@ -43,16 +45,17 @@ pub(super) fn accept(request: &Request) -> Result<Response, ApiError> {
     create_response_with_body(request, Body::empty).map_err(|error| refused(error.to_string()))
 }
 
-/// When a connection counts as dead.
+/// The settings for detecting a dead connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Liveness {
-    /// How often the client is pinged.
+    /// The interval between pings.
     pub(crate) ping_every: Duration,
-    /// How long it may neither answer nor take anything.
+    /// Maximum time that the client may go without responding or reading.
     pub(crate) silence: Duration,
 }
 
-/// Where frames come from. The library's own answers go nowhere: they could fall inside of a frame of the [`FrameWriter`].
+/// The read half of a connection. The library's automatic replies are discarded, because they could
+/// land in the middle of a frame from the [`FrameWriter`].
 pub(crate) struct Inbox(WebSocketStream<Join<ReadHalf<TokioIo<Upgraded>>, Sink>>);
 
 pub(crate) async fn split(socket: Upgraded) -> (FrameWriter, Inbox) {
@@ -67,7 +70,7 @@ pub(crate) async fn split(socket: Upgraded) -> (FrameWriter, Inbox) {
 }
 
 impl Inbox {
-    /// Listens until the connection has to end.
+    /// Handles incoming frames and sends pings until the connection must be closed.
     pub(super) async fn listen(&mut self, writer: &FrameWriter, liveness: Liveness) -> CloseReason {
         let mut ticks = interval(liveness.ping_every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -84,8 +87,8 @@ impl Inbox {
         }
     }
 
-    /// Reads to the end. What is unread at the end of a TCP connection resets it, and with that takes away what the
-    /// client has not read yet.
+    /// Reads until the client closes. Closing a TCP connection with unread data resets it, which
+    /// discards the data that the client has not yet read.
     pub(super) async fn drain(&mut self, writer: &FrameWriter) {
         while let Some(Ok(_)) = self.0.next().await {}
         if writer.shut_down().await.is_ok() {
@@ -99,7 +102,7 @@ pub(super) fn close_payload(code: u16, reason: &str) -> Bytes {
     [&code.to_be_bytes(), reason.as_bytes()].concat().into()
 }
 
-/// A client sends nothing but control frames.
+/// Handles an incoming frame. Clients may send only control frames.
 fn answer(frame: Option<Result<Message, Error>>, writer: &FrameWriter) -> Result<(), CloseReason> {
     writer.lives();
     match frame.ok_or(CloseReason::Left)?.map_err(broken)? {

@@ -1,5 +1,5 @@
-//! Reading a trail on and on: waits while there is nothing, rides out a log that is away for a
-//! moment, and tells a purge and a changed history apart from one.
+//! Reads a trail continuously. The cursor waits for new records, retries brief log outages, and
+//! distinguishes an outage from a purge or a changed history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use uuid::Uuid;
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 use crate::config::Limits;
 
-/// Why reading cannot go on by itself.
+/// A condition that stops a cursor and that its caller must handle.
 #[derive(Clone, Debug)]
 pub(crate) enum Interruption {
-    /// The next records were purged; the oldest one kept has this offset.
+    /// The next records were deleted. `log_start` is the oldest retained offset.
     Purged { log_start: i64 },
-    /// The log was cut below what was read, or made anew.
+    /// The log was truncated below the records already read, or the topic was recreated.
     HistoryChanged,
-    /// The log did not answer for too long.
+    /// The log was unavailable for longer than the timeout.
     Unavailable(KafkaError),
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct LastRead {
     pub(crate) leader_epoch: i32,
 }
 
-/// One reader's place in a trail.
+/// One reader's position in a trail.
 #[derive(Clone)]
 pub(crate) struct Cursor {
     pub(crate) log: Arc<dyn Log>,
@@ -42,15 +42,16 @@ pub(crate) struct Cursor {
     /// Next offset to read.
     next: i64,
     last: Option<LastRead>,
-    /// When the topic was last known to be the one that was read; `None` when there is doubt.
+    /// The time at which the topic's identity was last verified, or `None` if it must be verified
+    /// again.
     verified: Option<Instant>,
 }
 
 impl Cursor {
-    /// A cursor that reads from `next` on.
+    /// Creates a cursor that starts at offset `next`.
     ///
     /// # Errors
-    /// When the trail cannot be watched.
+    /// Fails if the trail cannot be watched.
     pub(crate) async fn new(
         log: Arc<dyn Log>,
         source: TopicPartition,
@@ -68,12 +69,12 @@ impl Cursor {
         self.next
     }
 
-    /// Whether nothing more was at hand when the log was last heard of.
+    /// Returns true if the cursor has reached the last known stable offset.
     pub(crate) fn is_drained(&self) -> bool {
         self.edges.borrow().last_stable <= self.next
     }
 
-    /// The edges, as they are kept up to date.
+    /// Returns a receiver for the partition's watermarks.
     pub(crate) fn edges(&self) -> watch::Receiver<Watermarks> {
         self.edges.clone()
     }
@@ -82,21 +83,22 @@ impl Cursor {
         (self.next, self.last) == (other.next, other.last)
     }
 
-    /// Of what was read, nothing behind `last` was used.
+    /// Rewinds the cursor to `next`, because the records after `last` were not used.
     pub(crate) const fn go_back(&mut self, last: &ReadRecord, next: i64) {
         self.last = Some(LastRead { offset: last.offset, leader_epoch: last.leader_epoch });
         self.next = next;
     }
 
-    /// Goes on behind a gap.
+    /// Moves the cursor to the first offset after a gap.
     pub(crate) const fn skip_to(&mut self, offset: i64) {
         self.next = offset;
     }
 
-    /// The next records, none where offsets hold only markers; waits until the cursor can move.
+    /// Waits until the cursor can advance, and returns the next records. The result is empty if the
+    /// offsets held only transaction markers.
     ///
     /// # Errors
-    /// What the caller must decide.
+    /// Returns an interruption that the caller must handle.
     pub(crate) async fn read(&mut self) -> Result<Vec<ReadRecord>, Interruption> {
         loop {
             self.wait().await?;
@@ -110,7 +112,7 @@ impl Cursor {
             if moved {
                 return Ok(Vec::new());
             }
-            // The watch is ahead of what can be fetched; the two come together by themselves.
+            // The watched watermark is briefly ahead of what can be fetched, so wait and retry.
             tokio::time::sleep(SHORT).await;
         }
     }
@@ -133,9 +135,9 @@ impl Cursor {
         }
     }
 
-    /// A fetch names its topic by name alone, so what may have become another topic while this
-    /// reader was idle, or while the log was away, is asked for its id. What cannot be asked now
-    /// is asked again when the log is back.
+    /// Verifies the topic id if the last check is stale. A fetch identifies its topic only by name,
+    /// and the topic may have been recreated while the reader was idle or the log was unavailable.
+    /// If the log is unavailable now, the check is repeated later.
     async fn settle_doubt(&mut self) -> Result<(), Interruption> {
         if self.verified.is_some_and(|verified| verified.elapsed() < TRUST) {
             return Ok(());
@@ -172,7 +174,7 @@ impl Cursor {
         }
     }
 
-    /// One try. After an outage the topic may be another one.
+    /// Makes one fetch attempt. After an outage it first verifies that the topic was not recreated.
     async fn fetch_once(&self, after_outage: bool) -> Result<Fetched, Interruption> {
         if after_outage {
             self.verify().await?;
@@ -195,7 +197,7 @@ impl Cursor {
         }
     }
 
-    /// Whether the log still begins at or below the cursor.
+    /// Returns `Purged` if the log start offset is beyond the cursor.
     async fn check_start(&self) -> Result<(), Interruption> {
         let listed = self.log.list_offset(&self.source, OffsetSpec::Earliest).await;
         match listed.map_err(Interruption::Unavailable)? {
@@ -206,7 +208,7 @@ impl Cursor {
         }
     }
 
-    /// Makes sure that this is still the topic, and that it still holds what was read.
+    /// Checks that the topic was not recreated and still contains the records already read.
     async fn verify(&self) -> Result<(), Interruption> {
         let topic = self.log.topic(&self.source.topic).await;
         let topic = topic.map_err(Interruption::Unavailable)?;
@@ -219,8 +221,8 @@ impl Cursor {
         }
     }
 
-    /// A batch of another epoch proves that the one before ended; it must not have ended below
-    /// what was read of it.
+    /// Checks for truncation when the leader epoch changes. The previous epoch must not end before
+    /// the last record read from it.
     async fn check_epoch(&self, fetched: &Fetched) -> Result<(), Interruption> {
         match (self.last, fetched.records.first()) {
             (Some(last), Some(now)) if now.leader_epoch != last.leader_epoch => {
@@ -233,13 +235,14 @@ impl Cursor {
     async fn check_reach(&self, last: LastRead) -> Result<(), Interruption> {
         let end = self.log.epoch_end(&self.source, last.leader_epoch).await;
         let end = end.map_err(Interruption::Unavailable)?;
-        // An epoch that retention has forgotten ended long above its purged records.
+        // The epoch is unknown only if retention has deleted all its records, which is not a
+        // truncation.
         let known = end.end_offset >= 0;
         let cut = end.leader_epoch != last.leader_epoch || end.end_offset <= last.offset;
         if known && cut { Err(Interruption::HistoryChanged) } else { Ok(()) }
     }
 }
 
-/// How long a topic is taken to be the same without asking.
+/// The time for which a verified topic id is trusted without another check.
 const TRUST: Duration = Duration::from_secs(1);
 const SHORT: Duration = Duration::from_millis(5);

@@ -1,4 +1,4 @@
-//! The log over the Kafka client.
+//! The `Log` implementation that uses the Kafka client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

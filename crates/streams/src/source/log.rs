@@ -1,5 +1,5 @@
-//! The log as streams see it: what a session asks of it, so that sessions can be tested over a log
-//! that lies in memory.
+//! The `Log` trait: the log operations that streams need. It lets sessions be tested against an
+//! in-memory log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,10 +13,10 @@ use highwater_kafka::{
 };
 use tokio::sync::watch;
 
-/// Kafka's code of an offset that is not in the log.
+/// Kafka's error code for an offset outside the log.
 pub(crate) const OFFSET_OUT_OF_RANGE: i16 = 1;
 
-/// One partition of a topic: what a stream reads.
+/// The topic partition that a stream reads.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct TopicPartition {
     pub(crate) topic: String,
@@ -24,7 +24,7 @@ pub(crate) struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// The first partition, which is the only one of a trail (rule R2) and of a topic of state.
+    /// Returns partition 0 of a topic, the only partition of a trail (rule R2) or a state topic.
     pub(crate) fn first(topic: &str) -> Self {
         Self { topic: topic.to_owned(), partition: 0 }
     }
@@ -39,16 +39,16 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// A log of topics.
+/// Read and write access to the topics of a Kafka-protocol log.
 #[async_trait]
 pub(crate) trait Log: Send + Sync {
-    /// Describes a topic; `None` when it does not exist.
+    /// Describes a topic. Returns `None` if it does not exist.
     async fn topic(&self, name: &str) -> Result<Option<TopicDescription>, KafkaError>;
 
-    /// Makes a topic whose writes are durable (rule L1); `false` when it exists already.
+    /// Creates a topic whose writes are durable (rule L1). Returns `false` if it already exists.
     async fn create_topic(&self, topic: &NewTopic) -> Result<bool, KafkaError>;
 
-    /// Committed records from `offset` on, without waiting.
+    /// Fetches committed records starting at `offset`, without waiting for new ones.
     async fn fetch(
         &self,
         at: &TopicPartition,
@@ -61,7 +61,7 @@ pub(crate) trait Log: Send + Sync {
         None
     }
 
-    /// The edges of a partition, kept up to date.
+    /// Returns a receiver that tracks a partition's watermarks.
     async fn watch(&self, at: &TopicPartition) -> Result<watch::Receiver<Watermarks>, KafkaError>;
 
     /// Looks up an offset.
@@ -81,29 +81,30 @@ pub(crate) trait Log: Send + Sync {
         Ok(self.list_offset(at, OffsetSpec::Latest).await?.map_or(0, |listed| listed.offset))
     }
 
-    /// Where an epoch ended.
+    /// Returns the end offset of a leader epoch.
     async fn epoch_end(
         &self,
         at: &TopicPartition,
         leader_epoch: i32,
     ) -> Result<EpochEnd, KafkaError>;
 
-    /// The settings of a topic.
+    /// Returns a topic's settings.
     async fn settings(&self, topic: &str) -> Result<BTreeMap<String, String>, KafkaError>;
 
-    /// Bytes of a partition on disk.
+    /// Returns a partition's size on disk in bytes.
     async fn size(&self, at: &TopicPartition) -> Result<u64, KafkaError>;
 
-    /// What holds the last stable offset back.
+    /// Returns the oldest open transaction, which holds back the last stable offset.
     async fn oldest_open_transaction(
         &self,
         at: &TopicPartition,
     ) -> Result<Option<OpenTransaction>, KafkaError>;
 
-    /// Appends a record to a topic of state and returns once it is safe; no value removes the key.
+    /// Appends a record to a state topic, and returns once it is durable. A `None` value deletes
+    /// the key.
     async fn put(&self, topic: &str, key: &str, value: Option<Vec<u8>>) -> Result<(), KafkaError>;
 
-    /// Closes what writes, before the log ends.
+    /// Closes the writer. Called before the log shuts down.
     async fn close(&self) {}
 }
 
@@ -122,11 +123,11 @@ pub(crate) async fn first_record(
     Scan { at_once: 1, ..Scan::retained(log, source, offset..i64::MAX) }.next().await
 }
 
-/// The records of a range of offsets, one after the other. It holds one fetch.
+/// An iterator over the records of an offset range. It buffers one fetch at a time.
 pub(crate) struct Scan<'a> {
     log: &'a dyn Log,
     source: &'a TopicPartition,
-    /// Bytes of a fetch.
+    /// Maximum number of bytes per fetch.
     at_once: u32,
     skips_deleted: bool,
     has_skipped: bool,
@@ -163,7 +164,8 @@ impl<'a> Scan<'a> {
         std::mem::take(&mut self.has_skipped)
     }
 
-    /// Up to where it has fetched: short of its end where the log gave nothing more.
+    /// Returns the offset up to which the scan has fetched. It is below the range's end if the log
+    /// returned no more records.
     pub(crate) fn reached(&self) -> i64 {
         self.unread.start.min(self.unread.end)
     }

@@ -1,5 +1,5 @@
-//! Table descriptions (rule R4), read from the schema topic beside a trail or beside the topics of
-//! tables: both are named by the connector's server.
+//! A cache of table descriptions (rule R4), read from a connector's schema topic. That topic is
+//! named after the connector's server, for both trails and per-table topics.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -15,11 +15,11 @@ use uuid::Uuid;
 
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 
-/// How often a description that is not there yet is looked for.
+/// The polling interval for a description that is not yet available.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// The descriptions that sessions are using, by schema topic and its id: a topic made anew shares
-/// nothing with the one before. What nobody uses any longer is forgotten.
+/// The schema topics in use by sessions, by name and topic id, so that a recreated topic shares
+/// nothing with its predecessor. Unused entries are dropped.
 pub(crate) struct SchemaCache {
     log: Arc<dyn Log>,
     used: SyncMutex<HashMap<(String, Uuid), Weak<SchemaTopic>>>,
@@ -30,10 +30,10 @@ impl SchemaCache {
         Self { log, used: SyncMutex::default() }
     }
 
-    /// The descriptions of a server's tables.
+    /// Returns the table descriptions of a server.
     ///
     /// # Errors
-    /// When the log cannot be asked which topic it is.
+    /// Fails if the schema topic cannot be looked up.
     pub(crate) async fn of_server(&self, server: &str) -> Result<Arc<SchemaTopic>, KafkaError> {
         let topic = schema_topic(server);
         let id = self.log.topic(&topic).await?.map_or(Uuid::nil(), |topic| topic.id);
@@ -53,7 +53,7 @@ pub(crate) struct SchemaTopic {
     log: Arc<dyn Log>,
     source: TopicPartition,
     known: RwLock<HashMap<TableKey, Arc<TableDescription>>>,
-    /// Offset to read on from.
+    /// The next offset to read.
     next: Mutex<i64>,
 }
 
@@ -67,7 +67,7 @@ impl SchemaTopic {
         &self.source.topic
     }
 
-    /// A description, waited for if it is not there yet; `None` when it did not come.
+    /// Returns a description, waiting up to `wait` for it to appear. Returns `None` on timeout.
     pub(crate) async fn get(
         &self,
         key: &TableKey,
@@ -98,7 +98,7 @@ impl SchemaTopic {
         self.known.read().get(key).cloned()
     }
 
-    /// Reads what came since the last time. Callers wait for one another, so that each record is
+    /// Reads the records added since the last call. Calls are serialized, so that each record is
     /// read once.
     async fn read_on(&self) -> Result<(), KafkaError> {
         const AT_ONCE: u32 = 1 << 20;

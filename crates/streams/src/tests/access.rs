@@ -1,4 +1,4 @@
-//! Grants, masks, and credentials that end.
+//! Grants, masks and revoked credentials.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::memory::MemoryLog;
 use super::sessions::{pos, rows};
 use super::trails::{TRAIL, describe, envelope, hw, insert, orders, record};
 
-/// A user in a file of her own.
+/// A test user with its own users file.
 struct Ann {
     folder: tempfile::TempDir,
     user: User,
@@ -67,7 +67,7 @@ fn store(folder: &tempfile::TempDir, user: &User) -> UsersFile {
     changed.map(|()| file).unwrap()
 }
 
-/// One transaction: an order, DDL of orders, a salary.
+/// Writes one transaction: an order, a DDL change to `orders`, and a salary.
 fn write(log: &MemoryLog) {
     describe(log, &TableDescription { table: "public.salaries".to_owned(), ..orders(1) });
     log.append(TRAIL, record(&hw(1, 0), &insert(1)));

@@ -1,4 +1,4 @@
-//! A server over a log in memory, and a client of it.
+//! A test server over an in-memory log, and its client.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::trails::{TRAIL, describe, orders};
 use crate::config::StreamsConfig;
 use crate::streams::Streams;
 
-/// No answer takes longer, unless something hangs.
+/// Timeout for any response. Exceeding it means that something hangs.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) struct Server {
@@ -33,7 +33,7 @@ impl Drop for Server {
     }
 }
 
-/// The settings of tests: nothing waits longer than it must.
+/// Returns a test configuration with short timeouts.
 pub(crate) fn config() -> StreamsConfig {
     let mut config = StreamsConfig::new("memory");
     config.limits.hold_ahead = Duration::from_millis(50);
@@ -56,7 +56,7 @@ impl Server {
         Self::serve(streams.router(), streams).await
     }
 
-    /// Another way into the same service, by which all come with this pass.
+    /// Serves the same service on another address, where every request carries `pass`.
     pub(crate) async fn entered_with(&self, pass: Pass) -> Self {
         Self::serve(self.streams.router().layer(axum::Extension(pass)), self.streams.clone()).await
     }
@@ -70,7 +70,7 @@ impl Server {
         Self { streams, address, serving }
     }
 
-    /// With a stream `orders` over the trail, of this configuration besides.
+    /// Starts a server with a stream `orders` over the trail. `body` supplies its other settings.
     pub(crate) async fn with_stream(log: &Arc<MemoryLog>, mut body: Value) -> Self {
         let server = Self::start(log, config()).await;
         body["source"] = json!({"trail": TRAIL});
@@ -102,7 +102,7 @@ impl Server {
         self.ask(&(head + body)).await
     }
 
-    /// Asks for an upgrade that is refused.
+    /// Sends an upgrade request that is expected to be rejected, and returns the response.
     pub(crate) async fn refused(&self, query: &str) -> (u16, Value) {
         self.ask(&format!(
             "GET /services/v2/stream/{query} HTTP/1.1\r\nHost: {}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n",
@@ -111,7 +111,7 @@ impl Server {
         .await
     }
 
-    /// Sends a request as it stands and reads the answer.
+    /// Sends a raw HTTP request and reads the response.
     pub(crate) async fn ask(&self, request: &str) -> (u16, Value) {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
         socket.write_all(request.as_bytes()).await.unwrap();
@@ -137,7 +137,7 @@ impl Server {
         )
     }
 
-    /// The status of a stream, once it is as wanted.
+    /// Polls a stream's status until `wanted` accepts it.
     pub(crate) async fn status_once(&self, stream: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let path = format!("/highwater/v1/streams/{stream}");
         let asking = async {
@@ -151,7 +151,7 @@ impl Server {
         tokio::time::timeout(PATIENCE, asking).await.unwrap()
     }
 
-    /// All that the stream `orders` has, for a connection with this query.
+    /// Connects to `orders` with this query and returns all records up to `CAUGHT_UP`.
     pub(crate) async fn backlog(&self, query: &str) -> Vec<Value> {
         self.connect(&format!("orders?heartbeat=3600&{query}")).await.backlog().await
     }
@@ -169,7 +169,7 @@ pub(crate) struct Client {
     waiting: Vec<Value>,
 }
 
-/// How a connection ended.
+/// The code and reason of a close frame.
 #[derive(Debug)]
 pub(crate) struct Closed {
     pub(crate) code: u16,
@@ -177,7 +177,7 @@ pub(crate) struct Closed {
 }
 
 impl Client {
-    /// The next record of any kind.
+    /// Returns the next record of any kind, or the close frame.
     pub(crate) async fn next(&mut self) -> Result<Value, Closed> {
         tokio::time::timeout(PATIENCE, self.receive()).await.unwrap()
     }
@@ -203,7 +203,7 @@ impl Client {
         Ok(self.waiting.pop().unwrap())
     }
 
-    /// The next record that carries a position.
+    /// Returns the next record that has a position.
     pub(crate) async fn data(&mut self) -> Value {
         loop {
             let record = self.next().await.unwrap();
@@ -213,7 +213,7 @@ impl Client {
         }
     }
 
-    /// The records up to CAUGHT_UP, without it and without those that describe others.
+    /// Returns the records before `CAUGHT_UP`, excluding schema and metadata records.
     pub(crate) async fn backlog(&mut self) -> Vec<Value> {
         let mut records = Vec::new();
         loop {
@@ -226,7 +226,7 @@ impl Client {
         }
     }
 
-    /// The ids of the next rows.
+    /// Returns the ids of the next `count` rows.
     pub(crate) async fn ids(&mut self, count: usize) -> Vec<u64> {
         let mut ids = Vec::new();
         for _ in 0..count {
@@ -235,7 +235,7 @@ impl Client {
         ids
     }
 
-    /// Everything up to the close frame.
+    /// Returns all remaining records and the close frame.
     pub(crate) async fn rest(&mut self) -> (Vec<Value>, Closed) {
         let mut records = Vec::new();
         loop {

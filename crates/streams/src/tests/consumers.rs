@@ -1,4 +1,4 @@
-//! Two connections of one name.
+//! Fencing between connections with the same consumer name.
 
 use std::time::Duration;
 

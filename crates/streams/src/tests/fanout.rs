@@ -1,4 +1,4 @@
-//! Connections that share what is read.
+//! Fan-out: connections that share fetched records.
 
 use std::sync::atomic::Ordering;
 
@@ -44,7 +44,7 @@ async fn a_client_that_sleeps_holds_nobody_up_and_misses_nothing() {
 async fn what_was_read_for_others_before_a_cut_is_not_sent_after_it() {
     let log = rows(0);
     let server = Server::with_stream(&log, json!({})).await;
-    // They hold the fan-out group, and so what it keeps.
+    // These connections keep the fan-out group and its cached chunks alive.
     let mut others = join_all([(); 2].map(|()| server.connect("orders"))).await;
     log.append(TRAIL, row(1));
     join_all(others.iter_mut().map(|client| client.ids(1))).await;

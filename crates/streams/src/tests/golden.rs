@@ -1,4 +1,4 @@
-//! The JSON of each kind of record, letter by letter.
+//! The exact JSON of each kind of record.
 
 use highwater_cdc::decode::DedupState;
 use highwater_connector::{ColumnStates, Hw};
@@ -34,7 +34,7 @@ fn context(encoding: Encoding) -> StreamContext {
     )
 }
 
-/// The record's JSON under an encoding, its `pos` replaced by three dots.
+/// Returns a record's JSON under an encoding, with its `pos` replaced by `...`.
 fn shown(encoding: &Encoding, record: &ReadRecord) -> String {
     let context = context(encoding.clone());
     let mut processor =

@@ -1,4 +1,4 @@
-//! What a quiet connection is told.
+//! Heartbeat and `CAUGHT_UP` records.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::client::{Client, Server, config};
 use super::sessions::{pos, rows};
 use super::trails::{TRAIL, row};
 
-/// The first heartbeat at the end of the trail with another position than this record.
+/// Returns the first heartbeat with zero lag whose position differs from that of `from`.
 async fn moved_on(client: &mut Client, from: &Value) -> Value {
     loop {
         let record = client.data().await;

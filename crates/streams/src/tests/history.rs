@@ -1,6 +1,6 @@
-//! The central property: whatever the source's history, wherever it crashed and delivered again,
-//! and however often the client left and came back, the client sees each generation's history in
-//! order, once; and a record's `pos` is the same on every path.
+//! Property tests of the central guarantee. For any source history, source crashes with redelivery,
+//! and client reconnects, the client sees each generation's records once and in order. A record's
+//! `pos` is the same on every path.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::resource::qos::QualityOfService;
 use crate::session::start::StartResolver;
 use crate::source::log::Log;
 
-/// Writes a trail as a source does that crashes and is made to deliver again.
+/// A simulated source that writes a trail, and sometimes crashes and redelivers.
 struct Source {
     log: Arc<MemoryLog>,
     generation: u64,
@@ -40,8 +40,8 @@ impl Source {
         Self { log, generation: 1, next: vec![0; lanes], first: vec![0; lanes], snapshot_rows: 0 }
     }
 
-    /// One step, chosen by a byte. Lanes other than the one in the low digits go on as they are,
-    /// so that after a crash they come in another order than before.
+    /// Performs one step, selected by a byte. An append advances only one lane, so the lanes can
+    /// interleave differently after a crash.
     fn step(&mut self, choice: u8) {
         let (kind, how) = (choice % 8, u64::from(choice / 8));
         match kind {
@@ -56,7 +56,7 @@ impl Source {
         }
     }
 
-    /// A restart from a position below what was delivered.
+    /// Simulates a restart from a position before the last delivered record.
     fn go_back(&mut self, how: u64) {
         let lanes = self.next.iter_mut().zip(&self.first).zip(0..);
         for ((next, first), lane) in lanes {
@@ -92,7 +92,8 @@ impl Source {
     }
 }
 
-/// What a client must see, by a set of identities rather than by marks.
+/// Returns the offsets that a client must see. It uses a set of record ids, independently of the
+/// lane marks under test.
 fn expected(trail: &[ReadRecord]) -> Vec<i64> {
     let mut seen = HashSet::new();
     trail
@@ -105,7 +106,7 @@ fn expected(trail: &[ReadRecord]) -> Vec<i64> {
         .collect()
 }
 
-/// A client that stores the last position and comes back with it.
+/// A client that stores its last position and resumes from it.
 struct Client {
     log: Arc<dyn Log>,
     trail: Vec<ReadRecord>,
@@ -125,7 +126,7 @@ impl Client {
         Self { log, trail, context, qos, pos, seen, positions }
     }
 
-    /// Connects, processes up to `most` records, and leaves.
+    /// Connects, processes up to `most` records, and disconnects.
     async fn visit(&mut self, begin: Begin, most: usize) {
         let (limits, scans) = (Limits::default(), Semaphore::new(1));
         let request =
@@ -158,7 +159,7 @@ impl Client {
     }
 }
 
-/// Every path through one trail.
+/// Checks that every way of reading a trail gives the same result.
 async fn check(source: Source, visits: &[u8]) {
     let trail = source.log.records(TRAIL);
     let mut whole = Client::new(&source.log, QualityOfService::ExactlyOnce);
@@ -179,7 +180,7 @@ async fn check(source: Source, visits: &[u8]) {
     for (offset, pos) in &whole.positions {
         assert_eq!(tolerant.positions[offset], *pos);
     }
-    // From the position of any record, a duplicate's too, the rest is the same.
+    // Resuming from any record's position, even a duplicate's, yields the same remaining records.
     for record in &trail {
         let pos = tolerant.positions[&record.offset].clone();
         let mut late = Client::new(&source.log, QualityOfService::ExactlyOnce);
@@ -191,7 +192,8 @@ async fn check(source: Source, visits: &[u8]) {
     }
 }
 
-/// `now` at every point: what is appended later is seen as if the client had been there.
+/// Checks that a client that starts with `begin=now` sees later records exactly as a client that
+/// read everything does.
 async fn check_now(choices: &[u8], lanes: usize) {
     let mut source = Source::new(lanes);
     let (before, after) = choices.split_at(choices.len() / 2);

@@ -1,5 +1,5 @@
-//! Streams over topics of tables (rule R3): a changed key is one update where its parts stand
-//! together, and nothing is lost or shown twice wherever source and client break off.
+//! Streams over per-table topics (rule R3). A key change becomes one update if its parts are in the
+//! same partition. Nothing is lost or duplicated, wherever the source or client is interrupted.
 
 use bytes::Bytes;
 use highwater_cdc::decode::DedupState;
@@ -19,16 +19,16 @@ use crate::resource::qos::QualityOfService;
 
 const PARTITIONS: i32 = 3;
 
-/// What happens to a row.
+/// A change to a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Event {
     Insert,
     Delete,
-    /// Both keys choose this partition.
+    /// A key change where both keys map to this partition.
     Change,
-    /// The new key chooses another partition.
+    /// A key change where the new key maps to another partition.
     Away,
-    /// The old key was in another partition.
+    /// A key change where the old key maps to another partition.
     Here,
     SnapshotRow,
 }
@@ -36,13 +36,13 @@ enum Event {
 const EVENTS: [Event; 6] =
     [Event::Insert, Event::Delete, Event::Change, Event::Away, Event::Here, Event::SnapshotRow];
 
-/// A key that chooses partition 0, or another one.
+/// Returns a key that maps to partition 0 if `here`, and otherwise to another partition.
 fn key(event: usize, here: bool) -> Bytes {
     let mut ids = (0..).map(|salt| format!(r#"{{"id":{}}}"#, event * 1_000 + salt));
     ids.find(|key| (partition_of(key.as_bytes(), PARTITIONS) == 0) == here).unwrap().into()
 }
 
-/// A record of an event; `value` is its operation, or none for a tombstone.
+/// Builds one record of an event. `op` is its operation, or None for a tombstone.
 fn part(event: usize, part: u32, op: Option<&str>, header: Option<(&str, Bytes)>) -> ReadRecord {
     let id = format!(r#"{{"id":{event}}}"#);
     let value = op.map(|op| match op {
@@ -63,7 +63,7 @@ fn part(event: usize, part: u32, op: Option<&str>, header: Option<(&str, Bytes)>
 }
 
 impl Event {
-    /// Its records in this partition.
+    /// Returns the event's records in this partition.
     fn records(self, event: usize) -> Vec<ReadRecord> {
         let new_key = |here| Some(("__debezium.newkey", key(event, here)));
         let old_key = |here| Some(("__debezium.oldkey", key(event, here)));
@@ -86,7 +86,7 @@ impl Event {
         }
     }
 
-    /// What a client sees of it, and the place of the record that shows it.
+    /// Returns the operation that a client sees, and the index of the record that produces it.
     const fn shown(self) -> (&'static str, usize) {
         match self {
             Self::Insert | Self::Here | Self::SnapshotRow => ("INSERT", 0),
@@ -96,8 +96,8 @@ impl Event {
     }
 }
 
-/// A partition as a source writes it that is stopped anywhere and delivers again from an event on.
-/// `steps` say how many records until it is stopped, and how many events it then goes back.
+/// Simulates a source that is stopped at any record and redelivers from an earlier event. Each step
+/// gives the number of records before the stop and the number of events to go back.
 fn partition(events: &[Event], steps: &[(u8, u8)]) -> Vec<(usize, usize, ReadRecord)> {
     let mut written = Vec::new();
     let mut next = 0;
@@ -105,7 +105,8 @@ fn partition(events: &[Event], steps: &[(u8, u8)]) -> Vec<(usize, usize, ReadRec
         let mut left = usize::from(records);
         'run: for (event, kind) in events.iter().enumerate().skip(next) {
             next = event;
-            // Rows of a snapshot are read once here: none is recognised as a duplicate.
+            // Write each snapshot row only once, because snapshot rows are never recognized as
+            // duplicates.
             if *kind == Event::SnapshotRow && written.iter().any(|(seen, _, _)| *seen == event) {
                 continue;
             }
@@ -130,10 +131,10 @@ fn context(partitions: i32) -> StreamContext {
     StreamContext::new("orders", &topic, 0, Encoding::default())
 }
 
-/// What one record was shown as: operation, row, offset, position.
+/// A delivered record: operation, row id, offset and position.
 type Shown = (String, u64, i64, String);
 
-/// A client that resumes behind the record at `from`, and leaves after `most` records.
+/// Returns the records delivered to a client that resumes after offset `from`.
 fn visit(trail: &[ReadRecord], from: i64, dedup: DedupState, qos: QualityOfService) -> Vec<Shown> {
     let mut processor = Processor::new(context(PARTITIONS), qos, dedup);
     let mut shown = Vec::new();
@@ -157,7 +158,8 @@ fn visit(trail: &[ReadRecord], from: i64, dedup: DedupState, qos: QualityOfServi
 fn check(events: &[Event], steps: &[(u8, u8)]) {
     let written = partition(events, steps);
     let trail: Vec<ReadRecord> = written.iter().map(|(_, _, record)| record.clone()).collect();
-    // By the first record that shows each event, and not by marks.
+    // Derive the expectation from the first record that delivers each event, independently of the
+    // lane marks.
     let mut expected = Vec::new();
     for (event, part, _) in &written {
         let (label, at) = events[*event].shown();
@@ -170,12 +172,12 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
     let whole = visit(&trail, -1, DedupState::default(), strict);
     let seen: Vec<(String, u64)> = whole.iter().map(|(op, id, ..)| (op.clone(), *id)).collect();
     assert_eq!(seen, expected, "{events:?} {steps:?}");
-    // Whichever record a client comes back with, it sees the rest, with the same positions.
+    // Resuming from any record yields the remaining records with the same positions.
     for (at, (_, _, offset, pos)) in whole.iter().enumerate() {
         let (_, dedup) = context(PARTITIONS).sealer.open(pos).unwrap();
         assert_eq!(visit(&trail, *offset, dedup, strict), whole[at + 1..], "{events:?} {steps:?}");
     }
-    // Duplicates that pass bear the positions that others see.
+    // With `atLeastOnce`, records have the same positions as with `exactlyOnce`.
     for (_, _, offset, pos) in
         visit(&trail, -1, DedupState::default(), QualityOfService::AtLeastOnce)
     {
@@ -197,7 +199,7 @@ proptest! {
     }
 }
 
-/// The records that a client is shown of a partition.
+/// Returns the records that a client receives from a partition.
 fn shown(partitions: i32, records: &[ReadRecord]) -> Vec<Value> {
     let mut processor =
         Processor::new(context(partitions), QualityOfService::ExactlyOnce, DedupState::default());
@@ -219,7 +221,7 @@ fn parts_that_stand_together_are_one_update_with_the_last_ones_position() {
     assert_eq!(update["record_id"], "0000000000000007:00000000/00000002:1:2");
     let (place, _) = context(PARTITIONS).sealer.open(update["pos"].as_str().unwrap()).unwrap();
     assert_eq!(place.offset, 2);
-    // Without tombstones it is the same.
+    // The result is the same without a tombstone.
     let without = [records[0].clone(), records[2].clone()];
     assert_eq!(shown(PARTITIONS, &without).len(), 1);
 }
@@ -293,7 +295,7 @@ async fn a_stream_names_its_partition_and_positions_belong_to_it() {
     let mut client = server.connect("orders").await;
     let row = client.data().await;
     assert_eq!(row["after"]["id"], 1);
-    // A position of this partition is none of another one.
+    // A position from this partition is invalid for another.
     let other = json!({"source": {"topic": topic, "partition": 0}});
     let (status, _) = server.send("PATCH", "/services/v2/stream/orders", &other).await;
     assert_eq!(status, 200);

@@ -1,4 +1,4 @@
-//! When messages go out (rule S4), to the millisecond, in time that stands still otherwise.
+//! The timing of messages (rule S4), checked to the millisecond with a paused clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::session::frame_writer::FrameWriter;
 use crate::session::send_loop::SendLoop;
 use crate::session::upgrade;
 
-/// A trail whose every fetch brings one record and takes `fetch_time`.
+/// Creates a trail whose fetches each take `fetch_time`.
 fn trail(records: impl IntoIterator<Item = ReadRecord>, fetch_time: Duration) -> Arc<MemoryLog> {
     let log = MemoryLog::new();
     log.make(TRAIL, 1);
@@ -34,7 +34,7 @@ fn trail(records: impl IntoIterator<Item = ReadRecord>, fetch_time: Duration) ->
     log
 }
 
-/// A stream that sends nothing but rows.
+/// Returns a stream resource that sends only rows.
 fn resource() -> Resource {
     let rows_alone = json!({
         "includeJSONSchemaRecord": false,
@@ -55,7 +55,7 @@ async fn session(log: Arc<MemoryLog>) -> Session {
     upgrade::open(&service, &Stream::new("orders", resource()), request, None).await.unwrap()
 }
 
-/// At which milliseconds which numbers of records were sent within a second.
+/// Returns the time in milliseconds and the record count of each message sent within one second.
 async fn sent(log: &Arc<MemoryLog>) -> Vec<(u128, usize)> {
     let session = session(log.clone()).await;
     let ((server, client), began) = (tokio::io::duplex(1 << 20), Instant::now());
@@ -85,7 +85,8 @@ async fn records_that_are_at_hand_share_a_message() {
 
 #[tokio::test(start_paused = true)]
 async fn a_steady_trickle_is_held_for_the_linger_and_no_longer() {
-    // A record every 2 ms, more always at hand: the first of each message has waited for 5 ms.
+    // One record is fetched every 2 ms and more are always available, so each message's first
+    // record waits 5 ms.
     let log = trail((1..=10).map(row), millis(2));
     assert_eq!(sent(&log).await, [(7, 3), (13, 3), (19, 3), (20, 1)]);
 }
@@ -100,7 +101,7 @@ async fn a_full_message_does_not_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_falls_silent_keeps_nothing_back() {
-    // More was at hand when the first record came; before the second comes, 40 ms pass.
+    // More records are available after the first, but the second takes 40 ms to arrive.
     let log = trail([row(1), row(2)], millis(40));
     assert_eq!(sent(&log).await, [(45, 1), (80, 1)]);
 }

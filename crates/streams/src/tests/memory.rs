@@ -1,4 +1,4 @@
-//! A log in memory that can be purged, cut, made anew and made unreachable.
+//! An in-memory log that can be purged, truncated, recreated and made unreachable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +19,15 @@ use crate::pipeline::stream_context::StreamContext;
 use crate::resource::encoding::Encoding;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 
-/// Each further partition of a topic is a topic by itself, named as [`TopicPartition`] shows it.
+/// An in-memory `Log`. Each partition after the first is stored as its own topic, named as
+/// [`TopicPartition`] displays it.
 #[derive(Default)]
 pub(crate) struct MemoryLog {
     topics: Mutex<BTreeMap<String, Topic>>,
     away: AtomicBool,
-    /// How long a fetch takes.
+    /// The duration of each fetch.
     fetch_time: Mutex<Duration>,
-    /// Of every topic.
+    /// The settings reported for every topic.
     pub(crate) settings: Mutex<BTreeMap<String, String>>,
     pub(crate) fetches: AtomicUsize,
     pub(crate) largest_fetch: AtomicUsize,
@@ -88,8 +89,8 @@ impl MemoryLog {
         topic.end - 1
     }
 
-    /// Retention: everything below `log_start` goes. Nobody is told: a client that waits at the end
-    /// learns of it from its next fetch.
+    /// Simulates retention by deleting everything below `log_start`. Watchers are not notified; a
+    /// client learns of it from its next fetch.
     pub(crate) fn purge(&self, topic: &str, log_start: i64) {
         let mut topics = self.topics.lock();
         let topic = topics.get_mut(topic).unwrap();
@@ -97,12 +98,12 @@ impl MemoryLog {
         topic.log_start = log_start;
     }
 
-    /// Compaction: one record goes.
+    /// Simulates compaction by removing one record.
     pub(crate) fn compact_away(&self, topic: &str, offset: i64) {
         self.topics.lock().get_mut(topic).unwrap().records.remove(&offset);
     }
 
-    /// An unclean start: everything from `end` on is lost, and a new epoch begins.
+    /// Simulates an unclean restart: everything from `end` on is lost, and a new epoch begins.
     pub(crate) fn cut(&self, topic: &str, end: i64) {
         let mut topics = self.topics.lock();
         let topic = topics.get_mut(topic).unwrap();
@@ -113,7 +114,8 @@ impl MemoryLog {
         topic.publish();
     }
 
-    /// A copy of the log that lags: the end is lower, the epoch the same.
+    /// Simulates a lagging replica, with a lower end offset and the same epoch. Returns the removed
+    /// records.
     pub(crate) fn lag(&self, topic: &str, end: i64) -> Vec<ReadRecord> {
         let mut topics = self.topics.lock();
         let topic = topics.get_mut(topic).unwrap();
@@ -123,7 +125,7 @@ impl MemoryLog {
         late
     }
 
-    /// Who watches has not heard of anything from `end` on, until the next append.
+    /// Makes watchers see `end` as the end of the log until the next append.
     pub(crate) fn delay_watch(&self, topic: &str, end: i64) {
         let edges = Watermarks { log_start: 0, high_watermark: end, last_stable: end };
         self.topics.lock()[topic].edges.send_replace(edges);
@@ -133,7 +135,7 @@ impl MemoryLog {
         self.topics.lock().remove(topic);
     }
 
-    /// How many watch the topic.
+    /// Returns the number of watchers of the topic.
     pub(crate) fn watchers(&self, topic: &str) -> usize {
         self.topics.lock()[topic].edges.receiver_count()
     }
@@ -142,7 +144,7 @@ impl MemoryLog {
         self.away.store(away, Ordering::SeqCst);
     }
 
-    /// The context of a stream `orders` of the trail.
+    /// Returns the context of a stream `orders` over the trail.
     pub(crate) fn context(&self, encoding: Encoding) -> StreamContext {
         let (name, id) = (TRAIL.to_owned(), self.topic_id(TRAIL));
         let topic = TopicDescription { name, id, partitions: 1, internal: false };
@@ -280,7 +282,7 @@ impl Log for MemoryLog {
         Ok(self.settings.lock().clone())
     }
 
-    /// A hundred bytes a record.
+    /// Reports 100 bytes per record.
     async fn size(&self, at: &TopicPartition) -> Result<u64, KafkaError> {
         self.with(&at.to_string(), |topic| 100 * topic.records.len() as u64)
     }

@@ -1,4 +1,5 @@
-//! Tests over a log that lies in memory. Those over the real broker stand in the folder `tests`.
+//! Tests against an in-memory log. The tests against the real broker are in the crate's `tests`
+//! folder.
 
 mod access;
 mod client;

@@ -1,5 +1,6 @@
-//! Sessions against a model. A client is away, open, or told to end; whatever happens to it, to other clients and to
-//! the log, it gets the row behind the last that it has, under that row's description, or the code that the model names.
+//! Model-based tests of sessions. A client is disconnected, connected or being closed. Whatever
+//! happens to it, to other clients or to the log, it receives either its next row with that row's
+//! table description, or the close code that the model predicts.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ enum Step {
     Purge,
     Reconfigure,
     Restart,
-    /// Where it is open, its older connection is fenced.
+    /// Connects a client. If it is already connected, its older connection is fenced.
     Connect(usize),
     Read(usize, u8),
     Speak(usize),
@@ -48,16 +49,16 @@ fn version(id: usize) -> u32 {
 #[derive(Default)]
 struct Reader {
     connection: Option<Client>,
-    /// Id of the last row that it has, and that row's position.
+    /// The id of the last row received. `pos` is that row's position.
     id: usize,
     pos: String,
     described: Value,
-    /// Records behind its position were purged.
+    /// True if records after the reader's position were purged.
     is_passed: bool,
 }
 
 impl Reader {
-    /// One record, or the close code.
+    /// Reads one record, or returns the close code.
     async fn take(&mut self) -> Result<(), u16> {
         let next = self.connection.as_mut().unwrap().next().await;
         let record = next.inspect_err(|_| self.connection = None).map_err(|closed| closed.code)?;
@@ -92,7 +93,7 @@ struct World {
     log: Arc<MemoryLog>,
     server: Server,
     readers: [Reader; CLIENTS],
-    /// Where each row stands first, by its id.
+    /// The offset of each row's first occurrence, by row id.
     offsets: Vec<i64>,
     log_start: i64,
     changes: u64,

@@ -1,4 +1,4 @@
-//! A source without an order, which repeats an overlap.
+//! Duplicate suppression for an unordered source that redelivers an overlap.
 
 use highwater_connector::{Generation, Hw};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use super::trails::{TRAIL, hw, insert, record};
 use crate::source::log::TopicPartition;
 use crate::source::overlap::read_back;
 
-/// Of the row that was committed at this time.
+/// Returns the header of the row committed at `time`.
 fn unordered(time: i64, repeats_from: i64) -> Hw {
     let (commit_time_us, repeats_from_us) = (Some(time), Some(repeats_from));
     Hw { lane: None, commit_time_us, repeats_from_us, count: Some(1), ..hw(time as u64, 0) }

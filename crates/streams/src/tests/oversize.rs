@@ -1,4 +1,4 @@
-//! Records above `maxRecordSize`.
+//! Records larger than `maxRecordSize`.
 
 use highwater_connector::Hw;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ fn long() -> String {
     "\"\\ä€\n".repeat(50_000)
 }
 
-/// Over a small row, one with a long value in this column, and a small one.
+/// Starts a server over three rows. The middle one has a long value in `column`.
 async fn server(column: &str, encoding: Value) -> Server {
     let log = rows(1);
     describe(&log, &orders(2));

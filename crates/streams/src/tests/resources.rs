@@ -1,4 +1,4 @@
-//! The REST interface of the resources.
+//! The REST API for stream resources.
 
 use serde_json::{Value, json};
 
@@ -312,7 +312,7 @@ async fn servers_of_one_log_have_the_same_streams_and_take_each_others_positions
     let first = one.connect("orders").await.data().await;
     let mut client = other.connect(&format!("orders?begin={}", super::sessions::pos(&first))).await;
     assert_eq!(client.ids(2).await, [2, 3]);
-    // Another stream is no reason to end.
+    // Creating another stream must not close this connection.
     assert_eq!(one.send("POST", "/services/v2/stream/more", &body).await.0, 201);
     other.status_once("more", |status| status["name"] == "more").await;
     assert_eq!(one.send("DELETE", path, &json!({})).await.0, 200);

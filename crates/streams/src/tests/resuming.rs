@@ -1,4 +1,4 @@
-//! Coming back: what is refused, what is passed over, and what ends an open connection.
+//! Resuming: rejected positions, skipped gaps, and events that close an open connection.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -36,12 +36,12 @@ async fn a_purged_position_is_gone_with_the_bounds_that_help() {
     log.append(TRAIL, row(7));
     let mut client = server.connect(&format!("orders?begin={newest}")).await;
     assert_eq!(client.ids(1).await, [7]);
-    // Behind the second record nothing is missing.
+    // Nothing after the second record is missing.
     let mut client = server.connect(&format!("orders?begin={}", pos(&second))).await;
     assert_eq!(client.ids(1).await, [3]);
 }
 
-/// The records up to the next one with a position.
+/// Returns the records up to and including the next one with a position.
 async fn until_data(client: &mut Client) -> Vec<Value> {
     let mut records = Vec::new();
     loop {
@@ -83,7 +83,7 @@ async fn a_gap_that_is_passed_over_is_told() {
     let mut client = server.connect("orders").await;
     let first = pos(&client.data().await).to_owned();
     drop(client);
-    // The source delivers 1 again, behind the gap.
+    // The source redelivers row 1 after the gap.
     log.append(TRAIL, row(1));
     log.append(TRAIL, row(5));
     log.purge(TRAIL, 4);
@@ -99,8 +99,8 @@ async fn a_gap_that_is_passed_over_is_told() {
     assert_eq!(server.refused(&strict).await.0, 410);
 }
 
-/// Purges what an open connection has yet to read. The log is away meanwhile, so that it cannot
-/// read it in time.
+/// Purges records that an open connection has not read. The log is unavailable meanwhile, so that
+/// the connection cannot read them first.
 fn purge_below_a_connection(log: &MemoryLog) {
     log.set_away(true);
     for id in 2..=5 {
@@ -161,7 +161,7 @@ async fn a_position_of_a_cut_or_remade_log_is_another_history() {
 async fn a_cut_below_a_connection_ends_it() {
     let log = rows(3);
     let server = Server::with_stream(&log, json!({})).await;
-    // Seen by the end that goes back, and, where the log has grown again, by the epoch.
+    // Truncation is detected by the lower end offset or, if the log has grown again, by the epoch.
     for grown in [0, 3] {
         let mut client = server.connect("orders").await;
         client.ids(3).await;

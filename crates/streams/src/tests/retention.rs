@@ -1,4 +1,4 @@
-//! Rates, and lag against retention.
+//! Write rates, and lag relative to retention.
 
 use highwater_kafka::ReadRecord;
 use jiff::Timestamp;
@@ -19,7 +19,7 @@ fn is_near(value: f64, wanted: f64) -> bool {
 #[tokio::test]
 async fn lag_is_held_against_the_limit_that_comes_first() {
     let log = log();
-    // Ten records of a hundred bytes, one in 10,000 seconds.
+    // Ten records of 100 bytes each, 10,000 seconds apart.
     for age in (1..=10).rev() {
         let timestamp = Timestamp::now().as_millisecond() - age * 10_000_000;
         log.append(TRAIL, ReadRecord { timestamp, ..row(1) });

@@ -1,4 +1,4 @@
-//! What rules show.
+//! Record filtering by rules.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Whole connections: their order of records, their limits, their ends.
+//! End-to-end connections: record order, limits and close reasons.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -92,7 +92,7 @@ async fn earliest_now_and_every_position() {
         assert_eq!(record["after"]["id"], id);
         positions.push(pos(&record).to_owned());
     }
-    // The position of the last record shows that `now` has come to rest behind it.
+    // The `now` connection gets its preamble, and then only rows appended after it connected.
     assert_eq!(now.next().await.unwrap()["op_type"], Value::Null);
     log.append(TRAIL, row(6));
     assert_eq!(now.ids(1).await, [6]);
@@ -114,7 +114,7 @@ async fn a_position_is_the_same_on_every_server_and_goes_on_after_a_restart() {
     let (records, closed) = client.rest().await;
     assert_eq!((closed.code, closed.reason.as_str()), (1001, "server_stopping"));
     assert_eq!(records.last().unwrap()["code"], "server_stopping");
-    // Who comes back at once does not keep the server from ending.
+    // A client that reconnects immediately must not delay the shutdown.
     let (status, body) = server.refused("orders").await;
     assert_eq!((status, body["code"].as_str()), (503, Some("server_stopping")));
     drop(server);
@@ -271,7 +271,7 @@ async fn a_slow_client_gets_everything_while_the_server_holds_little() {
     let server = Server::with_stream(&log, json!({"bufferSize": 131_072})).await;
     let mut client = server.connect("orders").await;
     assert_eq!(client.ids(1).await, [1]);
-    // While the client reads nothing, the server comes to rest long before the end.
+    // While the client reads nothing, the server stops reading long before the end of the trail.
     let next = async || {
         let (_, status) = server.get("/highwater/v1/streams/orders").await;
         status["sessions"][0]["next_offset"].as_str().unwrap().parse::<u64>().unwrap()
@@ -295,7 +295,7 @@ async fn only_a_single_record_makes_a_message_larger_than_the_buffer() {
     use futures_util::StreamExt;
     const ROWS: usize = 2_000;
     let log = log();
-    // Small rows grow on the way out: one fetch gives more than one message.
+    // Small rows grow when formatted, so one fetch yields more than one message.
     for id in 2..=ROWS as u64 {
         log.append(TRAIL, row(id));
     }
@@ -332,7 +332,7 @@ async fn a_client_that_does_not_live_is_left() {
     let (records, closed) = client.rest().await;
     assert_eq!((closed.code, closed.reason.as_str()), (4004, "client_silent"));
     assert_eq!(records.last().unwrap()["retry"], "now");
-    // One that only answers pings stays.
+    // A client that only answers pings stays connected.
     let mut client = server.connect("orders").await;
     client.ids(1).await;
     let quiet = tokio::time::timeout(Duration::from_millis(2_500), client.next()).await;

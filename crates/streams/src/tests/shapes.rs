@@ -1,4 +1,4 @@
-//! The other shapes that records can have.
+//! Alternative record layouts and encoding options.
 
 use highwater_connector::Hw;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use crate::resource::Resource;
 const UPDATE: &str =
     r#""op":"u","before":{"id":1,"total":"1.00"},"after":{"id":1,"total":"12.50"}"#;
 
-/// A record under an encoding, without the metadata that all have.
+/// Returns a record under an encoding, without the default metadata fields.
 async fn shown(encoding: Value, rest: &str) -> Value {
     let log = log();
     describe(&log, &orders(2));
@@ -80,7 +80,7 @@ async fn every_record_is_a_cloud_event_the_last_one_too() {
     assert_eq!(error["data"]["op_type"], "ERROR");
 }
 
-/// Or every stored position would be refused.
+/// If this hash changed, every stored position would be rejected.
 #[test]
 fn the_contract_of_a_plain_stream_is_that_of_the_first_release() {
     let plain = Resource::parse(&json!({"source": {"trail": TRAIL}})).unwrap();

@@ -1,4 +1,4 @@
-//! Beginning at a time, at every edge (rule L6).
+//! Starting at a timestamp, with its edge cases (rule L6).
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::client::{Server, log};
 use super::memory::MemoryLog;
 use super::trails::{TRAIL, hw, insert, record};
 
-/// Rows 1, 2, … that were committed and appended at these seconds after 1970.
+/// Creates a trail of rows 1, 2, … with these commit and append times, in seconds since 1970.
 fn trail(times: &[(i64, i64)]) -> Arc<MemoryLog> {
     let log = log();
     for (id, (committed, appended)) in (1..).zip(times) {
@@ -27,7 +27,7 @@ async fn ids(server: &Server, time: &str) -> Vec<u64> {
 
 #[tokio::test]
 async fn it_begins_with_the_first_record_that_was_committed_then_or_later() {
-    // Captured hours later; the source's clock went back behind the fourth.
+    // The rows are captured hours later, and the source's clock goes back after the fourth.
     let log = trail(&[(10, 9_000), (20, 9_000), (20, 9_001), (40, 9_001), (5, 9_002)]);
     let server = Server::with_stream(&log, json!({})).await;
     for (time, expected) in [

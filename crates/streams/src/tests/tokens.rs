@@ -1,4 +1,4 @@
-//! The misuse of positions: each kind has its own answer.
+//! Position tokens: each kind of misuse gets its own error.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

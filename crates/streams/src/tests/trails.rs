@@ -1,4 +1,4 @@
-//! Records of trails.
+//! Builders for test trail records.
 
 use bytes::Bytes;
 use highwater_connector::{
@@ -11,7 +11,7 @@ use super::memory::MemoryLog;
 pub(crate) const TRAIL: &str = "shop";
 pub(crate) const COMMIT: i64 = 1_793_000_000_123_456;
 
-/// The header of a row of the lane `pg`.
+/// Returns the `hw` header of a row in lane `pg`.
 pub(crate) fn hw(transaction: u64, index: u64) -> Hw {
     Hw {
         generation: Generation::from_bits(7),
@@ -27,7 +27,7 @@ pub(crate) fn hw(transaction: u64, index: u64) -> Hw {
     }
 }
 
-/// The header of a row of a snapshot.
+/// Returns the `hw` header of a snapshot row.
 pub(crate) fn snapshot(index: u64) -> Hw {
     Hw { lane: None, xid: None, ..hw(1, index) }
 }
@@ -48,7 +48,7 @@ pub(crate) fn with_states(mut record: ReadRecord, states: &ColumnStates) -> Read
     record
 }
 
-/// An envelope of table `public.orders`; `rest` are its members besides `source`.
+/// Builds an envelope for table `public.orders`. `rest` supplies its members other than `source`.
 pub(crate) fn envelope(rest: &str) -> String {
     format!(
         r#"{{{rest},"source":{{"version":"0.1.0","connector":"postgresql","name":"shop","ts_ms":1,"ts_us":1000,"ts_ns":1000000,"snapshot":"false","db":"shop","sequence":null,"schema":"public","table":"orders","txId":7,"lsn":1,"xmin":null}},"transaction":null,"ts_ms":2}}"#
@@ -90,7 +90,7 @@ pub(crate) fn orders(version: u32) -> TableDescription {
     }
 }
 
-/// Stores a table description beside the trail.
+/// Stores a table description in the trail's schema topic.
 pub(crate) fn describe(log: &MemoryLog, table: &TableDescription) {
     let record = ReadRecord {
         offset: 0,

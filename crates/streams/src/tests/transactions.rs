@@ -1,4 +1,4 @@
-//! Transactions under rules, and whole.
+//! Transaction indicators under rules, and `transactions=whole`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use super::memory::MemoryLog;
 use super::sessions::pos;
 use super::trails::{TRAIL, hw, insert, record, row};
 
-/// A transaction whose rows are shown or not. As of PostgreSQL, its last record alone has the count.
+/// Builds a transaction whose rows pass the rules as `shown` specifies. As with PostgreSQL, only
+/// its last record has the count.
 fn transaction(lane: usize, number: u64, shown: &[bool]) -> Vec<ReadRecord> {
     let row = |(index, is_shown): (u64, &bool)| {
         let count = Some(index + 1).filter(|count| *count == shown.len() as u64);
@@ -30,7 +31,7 @@ fn append(log: &MemoryLog, records: &[ReadRecord]) {
     }
 }
 
-/// With a stream that shows rows of the id 1, and reads two records at a time.
+/// Starts a server whose stream delivers only rows with id 1, and fetches two records at a time.
 async fn server(log: &Arc<MemoryLog>, transaction_wait: Duration) -> Server {
     let mut config = config();
     (config.limits.fetch_bytes, config.limits.transaction_wait) = (400, transaction_wait);
@@ -43,7 +44,7 @@ async fn server(log: &Arc<MemoryLog>, transaction_wait: Duration) -> Server {
 
 const LONG: Duration = Duration::from_secs(600);
 
-/// A record in short.
+/// Returns a short text form of a record.
 fn short(record: &Value) -> String {
     if record["code"] == "transaction_incomplete" {
         return "transaction_incomplete".to_owned();
@@ -61,7 +62,7 @@ fn shorts(records: &[Value]) -> Vec<String> {
     records.iter().map(short).collect()
 }
 
-/// What must come of a transaction.
+/// Returns the expected short forms for a transaction.
 fn expected(shown: &[bool]) -> Vec<String> {
     let indexes: Vec<usize> = (0..shown.len()).filter(|index| shown[*index]).collect();
     let indicators = match indexes.len() {
@@ -73,7 +74,8 @@ fn expected(shown: &[bool]) -> Vec<String> {
     rows.chain([format!("{} of {}", indexes.len(), shown.len())]).collect()
 }
 
-/// Two lanes take turns at any record, and each goes back now and then, as after a crash.
+/// Checks delivery when two lanes interleave at any record and occasionally rewind, as after a
+/// crash.
 async fn holds(transactions: &[Vec<bool>], turns: &[(usize, usize)]) {
     let (log, mut lanes, mut next) = (log(), [Vec::new(), Vec::new()], [0_usize; 2]);
     for (number, shown) in transactions.iter().enumerate() {
@@ -151,7 +153,8 @@ async fn a_transaction_without_its_end_says_so() {
     append(&log, &records[1..]);
     assert_eq!(short(&client.data().await), "E 1/1");
 
-    // One is ended by the next of its lane, which another generation cuts.
+    // The first transaction is ended by the next one in its lane, which a new generation then
+    // interrupts.
     let log = self::log();
     append(&log, &records[..1]);
     append(&log, &transaction(0, 2, &[true; 2])[..1]);

@@ -1,6 +1,6 @@
-//! What becomes of the settings that a connector has for Kafka's clients (KIP-458): honoured, taken without effect,
-//! or refused. Kafka Connect's `connector.client.config.override.policy` has no counterpart: what may be set is the
-//! same for all.
+//! Classifies a connector's Kafka client overrides (KIP-458) as honoured, accepted without effect,
+//! or rejected. Kafka Connect's `connector.client.config.override.policy` has no counterpart: the
+//! same rules apply to all connectors.
 
 use highwater_connector::{ConfigDef, ConfigKey, IGNORED, Problem, nearest};
 
@@ -10,17 +10,17 @@ use super::keys::worker_keys;
 use super::sink_keys::sink_keys;
 use crate::plugins::Properties;
 
-/// What is between a client's name and that of its setting.
+/// Separator between the client name and the setting name in a key.
 const OVERRIDE: &str = ".override.";
 
-/// How a setting of a client begins that may say how one logs in.
+/// Prefixes of client settings that may hold credentials.
 const OF_LOGINS: [&str; 3] = ["sasl.", "security.", "ssl."];
 
-/// A key that is taken and changes nothing.
+/// A configuration key that is accepted but has no effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WithoutEffect {
     pub(crate) key: String,
-    /// What is done instead.
+    /// The explanation of what Highwater does instead.
     pub(crate) reason: &'static str,
 }
 
@@ -30,20 +30,20 @@ impl std::fmt::Display for WithoutEffect {
     }
 }
 
-/// As they are told.
+/// Joins the keys and their reasons into one message.
 pub(crate) fn listed(without_effect: &[WithoutEffect]) -> String {
     without_effect.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
-/// What becomes of one key with its value.
+/// The treatment of one override with its value.
 enum Verdict {
-    /// A key of the worker, or one that asks for what is done anyway.
+    /// The key is a worker key, or its value requests what the worker does anyway.
     Honoured,
     WithoutEffect(&'static str),
     Refused(String),
 }
 
-/// The client and its setting that a key is about; none of another key.
+/// Splits an override key into its client and setting name. Returns `None` for any other key.
 fn parted(key: &str) -> Option<(Client, &str)> {
     Client::ALL.into_iter().find_map(|client| {
         let name = key.strip_prefix(client.name())?.strip_prefix(OVERRIDE)?;
@@ -51,12 +51,12 @@ fn parted(key: &str) -> Option<(Client, &str)> {
     })
 }
 
-/// The setting of a client that a key is about.
+/// Returns the client setting that an override key names.
 pub(crate) fn setting(key: &str) -> Option<&str> {
     parted(key).map(|(_, name)| name)
 }
 
-/// Whether a key is a setting of a client.
+/// Returns true if the key overrides a client setting.
 pub(crate) fn is_override(key: &str) -> bool {
     parted(key).is_some()
 }
@@ -66,7 +66,8 @@ pub(crate) fn is_of_dead_letters(key: &str) -> bool {
     key.starts_with("errors.deadletterqueue.") && is_key(&sink_keys(), key)
 }
 
-/// Whether the value of a setting of a client must never be shown: it may be a login, under a mistyped name too.
+/// Returns true if the value of a client override must be masked. Unknown settings count as secret,
+/// because they may be misspelt credentials.
 pub(crate) fn is_secret(key: &str) -> bool {
     let secret = |(client, name): (Client, &str)| {
         OF_LOGINS.iter().any(|head| name.starts_with(head))
@@ -77,8 +78,8 @@ pub(crate) fn is_secret(key: &str) -> bool {
     parted(key).is_some_and(secret)
 }
 
-/// The settings of clients, and the options of converters, that have no effect on a connector with these keys of the
-/// worker.
+/// Returns the client overrides, converter options and ignored keys that have no effect on a
+/// connector with the worker keys `keys`.
 pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<WithoutEffect> {
     let without = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
         Verdict::WithoutEffect(reason) => Some(WithoutEffect { key: key.clone(), reason }),
@@ -94,7 +95,8 @@ pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<With
     given.iter().filter_map(without).chain(options).chain(ignored).collect()
 }
 
-/// The settings of clients that a connector with these keys of the worker cannot have.
+/// Returns a problem for each client override that is rejected for a connector with the worker keys
+/// `keys`.
 pub(crate) fn problems(given: &Properties, keys: &[ConfigKey]) -> Vec<Problem> {
     let problem = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
         Verdict::Refused(message) => Some(Problem { key: key.clone(), message }),
@@ -103,7 +105,7 @@ pub(crate) fn problems(given: &Properties, keys: &[ConfigKey]) -> Vec<Problem> {
     given.iter().filter_map(problem).collect()
 }
 
-/// The properties without the settings of clients, but for those that the connector reads itself.
+/// Returns the properties without client overrides, except those that the connector itself defines.
 pub(crate) fn without_overrides(given: &Properties, own: &ConfigDef) -> Properties {
     let mut others = given.clone();
     others.retain(|key, _| !is_override(key) || is_key(own.keys(), key));
@@ -135,7 +137,8 @@ fn is_key(keys: &[ConfigKey], key: &str) -> bool {
     keys.iter().any(|own| own.name == key)
 }
 
-/// A setting that is misspelt would be one that is left out.
+/// Returns the error message for an unknown setting, with the nearest valid name. Accepting a
+/// misspelt setting would silently omit it.
 fn unknown(client: Client, name: &str) -> String {
     let keys = [worker_keys(), sink_keys()].concat();
     let honoured = keys.iter().filter_map(|key| parted(key.name));
@@ -249,7 +252,7 @@ mod tests {
         assert!(!refused_itself.contains("bootstrap.servers"), "{refused_itself}");
         assert_eq!(message("admin.override.zzz"), "is not a Kafka admin client setting");
         assert_eq!(message("admin.override."), "is not a Kafka admin client setting");
-        // That of another client.
+        // A consumer setting is not valid for the producer.
         assert!(refused("producer.override.max.poll.records", "1", &keys).is_some());
     }
 

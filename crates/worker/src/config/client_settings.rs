@@ -1,28 +1,29 @@
-//! Settings of Kafka's Java clients, and what becomes of each where a connector overrides it.
+//! Settings of Kafka's Java clients, and the treatment of each when a connector overrides it.
 //!
-//! Kafka Connect hands `producer.override.`, `consumer.override.` and `admin.override.` to its clients. Here they
-//! are sorted: what means something is a key of [`crate::worker_keys`] or [`crate::sink_keys`], the rest stands in
-//! [`CLIENT_SETTINGS`]. The names are those of Kafka 4.3 (`ProducerConfig`, `ConsumerConfig`, `AdminClientConfig`),
-//! and a few that older ones had; testing/connect/client_settings.py holds them against the classes.
+//! Kafka Connect passes `producer.override.`, `consumer.override.` and `admin.override.` to its
+//! clients. Here, the supported overrides are keys of [`crate::worker_keys`] or
+//! [`crate::sink_keys`], and the rest are listed in [`CLIENT_SETTINGS`]. The names are those of
+//! Kafka 4.3 (`ProducerConfig`, `ConsumerConfig`, `AdminClientConfig`), plus a few from older
+//! versions. testing/connect/client_settings.py compares them with those classes.
 
 use Client::{Admin, Consumer, Producer};
 use Fate::{Refused, WithoutEffect};
 
-/// A client of Kafka that Kafka Connect runs for a connector.
+/// A Kafka client that Kafka Connect runs for a connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Client {
-    /// Writes what a source yields, and dead letters.
+    /// Writes a source's records and dead letters.
     Producer,
-    /// Reads for a sink.
+    /// Reads a sink's records.
     Consumer,
-    /// Makes topics.
+    /// Creates topics.
     Admin,
 }
 
 impl Client {
     pub(crate) const ALL: [Self; 3] = [Producer, Consumer, Admin];
 
-    /// What it is called.
+    /// Returns the client's name for use in messages.
     pub const fn title(self) -> &'static str {
         match self {
             Producer => "producer",
@@ -31,7 +32,7 @@ impl Client {
         }
     }
 
-    /// Its name in the keys of a connector.
+    /// Returns the client's prefix in configuration keys.
     pub const fn name(self) -> &'static str {
         match self {
             Producer => "producer",
@@ -41,27 +42,28 @@ impl Client {
     }
 }
 
-/// What becomes of an override that asks for something else than what is done.
+/// The treatment of an override whose value differs from Highwater's behaviour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// It is taken, and changes nothing.
+    /// The override is accepted and ignored.
     WithoutEffect,
-    /// The configuration is refused.
+    /// The configuration is rejected.
     Refused,
 }
 
-/// Settings that share their fate.
+/// A group of client settings whose overrides are treated alike.
 #[derive(Debug)]
 pub struct ClientSettings {
-    /// Whose they are.
+    /// The clients that have these settings.
     pub clients: &'static [Client],
-    /// Their names; one that ends with `.*` stands for all that begin so.
+    /// The setting names. A name that ends with `.*` matches every name with that prefix.
     pub names: &'static [&'static str],
-    /// Values that ask for what is done anyway.
+    /// Values that match Highwater's behaviour, and are therefore always accepted.
     pub met: &'static [&'static str],
-    /// What becomes of another value.
+    /// The treatment of any value that is not in `met`.
     pub fate: Fate,
-    /// What is done instead, or why it cannot be.
+    /// The explanation shown to the user: what Highwater does instead, or why the override is
+    /// rejected.
     pub reason: &'static str,
 }
 
@@ -97,7 +99,7 @@ const BYTES: &str = "records are serialized by key.converter and value.converter
 const LOGIN: &str =
     "the server connects to its cluster only with the credentials in --kafka-config";
 
-/// See the module's text.
+/// The Java client settings that are not worker keys, grouped by the treatment of their overrides.
 pub const CLIENT_SETTINGS: &[ClientSettings] = &[
     settings(&[Producer], &["acks"], &["all", "-1"], WithoutEffect, SAFE),
     settings(&[Producer], &["enable.idempotence"], &["true"], WithoutEffect, SAFE),

@@ -1,5 +1,5 @@
-//! Configuration keys of what becomes of a record between a connector and the log: its converters,
-//! its transforms, and what is done about one that they cannot handle. Kafka Connect's names.
+//! Configuration keys for converters, transforms and predicates, which process records between a
+//! connector and the log. The names are Kafka Connect's.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub(crate) const TRANSFORMS: &str = "transforms";
 /// Key of the predicates' aliases.
 const PREDICATES: &str = "predicates";
 
-/// The key that names the converter of a place.
+/// Returns the key that selects the key, value or header converter.
 pub(crate) const fn converter_key(role: Role) -> &'static str {
     match role {
         Role::Key => "key.converter",
@@ -21,8 +21,9 @@ pub(crate) const fn converter_key(role: Role) -> &'static str {
     }
 }
 
-/// The keys that every sink may carry, and every source that yields values, beside its own and
-/// [`crate::worker_keys`], in the order of the reference.
+/// Returns the converter, transform and predicate keys, in the order of the reference. Every sink,
+/// and every source that yields Connect values, accepts them in addition to its own keys and
+/// [`crate::worker_keys`].
 pub fn record_keys() -> Vec<ConfigKey> {
     let (text, low) = (KeyType::String, Importance::Low);
     vec![
@@ -88,45 +89,45 @@ pub fn record_keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// How the options of converters, transforms and predicates begin.
+/// Key prefixes of the options of converters, transforms and predicates.
 const PARTS: [&str; 5] =
     ["key.converter.", "value.converter.", "header.converter.", "transforms.", "predicates."];
 
-/// What is behind the prefix of a part's option.
+/// Returns the rest of the key after its converter, transform or predicate prefix.
 fn part_option(key: &str) -> Option<&str> {
     PARTS.iter().find_map(|prefix| key.strip_prefix(prefix))
 }
 
-/// The properties without the options of converters, transforms and predicates, which check those
-/// themselves.
+/// Returns the properties without the options of converters, transforms and predicates, which
+/// validate their own options.
 pub(crate) fn without_parts(properties: &Properties) -> Properties {
     let others = properties.iter().filter(|(key, _)| part_option(key).is_none());
     others.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-/// The keys of converters, transforms and predicates among the properties, of which `known` says
-/// that they are the connector's own.
+/// Returns the converter, transform and predicate keys in `properties`, except those for which
+/// `known` returns true.
 pub(crate) fn of_parts(properties: &Properties, known: impl Fn(&str) -> bool) -> Vec<String> {
     let named = record_keys();
     let is_part = |key: &str| part_option(key).is_some() || named.iter().any(|own| own.name == key);
     properties.keys().filter(|key| is_part(key) && !known(key)).cloned().collect()
 }
 
-/// The name of an option of a converter, a transform or a predicate, without its place and what that is
-/// called.
+/// Returns the name of a converter, transform or predicate option, without its prefix and alias.
 pub(crate) fn option_of_part(key: &str) -> Option<&str> {
     let option = part_option(key)?;
     if key.contains(".converter.") { Some(option) } else { Some(option.split_once('.')?.1) }
 }
 
-/// Whether an option is a converter's password; none of one that no converter has.
+/// Returns whether a converter option is a password, or `None` if no converter has the option.
 pub(crate) fn is_password_of_converter(option: &str) -> Option<bool> {
     let classes = converters(Role::Value);
     let mut keys = classes.iter().filter_map(|class| converter_keys(class)).flatten();
     keys.find(|key| key.name == option).map(|key| key.key_type == KeyType::Password)
 }
 
-/// The options of converters that change nothing, and why: a configuration keeps them when its converter is changed.
+/// Returns the converter options that have no effect, each with the reason. They often remain in a
+/// configuration after its converter is changed.
 pub(crate) fn idle(properties: &Properties) -> Vec<(String, &'static str)> {
     [Role::Key, Role::Value, Role::Header]
         .into_iter()
@@ -146,7 +147,7 @@ fn idle_of(role: Role, properties: &Properties) -> Vec<(String, &'static str)> {
     } else if converter_keys(class).is_none() {
         return Vec::new();
     } else {
-        // That one is met by every converter that has no schemas.
+        // A converter without schemas already satisfies `schemas.enable=false`.
         let is_met = |name: &str| name == "schemas.enable" && options[name].trim() == "false";
         let mut names = idle_options(class, &options);
         names.retain(|name| !is_met(name));
@@ -155,7 +156,7 @@ fn idle_of(role: Role, properties: &Properties) -> Vec<(String, &'static str)> {
     names.into_iter().map(|name| (format!("{key}.{name}"), reason)).collect()
 }
 
-/// The options behind the prefix of a converter, without it.
+/// Returns the options of the converter for `role`, with the key prefix removed.
 pub(crate) fn converter_options(role: Role, properties: &Properties) -> BTreeMap<String, String> {
     let prefix = format!("{}.", converter_key(role));
     properties

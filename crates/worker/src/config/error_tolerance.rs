@@ -1,4 +1,4 @@
-//! What is done about a record that cannot be handled (KIP-298, KIP-610): decisions alone.
+//! Decides how to handle a record that cannot be processed (KIP-298, KIP-610). Performs no I/O.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use highwater_connector::{Config, ConnectorError, Retry};
 use super::keys;
 use super::retry_policy::RetryPolicy;
 
-/// What was being done with a record, under Kafka Connect's names.
+/// The processing stage at which a record failed, with Kafka Connect's names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stage {
     TaskPoll,
@@ -32,33 +32,34 @@ impl Stage {
         }
     }
 
-    /// Whether an error here concerns its record alone, so that the next one may do better.
+    /// Returns true if an error at this stage affects only one record, so that the next record may
+    /// succeed.
     const fn is_of_the_record(self) -> bool {
         !matches!(self, Self::TaskPut)
     }
 }
 
-/// What to do about a failure.
+/// The decision about a failed operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// The same again, after this long.
+    /// Retry the operation after this delay.
     Again(Duration),
-    /// On without the record, which is put elsewhere and logged as the configuration says.
+    /// Skip the record. It is logged and written to the dead-letter queue, if so configured.
     Skip,
-    /// The task fails.
+    /// Fail the task.
     Stop,
 }
 
 /// The `errors.` settings of a connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ErrorTolerance {
-    /// `errors.tolerance` is `all`.
+    /// True if `errors.tolerance` is `all`.
     pub(crate) skips: bool,
     /// `errors.retry.timeout` and `errors.retry.delay.max.ms`.
     pub(crate) retry: RetryPolicy,
     /// `errors.log.enable`.
     pub(crate) logs: bool,
-    /// `errors.log.include.messages`: where the record lay stands in the line, too.
+    /// `errors.log.include.messages`: the log line includes the record's location.
     pub(crate) logs_records: bool,
 }
 
@@ -75,8 +76,8 @@ impl ErrorTolerance {
         }
     }
 
-    /// What to do when an operation fails at attempt number `attempt` (from 1), `failing_for` after it
-    /// failed first. `chance` is a random number in 0..1.
+    /// Decides how to handle an operation that failed at attempt number `attempt` (from 1).
+    /// `failing_for` is the time since the first failure. `chance` is a random number in 0..1.
     pub(crate) fn judge(
         &self,
         stage: Stage,
@@ -92,14 +93,14 @@ impl ErrorTolerance {
         if self.skips && stage.is_of_the_record() { Verdict::Skip } else { Verdict::Stop }
     }
 
-    /// Decides about a record that a sink reports as bad.
+    /// Decides how to handle a record that a sink reports as bad.
     pub(crate) const fn judge_report(&self) -> Verdict {
         if self.skips { Verdict::Skip } else { Verdict::Stop }
     }
 }
 
-/// An error that stops a task at a record, where such records are not tolerated: that they can be is
-/// said here alone, so that no dead letter says it.
+/// Adds `errors.tolerance=all` to the remedy of an error that stops a task at a record. The hint is
+/// added only here, so that dead letters never contain it.
 pub(crate) fn or_tolerated(mut error: ConnectorError) -> ConnectorError {
     if error.retry == Retry::Never {
         error.remedy.push_str("; or set errors.tolerance=all to skip such records");

@@ -11,53 +11,55 @@ use super::worker_config::ExactlyOnceSupport;
 /// Kafka Connect's `transaction.boundary`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Boundary {
-    /// After what a poll has brought.
+    /// Commit after each poll.
     Poll,
-    /// After what a poll has brought, once this long has passed since the transaction began.
+    /// Commit after the first poll that ends at least this long after the transaction began.
     Interval(Duration),
-    /// After each record that ends a transaction of the source, and nowhere else.
+    /// Commit only after each record that ends a source transaction.
     Connector,
 }
 
-/// How a task's records and offsets get into the log.
+/// The delivery guarantee with which a task writes its records and offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Delivery {
-    /// Records first, then the offset behind them: a crash repeats what no offset covers.
+    /// Records are written first, then their offset. A crash repeats the records that no offset
+    /// covers.
     AtLeastOnce,
-    /// Both in one transaction.
+    /// Records and offsets are written in one transaction.
     ExactlyOnce(Transactions),
 }
 
-/// The transactions of an exactly-once task.
+/// The transaction settings of an exactly-once task.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Transactions {
     pub(crate) boundary: Boundary,
-    /// How long one may be open.
+    /// Maximum time that a transaction may stay open.
     pub(crate) timeout: Duration,
 }
 
 impl Transactions {
-    /// What the writer of a task is told. The transactional id is that of Kafka Connect.
+    /// Returns the transaction settings for a task's writer. The transactional ID is the one that
+    /// Kafka Connect uses.
     pub(crate) fn of_task(&self, group: &str, connector: &str, task: u32) -> TransactionSettings {
         TransactionSettings { id: transactional_id(group, connector, task), timeout: self.timeout }
     }
 }
 
-/// The id under which a task's producer is known, and fenced.
+/// Returns the transactional ID that identifies and fences a task's producer.
 pub(crate) fn transactional_id(group: &str, connector: &str, task: u32) -> String {
     format!("{group}-{connector}-{task}")
 }
 
-/// What a connector asks for: Kafka Connect's `exactly.once.support`.
+/// A connector's value of Kafka Connect's `exactly.once.support`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Asked {
-    /// Where the worker gives it.
+    /// Use exactly-once delivery if the worker has enabled it.
     Requested,
-    /// Or not at all.
+    /// Reject the connector unless it can run with exactly-once delivery.
     Required,
 }
 
-/// What does not fit between a connector that is configured so and this worker.
+/// Returns the exactly-once requirements that this worker or this connector cannot meet.
 pub(crate) fn problems(
     support: ExactlyOnceSupport,
     asked: Asked,

@@ -1,4 +1,4 @@
-//! Configuration keys of the worker, which every connector may carry.
+//! Configuration keys that the worker defines for every connector.
 
 use highwater_connector::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem};
 
@@ -9,26 +9,27 @@ use crate::plugins::Properties;
 pub(crate) const NAME: &str = "name";
 /// Key of the connector's class.
 pub(crate) const CLASS: &str = "connector.class";
-/// Key of the version that the class must have (KIP-891).
+/// Key of the required version of the connector class (KIP-891).
 pub(crate) const PLUGIN_VERSION: &str = "connector.plugin.version";
 const RELOAD: &str = "config.action.reload";
-/// Key of the greatest number of tasks.
+/// Key of the maximum number of tasks.
 pub(crate) const TASKS_MAX: &str = "tasks.max";
 pub(crate) const TASKS_MAX_ENFORCE: &str = "tasks.max.enforce";
-/// Key of rule P7's bound.
+/// Key of the maximum time between a record's acknowledgement and the commit of its offset (rule
+/// P7).
 pub(crate) const FLUSH_INTERVAL: &str = "offset.flush.interval.ms";
 pub(crate) const DRAIN_TIMEOUT: &str = "task.shutdown.graceful.timeout.ms";
 pub(crate) const RETRY_TIMEOUT: &str = "errors.retry.timeout";
 pub(crate) const RETRY_DELAY_MAX: &str = "errors.retry.delay.max.ms";
-/// Key of the topic of a connector's own offsets.
+/// Key of a connector's separate offsets topic.
 pub(crate) const OFFSETS_TOPIC: &str = "offsets.storage.topic";
-/// Key of what is asked of the worker's transactions.
+/// Key that requests or requires exactly-once delivery.
 pub(crate) const EXACTLY_ONCE: &str = "exactly.once.support";
-/// Key of where they end.
+/// Key that selects where exactly-once transactions end.
 pub(crate) const TRANSACTION_BOUNDARY: &str = "transaction.boundary";
 pub(crate) const TRANSACTION_INTERVAL: &str = "transaction.boundary.interval.ms";
 pub(crate) const TRANSACTION_TIMEOUT: &str = "producer.override.transaction.timeout.ms";
-/// Key of the largest record.
+/// Key of the maximum record size.
 pub(crate) const MAX_RECORD: &str = "producer.override.max.request.size";
 pub(crate) const BUFFER_MEMORY: &str = "producer.override.buffer.memory";
 pub(crate) const LINGER: &str = "producer.override.linger.ms";
@@ -40,19 +41,21 @@ pub(crate) const TOLERANCE: &str = "errors.tolerance";
 pub(crate) const LOG: &str = "errors.log.enable";
 pub(crate) const LOG_RECORDS: &str = "errors.log.include.messages";
 
-/// Keys of the group that takes what no other does; see `topic_creation`.
+/// Keys of the default topic group, which applies to topics that match no other group. See
+/// `topic_creation`.
 const TABLE_PARTITIONS: &str = "topic.creation.default.partitions";
 const TABLE_REPLICATION: &str = "topic.creation.default.replication.factor";
 const TABLE_CLEANUP: &str = "topic.creation.default.cleanup.policy";
 const TABLE_RETENTION_MS: &str = "topic.creation.default.retention.ms";
 const TABLE_RETENTION_BYTES: &str = "topic.creation.default.retention.bytes";
 
-/// The keys that every connector may carry beside its own, in the order of the reference.
+/// Returns the keys that every connector accepts in addition to its own, in the order of the
+/// reference.
 pub fn worker_keys() -> Vec<ConfigKey> {
     [RUN_KEYS, SENDING_KEYS, ERROR_KEYS, TRANSACTION_KEYS, TOPIC_KEYS].concat()
 }
 
-/// How the names of keys begin that sinks have no use for.
+/// Prefixes of the keys that apply only to sources.
 const OF_SOURCES: [&str; 6] = [
     EXACTLY_ONCE,
     "transaction.boundary",
@@ -62,7 +65,7 @@ const OF_SOURCES: [&str; 6] = [
     "topic.creation.",
 ];
 
-/// Whether a key is of use to sources alone. A sink may carry it all the same.
+/// Returns true if the key applies only to sources. Sinks still accept such keys.
 pub(crate) fn is_of_sources(key: &str) -> bool {
     OF_SOURCES.iter().any(|head| key.starts_with(head))
 }
@@ -159,7 +162,7 @@ const RUN_KEYS: &[ConfigKey] = &[
     ),
 ];
 
-/// What is done about records that cannot be handled.
+/// Keys for the handling of records that cannot be processed.
 const ERROR_KEYS: &[ConfigKey] = &[
     ConfigKey::new(
         TOLERANCE,
@@ -186,7 +189,7 @@ const ERROR_KEYS: &[ConfigKey] = &[
     ),
 ];
 
-/// How a writer sends; see `client_overrides`.
+/// Supported producer overrides. See `client_overrides`.
 const SENDING_KEYS: &[ConfigKey] = &[
     ConfigKey::new(
         MAX_RECORD,
@@ -221,7 +224,7 @@ const SENDING_KEYS: &[ConfigKey] = &[
     ),
 ];
 
-/// They count where the worker's own setting enables transactions.
+/// Keys for exactly-once transactions, which the worker's own setting must enable.
 const TRANSACTION_KEYS: &[ConfigKey] = &[
     ConfigKey::new(
         EXACTLY_ONCE,

@@ -1,4 +1,5 @@
-//! Passwords in configurations: shown as a mask, kept when the mask comes back (rule A4).
+//! Masks passwords in configurations, and restores them when a client sends the mask back (rule
+//! A4).
 
 use std::collections::BTreeMap;
 
@@ -9,8 +10,8 @@ use super::converter_keys::{is_password_of_converter, option_of_part};
 use crate::plugins::Plugin;
 use crate::secrets::{MASK, is_reference};
 
-/// Parts of key names that are taken for passwords where the key is not known: that of a class which is
-/// not here, or a mistyped one.
+/// Substrings that mark an unknown key as a password. A key is unknown if it is misspelt or its
+/// class is not installed.
 const SUSPECT: [&str; 10] = [
     "password",
     "passphrase",
@@ -24,7 +25,7 @@ const SUSPECT: [&str; 10] = [
     "http.tls.key",
 ];
 
-/// Whether the value of `key` must never be shown.
+/// Returns true if the value of `key` must never be shown.
 fn is_secret(plugin: Option<&Plugin>, key: &str) -> bool {
     if let Some(option) = option_of_part(key) {
         return is_password_of_converter(option).unwrap_or_else(|| is_suspect(option));
@@ -39,17 +40,17 @@ fn is_secret(plugin: Option<&Plugin>, key: &str) -> bool {
     }
 }
 
-/// Whether a key that is not known is named like a secret.
+/// Returns true if the name of an unknown key suggests a secret.
 pub fn is_suspect(name: &str) -> bool {
     SUSPECT.iter().any(|part| name.to_ascii_lowercase().contains(part))
 }
 
-/// Whether the value of `key` is a secret that is written out.
+/// Returns true if the value of `key` is a literal secret, not a reference to one.
 fn is_literal(plugin: Option<&Plugin>, key: &str, value: &str) -> bool {
     is_secret(plugin, key) && !value.is_empty() && !is_reference(value)
 }
 
-/// Keys of secrets that are written out.
+/// Returns the keys whose values are literal secrets.
 pub(crate) fn literal<'a>(
     plugin: Option<&Plugin>,
     properties: &'a BTreeMap<String, String>,
@@ -58,7 +59,8 @@ pub(crate) fn literal<'a>(
     properties.iter().filter(literal).map(|(key, _)| key.as_str()).collect()
 }
 
-/// Tells URLs and connection strings from text that resembles a login, such as `mailto:a@b`.
+/// Distinguishes URLs and connection strings from text that resembles a login, such as
+/// `mailto:a@b`.
 fn is_url(value: &str) -> bool {
     ["://", ":thin:", "password="].iter().any(|mark| value.to_ascii_lowercase().contains(mark))
 }
@@ -67,7 +69,7 @@ fn mask_urls(value: &str) -> String {
     if is_url(value) { mask_url_passwords(value) } else { value.to_owned() }
 }
 
-/// The configuration as it may be shown.
+/// Returns the configuration with literal secrets and URL passwords masked.
 pub(crate) fn masked(
     plugin: Option<&Plugin>,
     properties: &BTreeMap<String, String>,
@@ -81,10 +83,10 @@ pub(crate) fn masked(
         .collect()
 }
 
-/// Puts the stored secrets where the mask came back unchanged.
+/// Replaces each unchanged mask with the stored secret.
 ///
 /// # Errors
-/// A mask where no secret is stored: nobody's password is eight asterisks by intention.
+/// A key has a mask but no stored secret. A password of eight asterisks is assumed to be a mistake.
 pub(crate) fn unmask(
     plugin: Option<&Plugin>,
     given: &mut BTreeMap<String, String>,

@@ -1,20 +1,21 @@
-//! Which topic names a connector can use, and what two connectors must not share: a topic
-//! (rule R2) or a resource of their source.
+//! Validates a connector's topic names, and detects two connectors that share a topic (rule R2) or
+//! a source resource.
 
 use highwater_connector::{Claim, Problem, Routing, Topics};
 use highwater_kafka::{TOPIC_NAME_RULE, is_topic_name};
 
 use super::keys;
 
-/// How the names of the server's own topics begin.
+/// Prefix of the server's internal topics.
 pub(crate) const RESERVED: &str = "highwater.";
 
-/// Rule A4: what lies there is for the server and admins.
+/// Returns true if only the server and administrators may use the topic (rule A4).
 pub(crate) fn is_internal(topic: &str) -> bool {
     topic.starts_with(RESERVED) || matches!(topic, "__consumer_offsets" | "__transaction_state")
 }
 
-/// Why a connector may not name this topic, behind the key that does.
+/// Returns the reason why a connector may not use this topic. The text is meant to follow the key's
+/// name in a message.
 pub(crate) fn misnamed(topic: &str) -> Option<String> {
     if is_internal(topic) {
         return Some(format!("names {topic}, which is an internal topic"));
@@ -22,14 +23,15 @@ pub(crate) fn misnamed(topic: &str) -> Option<String> {
     unnameable(topic)
 }
 
-/// Why no topic can be called so, behind the key that names it.
+/// Returns the reason why `topic` is not a valid topic name. The text is meant to follow the key's
+/// name in a message.
 pub(crate) fn unnameable(topic: &str) -> Option<String> {
     (!is_topic_name(topic)).then(|| {
         format!("results in {topic:?}, which is not a valid topic name: {TOPIC_NAME_RULE}")
     })
 }
 
-/// A topic of a connector that could be one of the server's own.
+/// Returns the first of a connector's topics that has the reserved prefix.
 pub(crate) fn internal(topics: &Topics) -> Option<&str> {
     written(topics).find(|topic| topic.starts_with(RESERVED)).map(String::as_str)
 }
@@ -41,9 +43,9 @@ pub(crate) fn unusable(topics: &Topics) -> Option<Problem> {
     Some(Problem::new(key(topics), format!("results in topic {topic}; {rule}")))
 }
 
-/// A topic of a connector that cannot be one, and why.
+/// Returns an error message for the first of a connector's topics that has an invalid name.
 pub(crate) fn impossible(topics: &Topics) -> Option<String> {
-    // What does not fit of a table's name is replaced behind its prefix.
+    // Per-table topics are not checked: invalid characters in their names are replaced.
     topics.routing.named().iter().chain(beside(topics)).find_map(|topic| unnameable(topic))
 }
 
@@ -52,18 +54,18 @@ pub(crate) fn is_written(topics: &Topics, topic: &str) -> bool {
     topics.routing.named().iter().chain(beside(topics)).any(|own| own == topic)
 }
 
-/// The topics that it names, the prefix of those of tables among them.
+/// Returns the names of the connector's topics, including the prefix of its per-table topics.
 fn written(topics: &Topics) -> impl Iterator<Item = &String> {
     let prefix = if let Routing::Tables(prefix) = &topics.routing { Some(prefix) } else { None };
     prefix.into_iter().chain(topics.routing.named()).chain(beside(topics))
 }
 
-/// The topics beside its records.
+/// Returns the schema topic and the side topics.
 fn beside(topics: &Topics) -> impl Iterator<Item = &String> {
     topics.schema.iter().chain(topics.side.iter().map(|side| &side.name))
 }
 
-/// The configuration key that leads to a topic of these.
+/// Returns the configuration key that determines these topic names.
 pub(crate) const fn key(topics: &Topics) -> &'static str {
     match topics.routing {
         Routing::Trail(_) | Routing::Tables(_) => "topic.prefix",
@@ -71,7 +73,8 @@ pub(crate) const fn key(topics: &Topics) -> &'static str {
     }
 }
 
-/// The connector among `others` that owns a topic which `wanted` would write (rule R2).
+/// Returns the connector among `others` that owns a topic which `wanted` would write, and that
+/// topic (rule R2).
 pub(crate) fn owner<'a>(
     wanted: &Topics,
     mut others: impl Iterator<Item = (&'a str, &'a Topics)>,
@@ -82,17 +85,18 @@ pub(crate) fn owner<'a>(
     })
 }
 
-/// Whether a connector's records go to this topic.
+/// Returns true if the connector writes to this topic.
 pub(crate) fn writes(topics: &Topics, topic: &str) -> bool {
     let other =
         Topics { routing: Routing::Trail(topic.to_owned()), schema: None, side: Vec::new() };
     shared(topics, &other).is_some()
 }
 
-/// A topic of `theirs` that `mine` would write, too. Topics of tables are known by their prefix.
+/// Returns a topic of `theirs` that `mine` would also write. Per-table topics are matched by their
+/// prefix.
 fn shared(mine: &Topics, theirs: &Topics) -> Option<String> {
     if matches!((&mine.routing, &theirs.routing), (Routing::Shared(_), Routing::Shared(_))) {
-        // Neither owns it.
+        // Shared topics have no owner.
         return None;
     }
     let meets = |topic: &&String| match &mine.routing {
@@ -105,7 +109,8 @@ fn shared(mine: &Topics, theirs: &Topics) -> Option<String> {
     written(theirs).find(meets).cloned()
 }
 
-/// The connector among `others` that has claimed something of `wanted`, and what.
+/// Returns the connector among `others` that already holds one of the `wanted` claims, and that
+/// claim.
 pub(crate) fn claimed<'a>(
     wanted: &[Claim],
     mut others: impl Iterator<Item = (&'a str, &'a [Claim])>,
@@ -116,8 +121,8 @@ pub(crate) fn claimed<'a>(
     })
 }
 
-/// A connector must not write records where its offsets are, nor offsets where the server keeps
-/// something else.
+/// Checks a connector's separate offsets topic. It must not be one of the connector's record topics
+/// or another internal topic.
 pub(crate) fn offsets_topic_problem(
     named: Option<&str>,
     own: &str,
@@ -167,7 +172,7 @@ mod tests {
     fn what_no_topic_can_be_called_is_nobodys() {
         assert_eq!(impossible(&topics("shop")), None);
         assert!(impossible(&topics("not a topic")).unwrap().contains("\"not a topic\""));
-        // The schema topic is longer.
+        // The trail's name fits the length limit, but the schema topic's name does not.
         assert!(impossible(&topics(&"n".repeat(245))).unwrap().contains(".schema"));
         let lines = Topics {
             routing: Routing::Shared(vec!["a/b".to_owned()]),

@@ -1,4 +1,5 @@
-//! Versions of plugins that a configuration may name (KIP-891): there is one of each here.
+//! Checks the plugin versions that a configuration requests (KIP-891). Each plugin has exactly one
+//! version.
 
 use highwater_connector::Problem;
 
@@ -7,12 +8,12 @@ use crate::plugins::{Properties, VERSION};
 
 const SUFFIX: &str = ".plugin.version";
 
-/// What is wrong with the version of a connector's class.
+/// Returns the problems with the requested version of the connector class.
 pub(crate) fn of_connector(properties: &Properties, version: &str) -> Vec<Problem> {
     problems(properties, keys::PLUGIN_VERSION, keys::CLASS, version)
 }
 
-/// What is wrong with those of its converters, transforms and predicates.
+/// Returns the problems with the requested versions of converters, transforms and predicates.
 pub(crate) fn of_parts(properties: &Properties) -> Vec<Problem> {
     let part = |key: &String| {
         let part = key.strip_suffix(SUFFIX).filter(|_| key != keys::PLUGIN_VERSION)?;
@@ -28,7 +29,7 @@ pub(crate) fn of_parts(properties: &Properties) -> Vec<Problem> {
     properties.keys().filter_map(part).flatten().collect()
 }
 
-/// A version that is not here is wrong about the class, too.
+/// Reports an unavailable version under both the version key and the class key.
 fn problems(properties: &Properties, key: &str, class: &str, version: &str) -> Vec<Problem> {
     let wanted = properties.get(key).map_or("", |wanted| wanted.trim());
     if wanted.is_empty() || wanted == version {

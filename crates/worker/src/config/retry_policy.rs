@@ -1,4 +1,4 @@
-//! How long to wait before a failed task is tried again, and how often.
+//! Backoff and time limit for retrying a failed task.
 
 use std::time::Duration;
 
@@ -11,18 +11,19 @@ const FIRST: Duration = Duration::from_millis(300);
 /// the cap after they exceed it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RetryPolicy {
-    /// Greatest delay.
+    /// Maximum delay.
     pub(crate) cap: Duration,
-    /// Time after the first failure until the task gives up; `None` tries for ever.
+    /// Time from the first failure until the task gives up. `None` retries forever.
     pub(crate) give_up_after: Option<Duration>,
 }
 
 impl RetryPolicy {
-    /// The delay before attempt number `attempt` (from 1), or `None` when the task gives up.
-    /// `failing_for` is the time since it last made progress, `chance` a random number in 0..1.
+    /// Returns the delay before attempt number `attempt` (from 1), or `None` if the task gives up.
+    /// `failing_for` is the time since the task last made progress. `chance` is a random number in
+    /// 0..1.
     ///
-    /// Below the cap the upper half of the delay is random, so that tasks that failed together
-    /// do not come back together.
+    /// Below the cap, the upper half of the delay is random, so that tasks that failed together do
+    /// not retry together.
     pub(crate) fn delay(
         &self,
         attempt: u32,
@@ -35,7 +36,7 @@ impl RetryPolicy {
         let chance = chance.clamp(0.0, 1.0);
         let doubled = Backoff::new(FIRST, Duration::MAX).delay_at(attempt.saturating_sub(1));
         if doubled > self.cap {
-            // Never at once: a source that is down is not helped by a storm.
+            // Keep a minimum delay, so that retries do not flood a source that is down.
             return Some(FIRST.min(self.cap).max(self.cap.mul_f64(chance)));
         }
         Some(doubled.mul_f64(0.5 + chance / 2.0))

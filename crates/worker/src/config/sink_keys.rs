@@ -1,4 +1,4 @@
-//! Configuration keys of the worker that sinks alone may carry, under Kafka Connect's names.
+//! Configuration keys that the worker defines only for sinks, with Kafka Connect's names.
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
 use highwater_kafka::{ConsumerSettings, OffsetReset, Subscription};
@@ -24,8 +24,8 @@ const SESSION: &str = "consumer.override.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.override.heartbeat.interval.ms";
 const METADATA_AGE: &str = "consumer.override.metadata.max.age.ms";
 
-/// The keys that every sink may carry beside its own and [`crate::worker_keys`], in the order of the
-/// reference.
+/// Returns the keys that every sink accepts in addition to its own and [`crate::worker_keys`], in
+/// the order of the reference.
 pub fn sink_keys() -> Vec<ConfigKey> {
     [TOPIC_KEYS, DEAD_LETTER_KEYS, GROUP_KEYS, FETCH_KEYS].concat()
 }
@@ -177,7 +177,7 @@ impl DeadLetterSettings {
     /// Reads the settings from a source's properties.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn of_source(properties: &Properties) -> Result<Option<Self>, Vec<Problem>> {
         let config = parse_only(DEAD_LETTER_KEYS.to_vec(), properties.clone())?;
         Self::of(&config).map_err(|problem| vec![problem])
@@ -196,18 +196,18 @@ impl DeadLetterSettings {
     }
 }
 
-/// What a sink's configuration says to the worker.
+/// The worker's settings for one sink task.
 pub(crate) struct SinkSettings {
     pub(crate) consumer: ConsumerSettings,
-    /// Where records go that cannot be handled, if they are not only left out.
+    /// The dead-letter queue for records that cannot be processed, if one is configured.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
 }
 
 impl SinkSettings {
-    /// Reads the sink's keys of the properties of task `task` of connector `name`.
+    /// Reads the sink keys from the properties of task `task` of connector `name`.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn read(
         name: &str,
         task: u32,
@@ -227,7 +227,8 @@ impl SinkSettings {
     }
 }
 
-/// What is wrong with both keys is said of both, as Kafka Connect does.
+/// Builds the subscription from `topics` or `topics.regex`. If both or neither are set, reports the
+/// problem under both keys, as Kafka Connect does.
 fn subscription(config: &Config) -> Result<Subscription, Vec<Problem>> {
     let (names, pattern) = (config.list(TOPICS), config.text(TOPICS_REGEX));
     let both = |ours: &str, theirs: &str| {
@@ -285,7 +286,7 @@ fn consumer(
     }
 }
 
-/// The consumer group of a sink connector that names none.
+/// Returns the default consumer group of a sink connector.
 pub(crate) fn sink_group(connector: &str) -> String {
     format!("connect-{connector}")
 }

@@ -1,4 +1,5 @@
-//! What the worker reads of a connector's configuration: what its keys say, or the worker's own settings.
+//! The worker's settings for one connector, read from its configuration with the worker's own
+//! settings as defaults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,39 +17,39 @@ use super::size_limits::MAX_RECORD_BYTES;
 use super::topic_creation::TopicCreation;
 use super::worker_config::{Sending, WorkerConfig};
 
-/// See the module's text.
+/// The settings with which the worker runs a connector's tasks.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskSettings {
-    /// How many tasks a connector may have.
+    /// Maximum number of tasks.
     pub(crate) tasks_max: u32,
-    /// Whether more are refused.
+    /// Whether a connector that generates more than `tasks_max` tasks is rejected.
     pub(crate) tasks_max_enforced: bool,
     pub(crate) flush_interval: Duration,
     pub(crate) drain_timeout: Duration,
-    /// Where its offsets are stored, if not in the worker's own topic.
+    /// The connector's separate offsets topic. `None` uses the worker's topic.
     pub(crate) offsets_topic: Option<String>,
-    /// How failures are retried, and whether bad records are skipped.
+    /// The policy for retrying failures and skipping bad records.
     pub(crate) tolerance: ErrorTolerance,
-    /// How its writer sends.
+    /// The producer settings of the task's writer.
     pub(crate) sending: Sending,
-    /// What the connector asks for.
+    /// The connector's `exactly.once.support`.
     pub(crate) exactly_once: Asked,
-    /// What it gets.
+    /// The delivery guarantee in effect.
     pub(crate) delivery: Delivery,
-    /// Text of topic configuration `retention.ms`.
+    /// The trail's `retention.ms`, as text.
     pub(crate) retention_ms: String,
-    /// Text of topic configuration `retention.bytes`.
+    /// The trail's `retention.bytes`, as text.
     pub(crate) retention_bytes: String,
-    /// How the topics that it writes are made.
+    /// Settings for creating the topics that the connector writes.
     pub(crate) creation: TopicCreation,
 }
 
 impl TaskSettings {
-    /// Reads the worker's keys of `properties`; where one is absent, the worker's own setting
-    /// counts before the key's default.
+    /// Reads the worker keys from `properties`. For an absent key, the worker's own setting takes
+    /// precedence over the key's default.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn read(
         properties: &BTreeMap<String, String>,
         worker: &WorkerConfig,

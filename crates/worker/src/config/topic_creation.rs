@@ -1,7 +1,8 @@
-//! `topic.creation.*`: how the topics of a source are made where they are missing (KIP-158).
+//! `topic.creation.*`: settings for creating a source's missing topics (KIP-158).
 //!
-//! A topic is made as the first group says whose expressions its name fits, else as the group
-//! `default` says. Options of a topic are a group's own, each beside what this worker would set.
+//! A topic is created with the settings of the first group whose patterns match its name, or else
+//! those of the group `default`. A group's topic options are applied on top of the worker's
+//! defaults, and are not inherited from `default`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use super::topic_options;
 use super::worker_config::REQUEST_OVERHEAD;
 use crate::plugins::Properties;
 
-/// Key of the groups' names.
+/// Key that lists the group names.
 pub(crate) const GROUPS: &str = "topic.creation.groups";
 const PREFIX: &str = "topic.creation.";
 const DEFAULT: &str = "default";
@@ -21,16 +22,16 @@ const PARTITIONS: &str = "partitions";
 const REPLICATION: &str = "replication.factor";
 const INCLUDE: &str = "include";
 const EXCLUDE: &str = "exclude";
-/// Options of a group that are no settings of its topics.
+/// Group options that are not topic configuration.
 const OWN: [&str; 4] = [PARTITIONS, REPLICATION, INCLUDE, EXCLUDE];
 
-/// Groups of one connector.
+/// Maximum number of groups per connector.
 const MOST_GROUPS: usize = 64;
-/// Memory of the compiled expressions of one key, in bytes.
+/// Size limit of the compiled patterns of one key, in bytes.
 const LARGEST_PATTERNS: usize = 1 << 20;
 
-/// What a topic has that nothing else is said of. Age counts from the append: a snapshot of
-/// ten-year-old rows must survive (rule L5).
+/// Default topic configuration. Retention counts from the append time, so that a snapshot of
+/// ten-year-old rows survives (rule L5).
 const UNSAID: [(&str, &str); 4] = [
     ("cleanup.policy", "delete"),
     ("message.timestamp.type", "LogAppendTime"),
@@ -38,23 +39,23 @@ const UNSAID: [(&str, &str); 4] = [
     ("retention.bytes", "-1"),
 ];
 
-/// How a topic is made.
+/// Settings for creating a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TopicSettings {
-    /// Number of partitions; -1 for what the cluster makes.
+    /// Number of partitions; -1 for the cluster default.
     pub(crate) partitions: i32,
-    /// Number of replicas; -1 for what the cluster makes.
+    /// Replication factor; -1 for the cluster default.
     pub(crate) replication: i16,
-    /// Key that says so.
+    /// The configuration key that set the replication factor.
     pub(crate) replication_key: String,
     /// Topic configuration, such as `cleanup.policy`.
     pub(crate) configs: BTreeMap<String, String>,
 }
 
-/// See the module's text.
+/// A connector's topic groups and their creation settings.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicCreation {
-    /// Whether the worker makes topics at all.
+    /// Whether the worker creates topics at all.
     enabled: bool,
     groups: Vec<Group>,
     default: TopicSettings,
@@ -74,10 +75,10 @@ impl Group {
 }
 
 impl TopicCreation {
-    /// Reads the keys of `properties`, those of the reference having been read into `config`.
+    /// Reads the topic groups from `properties`. `config` holds the already parsed worker keys.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn read(
         properties: &Properties,
         config: &Config,
@@ -106,7 +107,7 @@ impl TopicCreation {
         }
     }
 
-    /// How this topic is made; `None` when others make topics.
+    /// Returns the settings for creating `topic`, or `None` if topic creation is disabled.
     pub(crate) fn of(&self, topic: &str) -> Option<&TopicSettings> {
         let group = self.groups.iter().find(|group| group.takes(topic));
         let settings = group.map_or(&self.default, |group| &group.settings);
@@ -114,12 +115,13 @@ impl TopicCreation {
     }
 }
 
-/// The key of a group's option.
+/// Returns the configuration key of a group's option.
 fn key(group: &str, option: &str) -> String {
     format!("{PREFIX}{group}.{option}")
 }
 
-/// Whether a key is one of a group, so that its name is the connector's own.
+/// Returns true if the key is an option of a topic group. Such keys contain a user-defined group
+/// name.
 pub(crate) fn is_of_a_group(key: &str) -> bool {
     key.starts_with(PREFIX) && key != GROUPS
 }
@@ -141,7 +143,7 @@ fn misnamed(names: &[&str]) -> Vec<Problem> {
     problems
 }
 
-/// What the properties say, by group and option.
+/// Option values by group name and option name.
 type Options<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
 
 fn options<'a>(
@@ -164,8 +166,8 @@ fn options<'a>(
     options
 }
 
-/// The group and the option of a key. A group may have a dot in its name, and then another's name
-/// before it: the longest counts.
+/// Splits a key into its group and option. Group names may contain dots, so the longest matching
+/// name wins.
 fn split<'a>(key: &'a str, names: &[&'a str]) -> Option<(&'a str, &'a str)> {
     let rest = key.strip_prefix(PREFIX)?;
     let option = |name: &&'a str| {
@@ -176,7 +178,7 @@ fn split<'a>(key: &'a str, names: &[&'a str]) -> Option<(&'a str, &'a str)> {
     found.max_by_key(|(name, _)| name.len())
 }
 
-/// Reads groups, and keeps what is wrong with them.
+/// Parses topic groups and collects their problems.
 struct Reader<'a> {
     options: &'a Options<'a>,
     problems: Vec<Problem>,
@@ -263,13 +265,14 @@ impl Reader<'_> {
     }
 }
 
-/// Expressions, one of which all of a name must fit.
+/// Compiles patterns into a set in which each must match an entire name.
 fn whole<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<RegexSet, regex::Error> {
     let whole = patterns.map(|pattern| format!("\\A(?:{pattern})\\z"));
     RegexSetBuilder::new(whole).size_limit(LARGEST_PATTERNS).build()
 }
 
-/// The type of a number of partitions or replicas in the reference; 0 is refused when it is read.
+/// Returns the key type of a partition count or replication factor. Its range includes 0, which is
+/// rejected when the group is read.
 pub(crate) const fn count(max: i64) -> KeyType {
     KeyType::Int { min: -1, max }
 }
@@ -327,7 +330,8 @@ mod tests {
         assert_eq!((policy("shop.audit_off"), partitions("shop.audit_off")), ("delete", -1));
         assert_eq!((policy("crm"), partitions("crm")), ("delete", 3));
         assert_eq!(creation.of("crm").unwrap().configs["compression.type"], "zstd");
-        // An expression is for the whole name, and options are a group's own, as in Kafka Connect.
+        // As in Kafka Connect, a pattern must match the entire name, and topic options are not
+        // inherited.
         assert_eq!(policy("my.shop.audit"), "delete");
         assert!(!creation.of("shop.audit").unwrap().configs.contains_key("compression.type"));
     }

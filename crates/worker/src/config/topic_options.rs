@@ -1,9 +1,11 @@
-//! The names of what a topic's group may say in `topic.creation.`: a misspelt one would be refused by the broker alone,
-//! when the first record comes. One that is like none of those that are known is left to the broker, which may know more.
+//! Detects misspelt topic settings in `topic.creation.` groups, which the broker would otherwise
+//! reject only at the first record. A name that resembles no known setting is passed to the broker,
+//! which may support it.
 
 use highwater_connector::nearest;
 
-/// Kafka's settings of topics (`TopicConfig` of 4.2, and what earlier brokers have besides), and this log's own.
+/// Kafka's topic settings (`TopicConfig` of 4.2, plus those of older brokers) and the embedded
+/// log's own.
 const SETTINGS: &[&str] = &[
     "cleanup.policy",
     "compression.gzip.level",
@@ -47,7 +49,8 @@ const SETTINGS: &[&str] = &[
     "unclean.leader.election.enable",
 ];
 
-/// What is wrong with the name of a topic's setting; `others` are the group's options that are none.
+/// Returns an error message if `name` resembles a topic setting but is not one. `others` are the
+/// group options that are not topic settings.
 pub(crate) fn misspelt(name: &str, others: &[&str]) -> Option<String> {
     if SETTINGS.contains(&name) {
         return None;

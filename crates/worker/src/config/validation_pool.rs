@@ -1,7 +1,8 @@
-//! Threads for code of connectors that checks a configuration and may never answer.
+//! Threads that run connectors' validation code, which may hang.
 //!
-//! Each is given up after a while and goes on until its code ends. It counts as taken until then: else
-//! checks that hang would take all threads that the process has for files and passwords, too.
+//! The caller stops waiting after a timeout, but the thread runs until the code returns and counts
+//! as busy until then. Otherwise hanging validations would exhaust the blocking threads that the
+//! process also needs for files and passwords.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
 
-/// How many there are, an eighth of those that a runtime has.
+/// Default number of validation threads: an eighth of a runtime's blocking threads.
 const MOST: usize = 64;
 
 /// A limited set of threads that validate configurations. Clones share the threads.
@@ -20,27 +21,28 @@ pub struct ValidationPool {
     number: usize,
 }
 
-/// Why a check has not answered.
+/// The reason why a validation returned no result.
 #[derive(Debug)]
 pub(crate) enum Unanswered {
-    /// All of so many threads were taken by others that have not ended.
+    /// All threads were busy with other validations. Holds the size of the pool.
     NoneFree(usize),
-    /// It has not ended yet.
+    /// The validation did not finish within the timeout.
     Silent,
-    /// It ended without an answer.
+    /// The validation panicked or was cancelled.
     Broken(JoinError),
 }
 
 impl ValidationPool {
-    /// So many threads.
+    /// Creates a pool of `number` threads.
     pub fn new(number: usize) -> Self {
         Self { free: Arc::new(Semaphore::new(number)), number }
     }
 
-    /// Has a thread do `work`. Waits up to `limit` for one, and as long for the answer.
+    /// Runs `work` on a pool thread. Waits up to `limit` for a free thread, and up to `limit` again
+    /// for the result.
     ///
     /// # Errors
-    /// There is no answer.
+    /// No thread became free, or `work` timed out or panicked.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         limit: Duration,
@@ -65,7 +67,7 @@ impl Default for ValidationPool {
     }
 }
 
-/// What is said where none is free.
+/// Returns the error message for a pool in which all threads are busy.
 pub(crate) fn none_free(number: usize) -> String {
     format!(
         "cannot be validated: all {number} validation threads are busy; restart the server if they do not \

@@ -14,60 +14,61 @@ use super::validation_pool::ValidationPool;
 use crate::secrets::SecretProviders;
 use crate::telemetry::{Loggers, NoLoggers};
 
-/// Makes the writer of a task, under the delivery contract that its settings name.
+/// Creates a task's writer with the delivery guarantee that its settings specify.
 pub type WriterFactory =
     Arc<dyn Fn(&WriterSettings) -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
 
-/// How a writer sends.
+/// Producer settings of a writer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sending {
-    /// Largest record, with key and headers.
+    /// Maximum record size in bytes, including key and headers.
     pub(crate) max_record_bytes: usize,
-    /// Bytes that may wait for their acknowledgement.
+    /// Maximum bytes of unacknowledged records.
     pub(crate) buffer_bytes: usize,
-    /// How long a batch may wait to grow.
+    /// Time to wait for more records before a batch is sent.
     pub(crate) linger: Duration,
-    /// How long a record may stay unacknowledged.
+    /// Maximum time that a record may stay unacknowledged.
     pub(crate) delivery_timeout: Duration,
 }
 
 impl Sending {
-    /// Records up to this size, as it is sent where nobody says otherwise.
+    /// Returns the default settings with the given maximum record size.
     pub(crate) const fn up_to(max_record_bytes: usize) -> Self {
         let (linger, delivery_timeout) = (Duration::from_millis(5), Duration::from_secs(120));
         Self { max_record_bytes, buffer_bytes: 32 << 20, linger, delivery_timeout }
     }
 }
 
-/// What a produce request holds beside one record: its headers, the topic's name, the batch.
+/// Bytes reserved in a produce request for the request header, topic name and batch header.
 pub(crate) const REQUEST_OVERHEAD: usize = 1024;
 
-/// Whether source connectors write in transactions: Kafka Connect's
-/// `exactly.once.source.support`, and one value more.
+/// Whether source connectors write in transactions: Kafka Connect's `exactly.once.source.support`,
+/// plus the value `required`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ExactlyOnceSupport {
-    /// At least once.
+    /// At-least-once delivery.
     #[default]
     Disabled,
-    /// At least once, and tasks before are fenced for workers of the group that are enabled already.
+    /// At-least-once delivery, but previous tasks are fenced, for the workers of the group that
+    /// have already enabled exactly-once.
     Preparing,
-    /// Records and offsets in one transaction.
+    /// Records and offsets are written in one transaction.
     Enabled,
-    /// As enabled, and a connector that cannot go on exactly where it stopped is refused.
+    /// Like `Enabled`, but a connector that cannot resume exactly where it stopped is rejected.
     Required,
 }
 
 impl ExactlyOnceSupport {
-    /// Its names, as a setting has them.
+    /// The values accepted in the server's settings.
     pub const NAMES: [&str; 4] = ["disabled", "preparing", "enabled", "required"];
     const ALL: [Self; 4] = [Self::Disabled, Self::Preparing, Self::Enabled, Self::Required];
 
-    /// The one of this name.
+    /// Parses a setting value. Returns `None` for an unknown name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|support| support.name() == name)
     }
 
-    /// Its name.
+    /// Returns the value as it is written in the settings.
     pub const fn name(self) -> &'static str {
         let [disabled, preparing, enabled, required] = Self::NAMES;
         match self {
@@ -82,38 +83,39 @@ impl ExactlyOnceSupport {
         matches!(self, Self::Enabled | Self::Required)
     }
 
-    /// Whether some worker of the group may write in transactions.
+    /// Returns true if any worker of the group may write in transactions.
     pub(crate) const fn passes_fences(self) -> bool {
         !matches!(self, Self::Disabled)
     }
 }
 
-/// Whether the topics that a connector uses are known, and may be forgotten (KIP-558).
+/// Whether the topics that each connector uses are tracked, and whether the list can be reset
+/// (KIP-558).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TopicTracking {
-    /// They are, and may be.
+    /// Topics are tracked, and the list can be reset.
     #[default]
     On,
-    /// They are, until the connector is deleted.
+    /// Topics are tracked, and the list is kept until the connector is deleted.
     WithoutReset,
-    /// They are not.
+    /// Topics are not tracked.
     Off,
 }
 
-/// A converter that is set.
+/// A converter class with its options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConverterSetting {
-    /// Its class, in full or short.
+    /// The full or short class name.
     pub class: String,
-    /// Its options, without the prefix of a place.
+    /// The options, without a prefix such as `key.converter.`.
     pub options: BTreeMap<String, String>,
 }
 
 impl ConverterSetting {
-    /// The converter of this class with these options.
+    /// Validates a converter class and its options.
     ///
     /// # Errors
-    /// There is none for this place, or an option does not fit.
+    /// The class is not a converter for `role`, or an option is invalid.
     pub fn new(
         class: &str,
         options: BTreeMap<String, String>,
@@ -132,19 +134,19 @@ impl ConverterSetting {
     }
 }
 
-/// What converts the records of a connector that names no converter.
+/// The converters for connectors that do not configure their own.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DefaultConverters {
-    /// Keys.
+    /// Converter for record keys.
     pub key: ConverterSetting,
-    /// Values.
+    /// Converter for record values.
     pub value: ConverterSetting,
-    /// Headers.
+    /// Converter for record headers.
     pub header: ConverterSetting,
 }
 
 impl DefaultConverters {
-    /// That of a place.
+    /// Returns the default converter for `role`.
     pub(crate) const fn of(&self, role: Role) -> &ConverterSetting {
         match role {
             Role::Key => &self.key,
@@ -155,7 +157,7 @@ impl DefaultConverters {
 }
 
 impl Default for DefaultConverters {
-    /// As the file has it that Kafka Connect's workers start with.
+    /// Returns the converters of the sample properties file for Kafka Connect's workers.
     fn default() -> Self {
         const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
         Self {
@@ -166,34 +168,36 @@ impl Default for DefaultConverters {
     }
 }
 
-/// How a worker shares its work with the others of its group.
+/// Settings for sharing work with the other workers of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sharing {
-    /// Where the others reach its REST API, such as `http://host:8083`.
+    /// The URL at which other workers reach this worker's REST API, such as `http://host:8083`.
     pub url: String,
-    /// Whom this one trusts that calls them, and who it is to them.
+    /// TLS settings for calls to other workers: the trusted certificates and this worker's
+    /// identity.
     pub tls: Tls,
-    /// After how long a silence the others take over what it has: Kafka Connect's
-    /// `session.timeout.ms`. It stops by itself after two thirds of it.
+    /// Time without a heartbeat after which this worker's assignment moves to others: Kafka
+    /// Connect's `session.timeout.ms`. The worker stops its own work after two thirds of this time.
     pub session_timeout: Duration,
-    /// How often it says that it lives: `heartbeat.interval.ms`.
+    /// Time between heartbeats: `heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
-    /// How long the others wait for it when the work is shared out anew: `rebalance.timeout.ms`.
+    /// Maximum time that a rebalance waits for this worker: `rebalance.timeout.ms`.
     pub rebalance_timeout: Duration,
 }
 
-/// What a worker runs with.
+/// The configuration of a worker.
 #[derive(Clone)]
 pub struct WorkerConfig {
-    /// Where the log is, and how it is spoken to.
+    /// The address and connection settings of the log.
     pub bootstrap: Bootstrap,
     /// Name of this worker in statuses; Kafka Connect uses the address of its REST listener.
     pub worker_id: String,
-    /// Name of the group of workers: transactional ids begin with it (Kafka Connect's `group.id`).
+    /// Name of the worker group (Kafka Connect's `group.id`). It is the prefix of transactional
+    /// IDs.
     pub group_id: String,
-    /// See [`ExactlyOnceSupport`].
+    /// Whether sources write in transactions. See [`ExactlyOnceSupport`].
     pub exactly_once: ExactlyOnceSupport,
-    /// How it shares its work with others; without it has all of it.
+    /// Settings for sharing work with other workers. With `None`, this worker runs every connector.
     pub sharing: Option<Sharing>,
     /// Compacted topic of connector configurations and target states.
     pub configs_topic: String,
@@ -201,48 +205,48 @@ pub struct WorkerConfig {
     pub offsets_topic: String,
     /// Compacted topic of statuses.
     pub status_topic: String,
-    /// Longest time between an acknowledgement and the offset record that covers it, unless a
-    /// connector says otherwise (rule P7).
+    /// Maximum time between an acknowledgement and the offset record that covers it, unless the
+    /// connector overrides it (rule P7).
     pub offset_flush_interval: Duration,
-    /// How long a task may take to reach the end of a transaction when it shall stop, unless a
-    /// connector says otherwise.
+    /// Time that a stopping task has to reach the end of a transaction, unless the connector
+    /// overrides it.
     pub drain_timeout: Duration,
-    /// How long a source may take to answer whether an offset may be changed, and what it keeps.
+    /// Timeout for asking a source whether an offset may be changed, or how much log it retains.
     pub source_timeout: Duration,
-    /// How long a request of the REST API may take.
+    /// Timeout of a REST request.
     pub request_timeout: Duration,
-    /// How long the worker may take to show that it is well.
+    /// Timeout of the worker's health check.
     pub health_timeout: Duration,
-    /// Whether the topics that a source writes are made where they are missing. A trail always is.
+    /// Whether a source's missing topics are created. A trail is always created.
     pub creates_topics: bool,
-    /// See [`TopicTracking`].
+    /// Whether the topics that connectors use are tracked. See [`TopicTracking`].
     pub topic_tracking: TopicTracking,
-    /// How often a source is asked what it keeps for a connector that does not run.
+    /// Time between queries of how much log a source retains for a connector that is not running.
     pub hold_interval: Duration,
-    /// How long the log may be unreachable when the worker starts.
+    /// Maximum time to wait for the log to become reachable at startup.
     pub start_timeout: Duration,
-    /// Largest record that a task sends, in bytes, unless a connector says otherwise.
+    /// Maximum record size in bytes, unless the connector overrides it.
     pub max_record_bytes: usize,
-    /// Folder of connector files that are followed.
+    /// The watched folder of connector files, if any.
     pub connectors_dir: Option<PathBuf>,
-    /// How often it is looked at.
+    /// Time between scans of `connectors_dir`.
     pub connectors_interval: Duration,
-    /// Where configurations may take secrets from.
+    /// The providers that resolve secret references in configurations.
     pub secrets: SecretProviders,
-    /// See [`DefaultConverters`].
+    /// Converters for connectors that configure none. See [`DefaultConverters`].
     pub converters: DefaultConverters,
     /// Whether a new connector with a Debezium class name gets `debezium.defaults=true`.
     pub debezium_defaults: bool,
-    /// Levels of log lines, for who may change them over REST.
+    /// Access to the log levels, which the REST API can change.
     pub loggers: Arc<dyn Loggers>,
-    /// Threads for code of connectors that checks a configuration.
+    /// Threads that run connectors' validation code.
     pub checks: ValidationPool,
-    /// See [`WriterFactory`].
+    /// Creates the tasks' writers. See [`WriterFactory`].
     pub writers: WriterFactory,
 }
 
 impl WorkerConfig {
-    /// The defaults for the log at `bootstrap`.
+    /// Returns the default configuration for the log at `bootstrap`.
     pub fn new(bootstrap: impl Into<Bootstrap>, worker_id: &str) -> Self {
         Self {
             bootstrap: bootstrap.into(),

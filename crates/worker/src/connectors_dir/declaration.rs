@@ -19,7 +19,8 @@ pub struct Declaration {
     pub name: String,
     /// Its configuration.
     pub properties: BTreeMap<String, String>,
-    /// The places that were read as Kafka Connect reads them, but may have been meant otherwise.
+    /// Warnings about lines that were parsed as Kafka Connect parses them, but may have been meant
+    /// otherwise.
     pub ambiguities: Vec<String>,
     /// The state in which the connector is created.
     pub(crate) target: TargetState,

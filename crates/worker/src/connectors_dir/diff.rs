@@ -1,28 +1,31 @@
-//! What follows for connectors from a folder of their files: decisions alone.
+//! Computes the changes that bring connectors in line with a folder of connector files. Performs no
+//! I/O.
 //!
-//! A connector that is made or changed for a file bears a mark in the log: which file, and whether the
-//! folder made it. Only what the folder made goes with its file.
+//! A connector that is created or updated from a file has a mark in the log. The mark names the
+//! file and says whether the folder created the connector. Only connectors that the folder created
+//! are deleted with their files.
 
 use super::Declaration;
 use super::files::{Found, Look};
 use crate::config::debezium;
 use crate::storage::{ConfigState, Mark};
 
-/// One thing to do.
+/// One change to a connector that follows from the folder's files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
-    /// Make a connector, or change it.
+    /// Create or update a connector.
     Put(Declaration, Mark),
-    /// Delete a connector, whose file is gone.
+    /// Delete a connector whose file was removed.
     Delete(String),
-    /// Let go of a connector that the folder has not made, or that is gone: it is nobody's file's.
+    /// Remove the mark of a connector that no file defines, and that was created elsewhere or is
+    /// already deleted.
     Release(String),
 }
 
-/// What is to be done so that the connectors are as the files say: what ends first, so that what it
-/// holds is free. A file counts as gone when two looks have not found it, and never while there is no
-/// file at all: that looks as a volume that is not mounted. A connector that is gone already is let go at
-/// once.
+/// Returns the changes that make the connectors match the files. Deletions come first, so that
+/// their topics and resources are free. A file counts as removed after two scans have not found it.
+/// It never does while the folder is empty, which may be an unmounted volume. The mark of an
+/// already deleted connector is removed immediately.
 pub(crate) fn changes(configs: &ConfigState, before: Option<&Look>, now: &Look) -> Vec<Change> {
     let wanted = now.wanted().connectors;
     let ended = configs
@@ -47,11 +50,11 @@ pub(crate) fn changes(configs: &ConfigState, before: Option<&Look>, now: &Look) 
     ended.chain(put).collect()
 }
 
-/// Whether the file of a connector that no file wants any more is gone, or wants another one.
+/// Returns true if the file that defined a connector was removed or now defines another connector.
 fn is_gone(mark: &Mark, name: &str, before: Option<&Look>, now: &Look) -> bool {
     match now.files.get(&mark.file) {
         Some((_, Found::Read(Ok(declaration)))) => declaration.name != name,
-        // It may want it yet.
+        // An invalid or half-written file may still define the connector.
         Some((_, Found::Read(Err(_)) | Found::Unsettled)) => false,
         None => {
             let was = before.is_none_or(|before| before.files.contains_key(&mark.file));

@@ -112,7 +112,8 @@ impl<'a> Visitor<'a> for Members<'a> {
     }
 }
 
-/// Outside strings, JSON has capital letters only in `True`, `FALSE` and exponents.
+/// Lowercases everything outside strings, so that `True` and `FALSE` parse. The only other capital
+/// letter that JSON allows there is an exponent's.
 fn with_lower_case_booleans(text: &str) -> String {
     let (mut is_quoted, mut is_escaped) = (false, false);
     let convert = |char: char| {

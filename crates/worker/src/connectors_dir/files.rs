@@ -15,13 +15,13 @@ use crate::config::WorkerConfig;
 use crate::plan::Plan;
 use crate::plugins::{Plugin, Plugins, listed};
 
-/// Files that a folder may have.
+/// Maximum number of connector files in the folder.
 const MAX_FILES: usize = 10_000;
 
-/// A file that has not changed for so long is taken at the first sight.
+/// A file that has been unchanged for this long is read at the first scan.
 const SETTLED: Duration = Duration::from_secs(2);
 
-/// Tells one state of a file from another without reading it.
+/// File metadata that detects a change without reading the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stamp {
     inode: u64,
@@ -40,27 +40,27 @@ impl Stamp {
     }
 }
 
-/// A file at one look.
+/// The state of one file in one scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
-    /// It changes just now: the look after this one says more.
+    /// The file may still be being written. The next scan checks it again.
     Unsettled,
-    /// What it wants, or what is wrong with it.
+    /// The connector that the file defines, or the error in the file.
     Read(Result<Declaration, String>),
 }
 
-/// All files at one look, by their names. Looks follow one another: what a file is can only be said
-/// by two of them.
+/// One scan of the folder: all connector files by name. Two consecutive scans are needed to tell
+/// that a recently modified file has stopped changing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Look {
     pub(crate) files: BTreeMap<String, (Stamp, Found)>,
 }
 
 impl Look {
-    /// Looks at `folder`, some time after `before`.
+    /// Scans `folder`. `before` is the previous scan.
     ///
     /// # Errors
-    /// When the folder cannot be read; nothing is known of its files then.
+    /// The folder cannot be read, so nothing is known about its files.
     pub(crate) fn at(folder: &Path, before: &Self) -> io::Result<Self> {
         let mut files = BTreeMap::new();
         for entry in fs::read_dir(folder)? {
@@ -74,13 +74,13 @@ impl Look {
                     "the directory has more than {MAX_FILES} files"
                 )));
             }
-            // Of what a link leads to, as a mounted volume has them.
+            // Follow symbolic links, which mounted volumes use.
             let stamp = match fs::metadata(entry.path()) {
                 Ok(found) if found.is_file() && is_text => Stamp::of(&found),
-                // Gone since the folder was read.
+                // The file was removed after the directory was listed.
                 Err(_) if fs::symlink_metadata(entry.path()).is_err() => continue,
                 unfit => {
-                    // It stands there, so what it wanted last is not given up.
+                    // The entry still exists, so the connector that it last defined is kept.
                     let why = match unfit {
                         Ok(found) if found.is_file() => {
                             "the file name is not valid UTF-8".to_owned()
@@ -104,8 +104,8 @@ impl Look {
         Ok(Self { files })
     }
 
-    /// What each connector's file wants, by the connector's name, and what is wrong with which file.
-    /// Two files that want one connector are both wrong.
+    /// Returns the connectors that the files define, and the errors by file. If two files define
+    /// the same connector, both are in error.
     pub(crate) fn wanted(&self) -> Wanted<'_> {
         let Wanted { mut connectors, mut wrong } = Wanted::default();
         for (file, (_, found)) in &self.files {
@@ -130,17 +130,17 @@ impl Look {
     }
 }
 
-/// Reads all files of a folder, without following it, and checks their keys as far as that can be done
-/// without a log: what is wrong, by file.
+/// Reads all files of a folder once, and validates their keys as far as is possible without a log.
+/// Returns the errors by file name.
 ///
 /// # Errors
-/// When the folder cannot be read.
+/// The folder cannot be read.
 pub fn check_connector_files(
     folder: &Path,
     plugins: Vec<Plugin>,
     worker: &WorkerConfig,
 ) -> io::Result<BTreeMap<String, String>> {
-    // What has changed just now is read at the second look.
+    // Scan twice, because a recently modified file is read only at the second scan.
     let look = Look::at(folder, &Look::at(folder, &Look::default())?)?;
     let (plugins, wanted) = (Plugins::new(plugins), look.wanted());
     let refused = wanted.connectors.into_iter().filter_map(|(name, (file, declaration))| {
@@ -151,12 +151,12 @@ pub fn check_connector_files(
     Ok(wrong.map(|(file, why)| (file.to_owned(), why)).collect())
 }
 
-/// What all files together want.
+/// The connectors that a folder's files define, and the files in error.
 #[derive(Default)]
 pub(crate) struct Wanted<'a> {
-    /// By the connector's name: the file, and what it wants.
+    /// The file name and definition, by connector name.
     pub(crate) connectors: BTreeMap<&'a str, (&'a str, &'a Declaration)>,
-    /// What is wrong, by file.
+    /// Error messages by file name.
     pub(crate) wrong: BTreeMap<&'a str, String>,
 }
 
@@ -174,7 +174,7 @@ fn read(format: Format, path: &Path, name: &str, stamp: Stamp) -> Found {
     Found::Read(read)
 }
 
-/// The text of a file; `None` when it changes meanwhile.
+/// Reads a file's text. Returns `None` if the file changes while it is read.
 fn text(path: &Path, stamp: Stamp) -> io::Result<Option<String>> {
     let mut file = File::open(path)?;
     if Stamp::of(&file.metadata()?) != stamp {

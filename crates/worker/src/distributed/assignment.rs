@@ -1,22 +1,23 @@
-//! Who runs what among many workers: the decision that the leader of their group makes.
+//! Assigns connectors and tasks to the workers of a group. The group's leader runs this code.
 //!
-//! Nothing ever has two owners. What changes hands is first taken from its owner and given to
-//! nobody; its owner joins again once it has ended it, and the round after gives it away, as in
-//! Kafka Connect's incremental cooperative rebalancing (KIP-415). All else goes on meanwhile.
+//! No work ever has two owners. Work that moves is first revoked from its owner and left
+//! unassigned. The owner rejoins once it has stopped that work, and the next rebalance assigns it,
+//! as in Kafka Connect's incremental cooperative rebalancing (KIP-415). All other work keeps
+//! running.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a worker can be given.
+/// A unit of work that can be assigned to a worker.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Work {
-    /// A connector by itself: its checks, and the configurations of its tasks.
+    /// The connector instance, which runs its checks and generates its task configurations.
     Connector(String),
-    /// One of its tasks.
+    /// One task, by connector name and task ID.
     Task(String, u32),
 }
 
 impl Work {
-    /// Name of the connector.
+    /// Returns the connector's name.
     pub(crate) fn connector(&self) -> &str {
         match self {
             Self::Connector(name) | Self::Task(name, _) => name,
@@ -28,14 +29,14 @@ impl Work {
     }
 }
 
-/// Work by the member that has it.
+/// Assigned work by member ID.
 pub(crate) type Shares = BTreeMap<String, BTreeSet<Work>>;
 
-/// Shares `wanted` among the members, who say what they run. Connectors and tasks are balanced
-/// each for themselves, the tasks of one connector apart where that costs nothing, and as little
-/// moves as that allows.
+/// Assigns `wanted` to the members in `running`, which holds the work that each currently runs.
+/// Connectors and tasks are balanced separately. The tasks of one connector are spread out where
+/// the balance permits, and as little work as possible moves.
 ///
-/// What a member runs beside its share, it ends.
+/// A member must stop any work that is not in its new assignment.
 pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Shares) -> Shares {
     let mut balance = Balance::of(wanted, running);
     if balance.shares.is_empty() {
@@ -51,13 +52,13 @@ pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Shares) -> Shares {
 
 struct Balance {
     shares: Shares,
-    /// What has to end where it runs before it can go to this member.
+    /// Work that must stop on its current owner first, with the member that is to receive it.
     leaving: BTreeMap<Work, String>,
 }
 
 impl Balance {
-    /// What is wanted stays where it runs. What two members run at once, one of which was away for
-    /// too long, ends with both.
+    /// Keeps wanted work where it runs. Work that two members run at once, because one was
+    /// disconnected for too long, is revoked from both.
     fn of(wanted: &BTreeSet<Work>, running: &Shares) -> Self {
         let mut owners: BTreeMap<&Work, usize> = BTreeMap::new();
         for work in running.values().flatten() {
@@ -77,14 +78,15 @@ impl Balance {
         self.leaving.contains_key(work) || self.shares.values().any(|works| works.contains(work))
     }
 
-    /// How much of a kind a member has or will have.
+    /// Returns how much work of a kind a member has or is about to receive.
     fn load(&self, member: &str, kind: impl Fn(&Work) -> bool) -> usize {
         let has = self.shares.get(member).into_iter().flatten().filter(|work| kind(work)).count();
         let coming = self.leaving.iter().filter(|(work, to)| *to == member && kind(work)).count();
         has + coming
     }
 
-    /// To the member with the least of its kind, then of its connector, then in all.
+    /// Assigns work to the member with the least work of that kind. Ties go to the member with the
+    /// least of that connector, then the least overall.
     fn give(&mut self, work: Work) {
         let least = self.shares.keys().min_by_key(|member| {
             (
@@ -97,7 +99,7 @@ impl Balance {
         self.shares.entry(member).or_default().insert(work);
     }
 
-    /// Takes from who has two more than another, until nobody has.
+    /// Revokes work from the most loaded member until the loads differ by at most one.
     fn level(&mut self, kind: impl Fn(&Work) -> bool + Copy) {
         loop {
             let loads: Vec<_> =
@@ -138,7 +140,8 @@ mod tests {
         names.iter().map(|name| ((*name).to_owned(), BTreeSet::new())).collect()
     }
 
-    /// Rounds until nobody has to end anything, each member doing what it is told.
+    /// Rebalances until all work is assigned, with each member following its assignment. Returns
+    /// the result and the number of rounds.
     fn settle(wanted: &BTreeSet<Work>, mut running: Shares) -> (Shares, usize) {
         for rounds in 1..10 {
             let said = assign(wanted, &running);
@@ -159,7 +162,7 @@ mod tests {
         panic!("no end: {running:?}");
     }
 
-    /// Whether nothing has to end first that another round then gives away.
+    /// Returns true if all wanted work is assigned, so that no further round is needed.
     fn is_finished(wanted: &BTreeSet<Work>, shares: &Shares) -> bool {
         wanted.iter().all(|work| shares.values().any(|works| works.contains(work)))
     }
@@ -218,7 +221,8 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// Whatever runs where: soon all that is wanted runs once, evenly, and stays as it is.
+        /// From any starting state, the assignment soon becomes complete, balanced and stable, with
+        /// one owner for each unit of work.
         #[test]
         fn all_settles(
             connectors in prop::collection::vec(0_u32..6, 0..5),

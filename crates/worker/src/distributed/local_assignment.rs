@@ -1,4 +1,4 @@
-//! Which part of the work is this worker's: all of it, or what its group has given it.
+//! This worker's assignment: all work, or the part that its group assigned to it.
 
 use std::collections::BTreeSet;
 
@@ -9,29 +9,29 @@ use crate::status::Whereabouts;
 /// The connectors and tasks that this worker runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum LocalAssignment {
-    /// It shares with nobody.
+    /// The worker is not in a group and runs everything.
     Alone,
-    /// It shares, and has been given nothing yet, or has lost what it had.
+    /// The worker belongs to a group, but has no assignment yet or has lost it.
     #[default]
     Out,
-    /// It has its share.
+    /// The worker has an assignment from its group.
     In(Membership),
 }
 
-/// What the group has said last.
+/// The latest assignment received from the group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Membership {
     pub(crate) generation: i32,
-    /// The one who leads; not known where its word is not understood.
+    /// The group's leader. `None` if its assignment could not be decoded.
     pub(crate) leader: Option<Peer>,
     /// Whether this worker is the leader.
     pub(crate) leads: bool,
-    /// All that are in the group; nobody where its leader does not say.
+    /// All workers in the group. Empty if the leader does not report them.
     pub(crate) workers: Vec<Peer>,
     pub(crate) works: BTreeSet<Work>,
 }
 
-/// Kafka Connect's group generation, as a worker without a group says it.
+/// The group generation that a worker reports when it is not in a group.
 const ALONE: i32 = 1;
 
 impl LocalAssignment {
@@ -43,7 +43,7 @@ impl LocalAssignment {
         }
     }
 
-    /// What it has, as far as a group has given it.
+    /// Returns the work that a group has assigned to this worker. Empty outside a group.
     pub(crate) fn works(&self) -> BTreeSet<Work> {
         match self {
             Self::Alone | Self::Out => BTreeSet::new(),
@@ -51,7 +51,7 @@ impl LocalAssignment {
         }
     }
 
-    /// Its part of one connector.
+    /// Returns this worker's part of one connector.
     pub(crate) fn portion(&self, name: &str) -> Portion {
         match self {
             Self::Alone => Portion::All,
@@ -65,7 +65,8 @@ impl LocalAssignment {
         }
     }
 
-    /// Whether it alone changes what operators want.
+    /// Returns true if this worker is the leader or standalone, and may therefore change
+    /// configurations.
     pub(crate) const fn leads(&self) -> bool {
         match self {
             Self::Alone => true,
@@ -81,7 +82,7 @@ impl LocalAssignment {
         }
     }
 
-    /// Where the worker of this name is.
+    /// Looks up a worker of the group by its ID.
     pub(crate) fn whereabouts(&self, worker_id: &str) -> Whereabouts {
         let Self::In(Membership { workers, .. }) = self else { return Whereabouts::Unknown };
         match workers.iter().find(|worker| worker.id == worker_id) {
@@ -91,7 +92,7 @@ impl LocalAssignment {
         }
     }
 
-    /// The workers of the group beside the one of this name, as far as they are known.
+    /// Returns the known workers of the group other than `worker_id`.
     pub(crate) fn others(&self, worker_id: &str) -> Vec<Peer> {
         match self {
             Self::Alone | Self::Out => Vec::new(),
@@ -110,12 +111,13 @@ impl LocalAssignment {
     }
 }
 
-/// A worker's part of one connector.
+/// The part of one connector that is assigned to a worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Portion {
     All,
     Part {
-        /// The connector by itself: its standing, and the fence before its tasks.
+        /// Whether the worker has the connector instance, which reports the connector's status and
+        /// fences its previous tasks.
         connector: bool,
         tasks: BTreeSet<u32>,
     },

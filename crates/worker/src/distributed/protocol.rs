@@ -1,5 +1,6 @@
-//! What the workers of a group tell each other, as JSON: each what it has, and the leader what each
-//! shall have. Fields that are not known are let pass, so that releases can meet in a group.
+//! The JSON messages of the worker group: each worker reports its current work, and the leader
+//! sends each its assignment. Unknown fields are ignored, so that different releases can share a
+//! group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,53 +11,54 @@ use serde::{Deserialize, Serialize};
 
 use super::assignment::Work;
 
-/// The kind of group that Kafka keeps apart from others: while one of Kafka Connect's workers is in
-/// the group of this name, Kafka does not let us in, and the other way round.
+/// The group's protocol type. Kafka rejects members of another type, so Highwater and Kafka Connect
+/// workers cannot join the same group.
 pub(crate) const KIND: &str = "highwater";
 
-/// How the group shares out; a form of these texts that older releases cannot read gets another.
+/// The name of the assignment protocol. A message format that older releases cannot read needs a
+/// new name.
 pub(crate) const PROTOCOL: &str = "highwater-1";
 
-/// A worker, and where it answers.
+/// A worker's identity and address.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Peer {
-    /// Its name in statuses.
+    /// The worker ID shown in statuses.
     pub(crate) id: String,
-    /// Where the others reach its REST API.
+    /// The URL at which other workers reach its REST API.
     pub(crate) url: String,
 }
 
-/// What a worker says when it joins.
+/// The metadata that a worker sends when it joins the group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Claim {
     pub(crate) worker: Peer,
-    /// What it has until it is told otherwise.
+    /// The work that the worker currently owns.
     #[serde(with = "works")]
     pub(crate) has: BTreeSet<Work>,
 }
 
-/// What the leader says to one.
+/// The assignment that the leader sends to one worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Share {
     pub(crate) leader: Peer,
-    /// All that are in the group; a leader of an earlier release does not say.
+    /// All workers in the group. Leaders of earlier releases omit this field.
     #[serde(default)]
     pub(crate) workers: Vec<Peer>,
-    /// What it has from now on.
+    /// The work that the worker owns from now on.
     #[serde(with = "works")]
     pub(crate) has: BTreeSet<Work>,
 }
 
-/// A text as it is sent.
+/// Serializes a group message.
 pub(crate) fn encode(text: &impl Serialize) -> Bytes {
-    // Maps with text keys can always be written.
+    // Serialization cannot fail, because all map keys are strings.
     serde_json::to_vec(text).unwrap_or_default().into()
 }
 
-/// Reads a text of another worker.
+/// Parses a group message from another worker.
 ///
 /// # Errors
-/// `Malformed`.
+/// `Malformed` if the message is invalid.
 pub(crate) fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, KafkaError> {
     serde_json::from_slice(text).map_err(|error| KafkaError::Malformed {
         what: "a group message from another worker".to_owned(),
@@ -64,7 +66,7 @@ pub(crate) fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, KafkaError> 
     })
 }
 
-/// Works by connector: `{"connectors": ["a"], "tasks": {"a": [0, 2]}}`.
+/// Serializes a set of work as `{"connectors": ["a"], "tasks": {"a": [0, 2]}}`.
 mod works {
     use super::*;
     use serde::{Deserializer, Serializer};

@@ -1,4 +1,4 @@
-//! What an operator should know of the connectors, for `highwater doctor`.
+//! Findings about connectors, for `highwater doctor`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,25 +16,27 @@ use crate::status::{
 };
 use crate::telemetry::Move;
 
-/// How many connectors are looked at together, so that several silent sources are one wait.
+/// Number of checks that run concurrently, so that the timeouts of unresponsive sources overlap.
 const TOGETHER: usize = 16;
 
-/// Partitions that are named, at most.
+/// Maximum number of partitions listed in a finding.
 const NAMED: usize = 10;
 
-/// All connectors, each with its source.
+/// Checks all connectors and their sources, the connector files, the offsets topic and the other
+/// workers.
 pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
     let names = herder.names();
     let mut found = herder.folder.findings();
     found.extend(of_offsets(herder));
     found.extend(of_workers(herder).await);
-    // Boxed: with a source's connection inside, it is too deep for a type.
+    // Boxed, because a future that contains a source's connection exceeds the compiler's type depth
+    // limit.
     let looks = names.into_iter().map(|name| Box::pin(of_connector(Arc::clone(herder), name)));
     found.extend(together(looks).await);
     found
 }
 
-/// Without the topic of offsets all sources begin anew, and nothing else would say so.
+/// Reports a lost offsets topic. All sources then start over, and nothing else would report it.
 fn of_offsets(herder: &Herder) -> Option<Finding> {
     let topic = &herder.config.offsets_topic;
     let finding = Finding::new(
@@ -51,7 +53,7 @@ fn of_offsets(herder: &Herder) -> Option<Finding> {
     herder.shared.lost_offsets.then(|| finding.about(format!("topic {topic}")))
 }
 
-/// Other workers of the group that are not reached from here.
+/// Reports the other workers of the group that this worker cannot reach.
 async fn of_workers(herder: &Herder) -> Vec<Finding> {
     let Some(sharing) = &herder.config.sharing else { return Vec::new() };
     let others = herder.assignment().others(&herder.config.worker_id);
@@ -79,7 +81,7 @@ fn unreached(worker_id: &str, refusal: &Refusal) -> Finding {
     Finding::new(Severity::Warning, code, what, reason, remedy).about(format!("worker {worker_id}"))
 }
 
-/// What is found, in the order of those who look.
+/// Runs the checks concurrently, and returns their findings in the order of the checks.
 async fn together<L>(looks: impl Iterator<Item = L>) -> Vec<Finding>
 where
     L: Future<Output = Vec<Finding>> + Send + 'static,
@@ -115,8 +117,9 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
     findings.into_iter().map(|finding| finding.of(&name)).collect()
 }
 
-/// What the status says and what the source says when it is asked. What is tried again here and fails in the same way when
-/// it is asked is one thing, and the answer says it. What has stopped a task stays, unless the answer has its very words.
+/// Merges the findings from the status (`said`) with those from checking the source (`asked`). A
+/// retried error is replaced by a source finding with the same code. An error that stopped a task
+/// is replaced only if the message is also identical.
 fn joined(said: Vec<Finding>, asked: Vec<Finding>) -> Vec<Finding> {
     let is_same = |said: &Finding, asked: &Finding| {
         asked.code == said.code && (said.severity != Severity::Error || asked.what == said.what)
@@ -127,7 +130,7 @@ fn joined(said: Vec<Finding>, asked: Vec<Finding>) -> Vec<Finding> {
     findings
 }
 
-/// A connector or tasks of it that do not run, here or elsewhere, and why.
+/// Reports why a connector or its tasks are not running, on this worker or another.
 fn of_status(herder: &Herder, name: &str, status: &ConnectorStatus) -> Vec<Finding> {
     let (redactor, impact) = (redactor(herder, name), impact(herder, name));
     let remote = |part: &RemoteStatus| part.finding(&herder.config.group_id, &redactor, impact);
@@ -155,8 +158,8 @@ fn of_parts(
     found.findings
 }
 
-/// What is found of the parts of one connector. What stops all that one worker has is said once, and
-/// what is wanted of all parts is said once of all workers.
+/// Deduplicated findings for a connector and its tasks. Each error code is reported once per
+/// worker, and a pause or stop once in total.
 #[derive(Default)]
 struct Parts {
     findings: Vec<Finding>,
@@ -172,7 +175,7 @@ impl Parts {
     }
 }
 
-/// Takes what is secret in a connector's configuration out of what other workers have written.
+/// Returns a redactor that removes a connector's secrets from statuses written by other workers.
 fn redactor(herder: &Herder, name: &str) -> Redactor {
     let properties = herder.properties(name).unwrap_or_default();
     let literal = masking::literal(herder.plugin(&properties), &properties);
@@ -208,7 +211,7 @@ fn of_part(status: &Status, impact: Impact) -> Option<Finding> {
     }
 }
 
-/// Tasks that are said to run and do not move.
+/// Reports tasks that are running but make no progress.
 fn of_still(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
     let Some((_, tasks)) = herder.runners.statuses(name).0 else { return Vec::new() };
     let still = tasks.iter().filter_map(|(id, task)| {
@@ -249,7 +252,8 @@ fn of_moves(herder: &Herder, name: &str) -> Option<Finding> {
     moved(&meters.flat_map(|meter| meter.moved.lock().clone()).collect())
 }
 
-/// Rule S3: a gap is never silent.
+/// Reports partitions in which a sink's offset was reset because it was out of range. A gap must
+/// never be silent (rule S3).
 fn moved(moves: &BTreeMap<TopicPartition, Move>) -> Option<Finding> {
     let said = |(partition, Move { from, to, at }): (&TopicPartition, &Move)| {
         let gap = if to > from {
@@ -293,7 +297,7 @@ fn of_secrets(herder: &Herder, name: &str) -> Option<Finding> {
     })
 }
 
-/// Keys that are taken and change nothing.
+/// Reports keys that are accepted but have no effect.
 fn of_keys(without_effect: &[WithoutEffect]) -> Option<Finding> {
     (!without_effect.is_empty()).then(|| {
         Finding::new(

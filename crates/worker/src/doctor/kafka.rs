@@ -1,6 +1,5 @@
-//! What an operator should know of the Kafka that keeps the log, for `highwater doctor`: the topics that
-//! the worker relies on, the brokers' clocks and their disks. Only a cluster is looked at so; the embedded
-//! log looks at itself.
+//! Findings about an external Kafka cluster, for `highwater doctor`: the topics that the worker
+//! relies on, and the brokers' clocks and disks. The embedded log has its own checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,42 +11,43 @@ use tokio::time::timeout;
 
 use crate::herder::Herder;
 
-/// How long the cluster may take to answer all of it.
+/// Timeout for all checks of the cluster together.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Topics of connectors that are looked at, at most.
+/// Maximum number of connector topics that are checked.
 const TOPICS: usize = 200;
 
-/// Copies that outlive the loss of one broker while another is being restarted.
+/// Replicas needed to survive the loss of one broker while another restarts.
 const REPLICAS: usize = 3;
-/// Copies that a write is in before it is acknowledged, so that the loss of one broker loses nothing.
+/// The `min.insync.replicas` at which losing one broker loses no acknowledged write.
 const IN_SYNC: i64 = 2;
 
-/// A clock that is further off than this is told: an acknowledgement takes less.
+/// Clock skew in milliseconds above which a warning is reported. An acknowledgement takes less
+/// time.
 const CLOCK_AHEAD: i64 = 2_000;
 const CLOCK_BEHIND: i64 = 30_000;
 
-/// A volume with less than a tenth free is told.
+/// Percentage of free space below which a volume is reported.
 const FREE_PERCENT: u64 = 10;
 
-/// What a topic is to the worker.
+/// The purpose of a topic, which determines the settings that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Use {
-    /// Configurations of connectors: one partition, compacted.
+    /// Connector configurations: compacted, with one partition.
     Configs,
-    /// Offsets or statuses: compacted.
+    /// Offsets, statuses or connector state: compacted.
     State,
-    /// Records of a source.
+    /// A source's records.
     Records,
 }
 
-/// What the cluster says of a topic.
+/// A topic's partitions and configuration, as the cluster reports them.
 struct Seen {
     partitions: Vec<PartitionDescription>,
     config: BTreeMap<String, String>,
 }
 
-/// Looks, within a bound.
+/// Runs all checks of the cluster, within a timeout.
 pub(crate) async fn examine(herder: &Herder) -> Vec<Finding> {
     let admin = &herder.shared.cluster.admin;
     let looking = async {
@@ -65,7 +65,7 @@ pub(crate) async fn examine(herder: &Herder) -> Vec<Finding> {
     timeout(PATIENCE, looking).await.unwrap_or_else(|_| vec![silent()])
 }
 
-/// The topics that the worker relies on.
+/// Returns the topics that the worker relies on, with their purposes.
 fn topics(herder: &Herder) -> Vec<(String, Use)> {
     let config = &herder.config;
     let mut topics = vec![
@@ -121,7 +121,7 @@ fn alter(topic: &str, setting: &str) -> String {
     )
 }
 
-/// What is to be said of a topic.
+/// Returns the findings for one topic. `seen` is `None` if the topic does not exist.
 fn of_topic(topic: &str, purpose: Use, seen: Option<&Seen>) -> Vec<Finding> {
     let Some(Seen { partitions, config }) = seen else {
         return gone(topic, purpose).into_iter().collect();
@@ -140,7 +140,8 @@ fn of_topic(topic: &str, purpose: Use, seen: Option<&Seen>) -> Vec<Finding> {
     .collect()
 }
 
-/// The topic of a source is made with its first record.
+/// Reports a missing topic. A record topic is not reported, because it is created with its first
+/// record.
 fn gone(topic: &str, purpose: Use) -> Option<Finding> {
     (purpose != Use::Records).then(|| {
         let reason = "the connector state stored in this topic is lost; running connectors continue until the \
@@ -254,8 +255,8 @@ fn unclean(topic: &str, config: &BTreeMap<String, String>) -> Option<Finding> {
     })
 }
 
-/// Holds the clocks of brokers, and of other workers, against ours: by when the newest record of a
-/// trail was appended, and when we heard of it.
+/// Compares the brokers' clocks with the local clock. Uses the append time of each trail's newest
+/// record, and the time at which this worker received its acknowledgement.
 async fn of_clocks(herder: &Herder) -> Option<Finding> {
     let mut worst: Option<(i64, String)> = None;
     for plan in herder.plans.others("") {
@@ -276,7 +277,8 @@ async fn of_clocks(herder: &Herder) -> Option<Finding> {
     worst.map(|(off, topic)| clock(off, &topic))
 }
 
-/// By how many milliseconds the clock that wrote `appended` is ahead of ours, where that is told.
+/// Returns the milliseconds by which the clock that wrote `appended` is ahead of the local clock
+/// (negative if behind), or `None` if the skew is within the limits.
 fn clock_off(appended: i64, heard: Option<i64>, now: i64) -> Option<i64> {
     if appended < 0 {
         return None;
@@ -387,7 +389,7 @@ mod tests {
         );
         let unclean = with("unclean.leader.election.enable", "true");
         assert_eq!(codes(Use::Records, one(3, 3), &unclean), ["KAFKA_TOPIC_UNCLEAN_ELECTION"]);
-        // What the cluster does not say is not judged.
+        // Settings that the cluster does not report are not checked.
         assert_eq!(codes(Use::State, one(3, 3), &[]), [""; 0]);
     }
 

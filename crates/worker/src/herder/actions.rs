@@ -1,4 +1,5 @@
-//! Reports and orders, which a source defines and the worker knows nothing of but how they are run.
+//! Runs the reports and operator actions that a source defines. The worker does not interpret their
+//! contents.
 
 use std::sync::Arc;
 
@@ -14,10 +15,10 @@ use crate::plugins::silent;
 use crate::storage::{PartitionMove, TargetState, topics};
 
 impl Herder {
-    /// A report of a connector's source.
+    /// Returns a named report from a connector's source.
     ///
     /// # Errors
-    /// There is no such connector or report, or the source or the log cannot be asked.
+    /// The connector or report does not exist, or the source or the log cannot be queried.
     pub(crate) async fn report(&self, name: &str, report: &str) -> Result<Value, Refusal> {
         let unknown = || unknown(name, "report", report);
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
@@ -27,11 +28,13 @@ impl Herder {
         Ok(redactor.json(self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?))
     }
 
-    /// Carries out an order. One that moves the offset is judged before the connector is stopped, so that a
-    /// refusal leaves it running, and again by the offset at which it has stopped. It stays stopped.
+    /// Runs an operator action. An action that moves the offset is validated before the connector
+    /// is stopped, so that a rejection leaves it running. It is validated again with the offset at
+    /// which the connector stopped. The connector then stays stopped.
     ///
     /// # Errors
-    /// There is no such connector or order, the source refuses or cannot be asked, or the log fails.
+    /// The connector or action does not exist, the source rejects it or is unreachable, or the log
+    /// fails.
     pub(crate) async fn order(
         &self,
         name: &str,
@@ -41,7 +44,8 @@ impl Herder {
         self.order_by(None, name, order, arguments).await
     }
 
-    /// Carries out an order as [`Self::order`] does, and records a move of the offset as `who`'s.
+    /// Runs an operator action as [`Self::order`] does, and records `who` as the author of any
+    /// offset move.
     pub(crate) async fn order_by(
         &self,
         who: Option<String>,
@@ -78,7 +82,8 @@ impl Herder {
         Ok((pipeline, outcome))
     }
 
-    /// Of a source with one partition; a sink and a source with several have neither reports nor orders.
+    /// Returns the pipeline of a source that has exactly one partition. Sinks and sources with
+    /// several partitions have no reports or actions.
     async fn only_reader(&self, name: &str) -> Result<Option<Arc<SourcePipeline>>, Refusal> {
         self.properties(name)?;
         let plan = self.plan(name).map_err(Refusal::Invalid)?;
@@ -109,7 +114,7 @@ impl Herder {
         Outcome { writes, mut answer }: Outcome,
         (is_stopped, who): (bool, Option<String>),
     ) -> Result<Value, Refusal> {
-        // A connector that has never run has none.
+        // The topics do not exist yet if the connector has never run.
         let made = topics::ensure_connector(&self.shared.cluster.admin, pipeline).await;
         made.map_err(Refusal::Source)?;
         for write in writes {
@@ -154,7 +159,8 @@ fn unknown(connector: &str, kind: &str, name: &str) -> Refusal {
     Refusal::Unknown(Thing::Order, format!("Connector {connector} has no {kind} {name}"))
 }
 
-/// A refusal must not say that nothing was changed once the connector was stopped.
+/// Rewrites an error that occurred after the connector was stopped, so that it does not claim that
+/// nothing changed.
 fn after_stop(name: &str, refusal: Refusal) -> Refusal {
     let name = shell_word(name);
     let kept = format!(

@@ -1,4 +1,5 @@
-//! Changes of connectors that operators ask for: written to the log first, then told to the runners.
+//! Applies operators' changes to connectors. Each change is written to the log before the runners
+//! receive it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +22,14 @@ use crate::plugins::{Properties, silent};
 use crate::status::{State, Status};
 use crate::storage::{Book, Mark, Restart, TargetState, config_records};
 
-/// How much longer than its drain a request waits for a connector to end.
+/// Time beyond the drain timeout that a request waits for a connector to stop.
 const END_GRACE: Duration = Duration::from_secs(10);
 
-/// How long it waits at most: what the source is asked then must fit into the 90 s of our own client.
+/// Maximum time to wait for a connector to stop. The source query that follows must still fit into
+/// the 90 s timeout of Highwater's own client.
 const LONGEST_END: Duration = Duration::from_secs(50);
 
-/// Whether a configuration made a connector or changed one.
+/// Whether a configuration created a connector or updated one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Put {
     Created,
@@ -35,10 +37,10 @@ pub(crate) enum Put {
 }
 
 impl Herder {
-    /// Makes a connector.
+    /// Creates a connector.
     ///
     /// # Errors
-    /// When the name is taken, the configuration is invalid, or the log fails.
+    /// The name is taken, the configuration is invalid, or the log fails.
     pub(crate) async fn create(
         &self,
         name: &str,
@@ -53,10 +55,10 @@ impl Herder {
         self.put(name, target, admitted).await
     }
 
-    /// Sets a connector's whole configuration, making it where it does not exist.
+    /// Replaces a connector's configuration, creating the connector if it does not exist.
     ///
     /// # Errors
-    /// When the configuration is invalid or the log fails.
+    /// The configuration is invalid, or the log fails.
     pub(crate) async fn put_config(
         &self,
         name: &str,
@@ -96,11 +98,11 @@ impl Herder {
         self.put(name, target, admitted).await
     }
 
-    /// Makes or changes a connector as a file wants it. The mark comes first: who dies in between leaves
-    /// no connector that nobody takes away.
+    /// Creates or updates a connector from its file. The mark is written first, so that a crash in
+    /// between leaves no connector that the folder would never delete.
     ///
     /// # Errors
-    /// When the configuration is invalid or the log fails.
+    /// The configuration is invalid, or the log fails.
     pub(crate) async fn declare(
         &self,
         declaration: &Declaration,
@@ -118,10 +120,10 @@ impl Herder {
         }
     }
 
-    /// Says which file wants a connector, or that none does.
+    /// Records which file manages a connector. `None` removes the mark.
     ///
     /// # Errors
-    /// When the log fails.
+    /// The log fails.
     pub(crate) async fn set_mark(&self, name: &str, mark: Option<&Mark>) -> Result<(), Refusal> {
         let _turn = self.turn().await?;
         let record = config_records::put_mark(&self.config.configs_topic, name, mark);
@@ -137,11 +139,13 @@ impl Herder {
         let topic = &self.config.configs_topic;
         let tasks = wanted_tasks(target, &plan);
         let records = config_records::put_connector(topic, name, &properties, target, tasks);
-        // What is run is planned once the log has said it, here as everywhere.
+        // Like every other worker, this one plans the connector only when it reads the records
+        // back.
         self.write(records).await.map_err(Refusal::Log)
     }
 
-    /// Deletes a connector; its topics and offsets stay. Ends once its task has, within a bound.
+    /// Deletes a connector, but keeps its topics and offsets. Waits, up to a timeout, until its
+    /// tasks have stopped.
     ///
     /// # Errors
     /// Not found, or the log fails.
@@ -151,7 +155,8 @@ impl Herder {
         let bound = self.end_bound(name);
         let topic = &self.config.configs_topic;
         let mut records = config_records::delete(topic, name, self.configs().tasks(name));
-        // One of the same name that is made later is not its file's.
+        // Remove the mark, so that a later connector of the same name is not attributed to the
+        // file.
         if self.configs().mark(name).is_some() {
             records.push(config_records::put_mark(topic, name, None));
         }
@@ -160,7 +165,7 @@ impl Herder {
         drop(turn);
         let ended = async {
             if let Some(mut status) = status {
-                // The runner drops its end of the status when it has ended.
+                // The runner drops the status sender when it exits.
                 drop(status.wait_for(|_| false).await);
             }
             self.wait_for_others(name).await;
@@ -169,8 +174,8 @@ impl Herder {
         Ok(())
     }
 
-    /// Sets what is wanted of a connector. Stopping ends once the task has, within a bound, so
-    /// that its offsets can be changed next.
+    /// Sets a connector's target state. For a stop, waits up to a timeout until the tasks have
+    /// stopped, so that the offsets can be changed next.
     ///
     /// # Errors
     /// Not found, or the log fails.
@@ -194,21 +199,23 @@ impl Herder {
             Ok(plan) => {
                 config_records::put_target(topic, name, target, wanted_tasks(target, &plan))
             }
-            // Without a plan there are no tasks to speak of, whatever is wanted.
+            // An invalid configuration has no tasks in any target state.
             Err(_) => config_records::put_target(topic, name, target, &[]),
         }
     }
 
-    /// Stops a connector and makes its source let go of what it keeps for it; says what that was.
+    /// Stops a connector and releases the resources that its source holds for it. Returns a
+    /// description of what was released.
     ///
     /// # Errors
-    /// Not found, or the source refuses or cannot be asked: the connector is then stopped.
+    /// Not found, or the source rejects the request or is unreachable. In the latter cases the
+    /// connector stays stopped.
     pub(crate) async fn release(&self, name: &str) -> Result<Option<String>, Refusal> {
         self.set_target(name, TargetState::Stopped).await?;
         let _turn = self.turn().await?;
         let plan = self.stopped(name)?;
         let tasks = plan.readers().into_iter();
-        // At once: others wait for the turn.
+        // Release concurrently, because other changes are waiting for the lock.
         let released = join_all(tasks.map(|task| self.release_task(task))).await;
         let released: Vec<_> = released.into_iter().collect::<Result<_, _>>()?;
         let released: Vec<String> = released.into_iter().flatten().collect();
@@ -229,7 +236,7 @@ impl Herder {
             Ok(Ok(released)) => Ok(released),
             Ok(Err(error)) if error.retry == Retry::Never => Err(Refusal::Connector(failed(error))),
             Ok(Err(mut error)) => {
-                // The task is stopped: nothing tries again by itself.
+                // The task is stopped, so nothing retries automatically.
                 error.remedy = "retry when the source is reachable".to_owned();
                 Err(Refusal::Source(failed(error)))
             }
@@ -248,7 +255,8 @@ impl Herder {
             self.wait_for_others(name).await;
             self.wait_until_said_stopped(name).await;
         };
-        // Another request may want it to run, or gone, by now: then it never is.
+        // Another request may have resumed or deleted the connector, in which case it never reaches
+        // STOPPED.
         let mut configs = self.configs.subscribe();
         let overtaken = configs.wait_for(|configs| configs.target(name) != TargetState::Stopped);
         let settled = async {
@@ -260,10 +268,10 @@ impl Herder {
         drop(tokio::time::timeout(self.end_bound(name), settled).await);
     }
 
-    /// Waits until the topic of statuses says that it is stopped: other workers answer by that, also of a
-    /// connector that is here.
+    /// Waits until the status topic shows the connector as stopped. Other workers answer from that
+    /// topic, even for a connector that runs here.
     async fn wait_until_said_stopped(&self, name: &str) {
-        // What was read so far may end with the stop before this one.
+        // Catch up first: the last status read so far may be from an earlier stop.
         if let Err(error) = self.read_statuses().await {
             tracing::debug!(%error, "the status topic could not be read to the end");
         }
@@ -278,13 +286,13 @@ impl Herder {
         drop(self.round.subscribe().wait_for(|round| !round.has_tasks_of(name)).await);
     }
 
-    /// How long a request waits for a connector to end, which may drain as long as it is configured.
+    /// Returns the time to wait for a connector to stop, based on its drain timeout.
     fn end_bound(&self, name: &str) -> Duration {
         let planned = self.plan(name).map(|plan| plan.settings.drain_timeout);
         end_bound(planned.unwrap_or(self.config.drain_timeout))
     }
 
-    /// Starts a connector anew, and its tasks where that is asked for, each after it was drained.
+    /// Restarts a connector and, if requested, its tasks. Each task is drained first.
     ///
     /// # Errors
     /// Not found, or the log fails.
@@ -293,15 +301,15 @@ impl Herder {
         self.known(name)?;
         let told = config_records::restart(&self.config.configs_topic, name, restart);
         self.write(vec![told]).await.map_err(Refusal::Log)?;
-        // What could not be run before may have tasks now.
+        // A connector whose configuration was invalid before may have tasks now.
         let changed = self.changed_tasks(name);
         if changed.is_empty() { Ok(()) } else { self.write(changed).await.map_err(Refusal::Log) }
     }
 
-    /// Starts a task of this worker anew, after it was drained.
+    /// Drains and restarts a task that runs on this worker.
     ///
     /// # Errors
-    /// Not found, or it is on its way from one worker to another.
+    /// Not found, or the task is being moved between workers.
     pub(crate) fn restart_task(&self, name: &str, id: u32) -> Result<(), Refusal> {
         self.known(name)?;
         let is_here = self.runners.restart(name, |task, _| task == id);

@@ -1,5 +1,5 @@
-//! Keeps one connector as its operator wants it: as many tasks as its plan has, each with a runner,
-//! and the connector's own standing.
+//! Keeps one connector in its target state: maintains a runner for each planned task, and the
+//! connector's own status.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,51 +16,51 @@ use crate::status::{State, Status};
 use crate::task::{Line, Shared, TaskWish, failed, runner};
 use crate::telemetry::counters;
 
-/// Pause before what could not be fenced is fenced again.
+/// Delay before a failed fencing attempt is retried.
 const FENCE_PAUSE: Duration = Duration::from_secs(1);
 
-/// What a part says that was given away.
+/// Activity text of a connector that this worker no longer runs.
 const LEFT: &str = "Shut down by its worker";
 
-/// What is wanted of a connector, and which part of it is this worker's.
+/// The desired state of a connector, with the part of it that is assigned to this worker.
 #[derive(Clone)]
 pub(crate) enum ConnectorWish {
-    /// Run its tasks.
+    /// Run the tasks.
     Run(Arc<Plan>, Portion),
-    /// Drain its tasks, and keep them waiting.
+    /// Drain the tasks and keep them paused.
     Pause(Arc<Plan>, Portion),
-    /// Drain its tasks, and end them.
+    /// Drain and remove the tasks.
     Stop(Option<Arc<Plan>>, Portion),
-    /// The configuration cannot be run, for this reason.
+    /// Fail the connector, because its configuration has this error.
     Refuse(ConnectorError, Portion),
-    /// Drain its tasks, and end all.
+    /// Drain the tasks and exit the runner.
     Leave,
-    /// The same, and remove all statuses.
+    /// Drain the tasks, delete all statuses and exit the runner.
     Vanish,
 }
 
-/// What of a connector is here.
+/// The parts of a connector that currently run on this worker.
 #[derive(Clone, Default)]
 pub(crate) struct Here {
     connector: bool,
-    /// By their ids.
+    /// The task handles by task ID.
     tasks: BTreeMap<u32, Line>,
 }
 
 impl Here {
-    /// Whether it is no more than `portion`.
+    /// Returns true if nothing outside `portion` runs on this worker.
     pub(crate) fn is_within(&self, portion: &Portion) -> bool {
         let tasks = self.tasks.keys().all(|id| portion.has_task(*id));
         tasks && (!self.connector || portion.has_connector())
     }
 
-    /// Whether any task is here.
+    /// Returns true if any task is on this worker.
     pub(crate) fn has_tasks(&self) -> bool {
         !self.tasks.is_empty()
     }
 }
 
-/// The worker's hold on a connector that is kept.
+/// The worker's handle to a connector's runner.
 pub(crate) struct Handle {
     wish: watch::Sender<ConnectorWish>,
     status: watch::Receiver<Status>,
@@ -69,7 +69,7 @@ pub(crate) struct Handle {
 }
 
 impl Handle {
-    /// Keeps connector `name`, once `predecessor` has ended.
+    /// Spawns the runner of connector `name`. It starts after `predecessor` has exited.
     pub(crate) fn spawn(
         name: &str,
         wish: ConnectorWish,
@@ -93,7 +93,7 @@ impl Handle {
         let span = tracing::error_span!("connector", connector = name);
         let life = async move {
             if let Some(predecessor) = predecessor {
-                // Its panic, if it had one, is in the log already.
+                // Any panic of the predecessor has already been logged.
                 drop(predecessor.await);
             }
             runner.run().await;
@@ -102,46 +102,46 @@ impl Handle {
         Self { wish, status: shown, here, ended }
     }
 
-    /// Says what is wanted from now on.
+    /// Sets the connector's desired state.
     pub(crate) fn send(&self, wish: ConnectorWish) {
         self.wish.send_replace(wish);
     }
 
-    /// Restarts these of its tasks, as far as they are here; whether any is.
+    /// Restarts the local tasks that `which` selects. Returns true if there were any.
     pub(crate) fn restart(&self, which: impl Fn(u32, &Status) -> bool) -> bool {
         let here = self.here.borrow();
         let tasks = here.tasks.iter().filter(|(id, line)| which(**id, &line.status()));
         tasks.map(|(_, line)| line.repeat()).count() > 0
     }
 
-    /// How the connector itself stands.
+    /// Returns the status of the connector instance.
     pub(crate) fn status(&self) -> Status {
         self.status.borrow().clone()
     }
 
-    /// What its tasks that are here are doing.
+    /// Returns the statuses of the local tasks.
     pub(crate) fn tasks(&self) -> BTreeMap<u32, Status> {
         self.here.borrow().tasks.iter().map(|(id, line)| (*id, line.status())).collect()
     }
 
-    /// Sees what of it is here from now on.
+    /// Subscribes to the parts of the connector that run on this worker.
     pub(crate) fn watch_here(&self) -> watch::Receiver<Here> {
         self.here.clone()
     }
 
-    /// Sees how the connector itself stands from now on.
+    /// Subscribes to the status of the connector instance.
     pub(crate) fn watch(&self) -> watch::Receiver<Status> {
         self.status.clone()
     }
 
-    /// Sends the last wish, `Leave` or `Vanish`, and returns the runner to wait for.
+    /// Sends the final state, `Leave` or `Vanish`, and returns the runner's join handle.
     pub(crate) fn end(self, wish: ConnectorWish) -> JoinHandle<()> {
         self.send(wish);
         self.ended
     }
 }
 
-/// A task that is kept.
+/// A local task with its runner and current plan.
 struct Kept {
     line: Line,
     plan: TaskPlan,
@@ -150,7 +150,7 @@ struct Kept {
 }
 
 impl Kept {
-    /// Has it run what is wanted; what is wanted already goes on undisturbed.
+    /// Sends the plan and the pause flag to the task, unless both are unchanged.
     fn steer(&mut self, plan: &TaskPlan, paused: bool) {
         if self.paused == paused && self.plan.is(plan) {
             return;
@@ -167,14 +167,14 @@ fn task_wish(plan: &TaskPlan, paused: bool) -> TaskWish {
 struct ConnectorRunner {
     name: String,
     version: Option<&'static str>,
-    /// What it has warned of.
+    /// The configuration warnings that were last logged.
     warnings: Vec<String>,
     wishes: watch::Receiver<ConnectorWish>,
     status: watch::Sender<Status>,
-    /// What others see of its part.
+    /// Publishes the parts of the connector that run on this worker.
     here: watch::Sender<Here>,
     tasks: BTreeMap<u32, Kept>,
-    /// Which part of the connector is here.
+    /// The part of the connector that is assigned to this worker.
     portion: Portion,
     shared: Arc<Shared>,
 }
@@ -227,7 +227,7 @@ impl ConnectorRunner {
         }
     }
 
-    /// Takes note of its part. The connector itself is given away with a word.
+    /// Adopts a new portion. Reports UNASSIGNED if the connector instance was revoked.
     async fn take(&mut self, portion: Portion) {
         if self.portion.has_connector() && !portion.has_connector() {
             self.stand(State::Unassigned, None, LEFT).await;
@@ -236,7 +236,8 @@ impl ConnectorRunner {
         self.show();
     }
 
-    /// What is left of a deleted connector is for the worker that had it to remove.
+    /// Removes a deleted connector's status and active topics, if this worker owned the connector
+    /// instance.
     async fn vanish(&self) {
         if !self.portion.has_connector() {
             return;
@@ -252,7 +253,8 @@ impl ConnectorRunner {
         counters::running(&self.name, 0, false);
         let activity = "Stopped by an operator; the stored offset is kept";
         self.stand(State::Stopped, None, activity).await;
-        // What the source keeps meanwhile is looked at through any of the tasks.
+        // Any task's pipeline can report how much log the source retains while the connector is
+        // stopped.
         let pipeline = plan.and_then(|plan| plan.tasks.first()?.source().cloned());
         let retention_probe = self.shared.retention_probe.clone().on(pipeline, self.status.clone());
         tokio::select! {
@@ -261,7 +263,7 @@ impl ConnectorRunner {
         }
     }
 
-    /// Waits for another wish; a worker that is gone counts as one to leave.
+    /// Waits until the desired state changes. A dropped sender counts as `Leave`.
     async fn changed(&mut self) {
         if self.wishes.changed().await.is_err() {
             let (sender, wishes) = watch::channel(ConnectorWish::Leave);
@@ -274,7 +276,7 @@ impl ConnectorRunner {
         self.version = plan.tasks.first().map(TaskPlan::version);
         self.warn_of(plan.warnings());
         self.stand(state, None, activity).await;
-        // What was kept while it did not run is for its tasks to say from now on.
+        // From now on the tasks report the source's retention.
         self.status.send_modify(|status| status.held = None);
     }
 
@@ -286,8 +288,9 @@ impl ConnectorRunner {
         }
     }
 
-    /// Fences those who ran its tasks before, whether any of them is here or not, and waits for
-    /// another wish. A worker that only prepares does it for others, which write in transactions already.
+    /// Fences the connector's previous tasks, even if none runs here, and waits until the desired
+    /// state changes. A worker in `preparing` mode does this for workers that already write in
+    /// transactions.
     async fn fence_or_change(&mut self, plan: &Plan) {
         let is_source = plan.tasks.first().and_then(TaskPlan::source).is_some();
         let support = self.shared.worker.exactly_once;
@@ -308,11 +311,12 @@ impl ConnectorRunner {
         }
     }
 
-    /// Has those tasks of `plan` that are this worker's, and no others.
+    /// Runs the tasks of `plan` that are assigned to this worker, and stops all others.
     async fn keep(&mut self, plan: &Plan, paused: bool) {
         let own = plan.tasks.iter().filter(|task| self.portion.has_task(task.id()));
         let wanted: BTreeMap<u32, TaskPlan> = own.map(|task| (task.id(), task.clone())).collect();
-        // A partition that goes from one task to another must not be read by both for a moment.
+        // Stop tasks whose partitions change first, so that two tasks never read the same
+        // partition.
         let moved = |id: u32, kept: &Kept| {
             wanted.get(&id).is_none_or(|task| task.partitions() != kept.plan.partitions())
         };
@@ -331,13 +335,13 @@ impl ConnectorRunner {
         self.show();
     }
 
-    /// Ends all tasks, which are no more.
+    /// Stops all tasks and deletes their statuses.
     async fn end_all(&mut self) {
         let ended = self.end_tasks(|_, _| true).await;
         self.forget(ended.into_iter()).await;
     }
 
-    /// Drains these tasks at once, and waits until they have ended.
+    /// Drains the selected tasks concurrently and waits for them to exit. Returns their IDs.
     async fn end_tasks(&mut self, which: impl Fn(u32, &Kept) -> bool) -> Vec<u32> {
         let leaving: Vec<u32> =
             self.tasks.iter().filter(|(id, kept)| which(**id, kept)).map(|(id, _)| *id).collect();
@@ -347,7 +351,7 @@ impl ConnectorRunner {
             }
         }
         for id in &leaving {
-            // It stays in sight until it has ended. Its panic, if it had one, is in the log already.
+            // The task stays listed until it has exited. Any panic has already been logged.
             if let Some(kept) = self.tasks.get_mut(id) {
                 drop((&mut kept.ended).await);
             }
@@ -357,7 +361,7 @@ impl ConnectorRunner {
         leaving
     }
 
-    /// Removes the statuses of tasks that are no more.
+    /// Deletes the statuses of tasks that no longer exist.
     async fn forget(&self, tasks: impl Iterator<Item = u32>) {
         let topic = &self.shared.worker.status_topic;
         let gone = tasks.map(|id| Work::Task(self.name.clone(), id).status_tombstone(topic));
@@ -372,7 +376,8 @@ impl ConnectorRunner {
         self.here.send_replace(Here { connector: self.portion.has_connector(), tasks });
     }
 
-    /// Moves to a state, here and in the status topic.
+    /// Sets the connector's state, and writes it to the status topic if this worker owns the
+    /// connector instance.
     async fn stand(&self, state: State, error: Option<ConnectorError>, activity: &str) {
         self.status.send_modify(|status| status.enter(state, error, activity));
         if self.portion.has_connector() {

@@ -1,4 +1,4 @@
-//! Why the herder rejects a request. `rest::error` turns it into an HTTP response.
+//! The herder's error type. `rest::error` turns it into an HTTP response.
 
 use std::time::Duration;
 
@@ -6,112 +6,112 @@ use axum::http::StatusCode;
 use highwater_connector::{ConnectorError, Problem};
 use highwater_kafka::KafkaError;
 
-/// Why a request is refused.
+/// The reason why a request was rejected or failed.
 #[derive(Debug)]
 pub(crate) enum Refusal {
-    /// 404.
+    /// 404: the connector or its status does not exist.
     NotFound(String),
-    /// 404 of what is no connector.
+    /// 404: something other than a connector does not exist.
     Unknown(Thing, String),
-    /// 409.
+    /// 409: the connector already exists.
     Exists(String),
-    /// 409: a file of the server wants the connector so.
+    /// 409: the connector is managed by a file on the server.
     Declared {
-        /// The connector.
+        /// The connector's name.
         name: String,
         /// The file's name.
         file: String,
     },
-    /// 400.
+    /// 400: the request is invalid.
     BadRequest(String),
-    /// 400: the body is not what the path takes.
+    /// 400: the request body cannot be parsed.
     Unreadable {
-        /// Why not.
+        /// The parse error.
         why: String,
-        /// What it takes.
+        /// The expected form of the body.
         form: &'static str,
     },
     /// 400: the connector of this name must be stopped first.
     NotStopped(String),
     /// 409: a move no longer has the consequences that its plan showed.
     StalePlan(String),
-    /// 409: the consumer group of a sink has members, who alone may store its offsets.
+    /// 409: a sink's consumer group has active members, and only they may commit its offsets.
     GroupInUse {
-        /// The connector.
+        /// The connector's name.
         connector: String,
-        /// Its group.
+        /// The consumer group.
         group: String,
         /// Some of the members.
         members: String,
-        /// How long one counts that is heard of no more.
+        /// The session timeout, after which an unresponsive member is removed.
         session: Duration,
     },
-    /// 400 with the number of errors and each of them.
+    /// 400: the configuration has these errors.
     Invalid(Vec<Problem>),
-    /// 409: nobody can do it until the workers have shared out their work.
+    /// 409: no worker can handle the request until a rebalance completes.
     Rebalancing(String),
-    /// 409: the worker that has to do it cannot be reached.
+    /// 409: the worker that must handle the request is unreachable.
     Unreached {
-        /// Where that worker is.
+        /// That worker's URL.
         url: String,
-        /// Why not.
+        /// The connection error.
         why: String,
     },
-    /// 421: the worker that has to do it would not know who asks.
+    /// 421: the caller's login cannot be forwarded to the worker that must handle the request.
     CallerUnknownThere {
-        /// Where that worker is.
+        /// That worker's URL.
         url: String,
-        /// Who asks.
+        /// The caller's name.
         caller: String,
     },
-    /// 500: the worker that has to do it is not trusted, or does not trust this one.
+    /// 500: the TLS handshake with the worker that must handle the request failed.
     Untrusted {
-        /// Where that worker is.
+        /// That worker's URL.
         url: String,
-        /// What TLS says.
+        /// The TLS error.
         why: String,
     },
-    /// 400: the connector refuses.
+    /// 400: the connector rejects the request.
     Connector(ConnectorError),
-    /// 500: the source cannot be asked.
+    /// 500: the source cannot be queried.
     Source(ConnectorError),
-    /// 500: the log fails at a change.
+    /// 500: a write to the log failed, so the outcome is unknown.
     Log(KafkaError),
-    /// 500: the log cannot be read, before or without a change.
+    /// 500: the log cannot be read. Nothing was changed.
     Unread(KafkaError),
-    /// 500: a part of the worker panicked, or took longer than a request may.
+    /// 500: a part of the worker panicked, or the request timed out.
     Broken(String),
     /// Any other status, with its own text.
     Http(StatusCode, String),
 }
 
-/// What may be asked for by a name that is not there, beside a connector.
+/// The kinds of named resource, other than connectors, that a request may fail to find.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Thing {
     Task,
-    /// A report, too.
+    /// An operator action or a report.
     Order,
     Plugin,
     Logger,
     LogLevel,
 }
 
-/// What Kafka Connect says.
+/// Kafka Connect's message for a request during a rebalance.
 const NO_LEADER: &str =
     "Cannot complete request because of a conflicting operation (e.g. worker rebalance)";
 
 impl Refusal {
-    /// No worker can make a change now.
+    /// Returns the error for a change that no worker can make during a rebalance.
     pub(crate) fn rebalancing() -> Self {
         Self::Rebalancing(NO_LEADER.to_owned())
     }
 
-    /// The worker that has to make a change cannot be reached.
+    /// Returns the error for an unreachable worker that must make the change.
     pub(crate) fn unreached(url: &str, why: &str) -> Self {
         Self::Unreached { url: url.to_owned(), why: why.to_owned() }
     }
 
-    /// What happened, in words.
+    /// Returns the error message.
     pub(crate) fn message(&self) -> String {
         match self {
             Self::NotFound(text)

@@ -1,7 +1,7 @@
-//! Shares the work with the other workers of a group (ADR 9).
+//! Membership in the worker group (ADR 9).
 //!
-//! All of them follow the same topics of state. The leader of their group says who runs what; what
-//! changes hands is ended by who has it, and given to the next in the round after.
+//! All workers follow the same state topics, and the group's leader assigns the work. Work that
+//! moves is stopped by its owner, and assigned to the new owner in the next rebalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -24,58 +24,59 @@ use crate::distributed::{
     protocol,
 };
 
-/// How often the member hears that its worker lives, while that works on something.
+/// Interval at which the worker tells its group member that it is still alive.
 const HEAR: Duration = Duration::from_secs(1);
 
-/// Pause before a group is joined anew that did not let the worker in.
+/// Delay before rejoining after group membership failed.
 const REJOIN_PAUSE: Duration = Duration::from_secs(5);
 
-/// Pause before configurations are read again that could not be read to their end.
+/// Delay before retrying a failed read of the configuration topic.
 const READ_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long the others, who have joined, wait for what the leader has read to be done.
+/// Maximum time that a rebalance waits for the leader to apply the configuration changes that it
+/// has read.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// How long a join goes on while no broker answers, before it is said and begun anew.
+/// Time after which a join that no broker answers is reported and restarted.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The group as its leader saw it when it shared out last; nothing on other workers.
+/// The last rebalance as the leader saw it. Empty on other workers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Round {
-    /// What the workers had when they joined.
+    /// The work that the workers owned when they joined.
     claimed: BTreeSet<Work>,
-    /// Who has what since.
+    /// The owner of each unit of work after the rebalance.
     given: BTreeMap<Work, Peer>,
 }
 
 impl Round {
-    /// Who has a part.
+    /// Returns the worker to which `work` is assigned.
     pub(crate) fn owner(&self, work: &Work) -> Option<&Peer> {
         self.given.get(work)
     }
 
-    /// Whether anybody may run a task of a connector.
+    /// Returns true if any worker may be running a task of the connector.
     pub(crate) fn has_tasks_of(&self, name: &str) -> bool {
         let is_task = |work: &&Work| matches!(work, Work::Task(of, _) if of == name);
         self.claimed.iter().chain(self.given.keys()).any(|work| is_task(&work))
     }
 }
 
-/// The worker's life in its group.
+/// The background task that maintains group membership, and its stop signal.
 pub(crate) struct Joined {
     leave_off: oneshot::Sender<()>,
     life: JoinHandle<Option<Member>>,
 }
 
-/// What became of the first attempt to join.
+/// Reports the failure of the first attempt to join.
 type First = oneshot::Sender<KafkaError>;
 
 impl Herder {
-    /// Joins the group. Returns once this worker has its share, or the start time-out is over: it then
-    /// goes on by itself.
+    /// Joins the group. Returns when this worker has an assignment or the start timeout expires.
+    /// After a timeout, joining continues in the background.
     ///
     /// # Errors
-    /// When the group does not let it in.
+    /// The group rejects this worker.
     pub(crate) async fn join(self: &Arc<Self>, sharing: Sharing) -> Result<(), KafkaError> {
         let (failed, failure) = oneshot::channel();
         let (leave_off, asked) = oneshot::channel();
@@ -101,10 +102,10 @@ impl Herder {
         }
     }
 
-    /// Takes no more part in sharing out. The member that is returned still beats.
+    /// Stops taking part in rebalances. The returned member still sends heartbeats.
     pub(crate) async fn leave_off(&self) -> Option<Member> {
         let Joined { leave_off, life } = self.joined.lock().await.take()?;
-        // It may have ended by itself.
+        // The task may already have exited.
         let _ = leave_off.send(());
         life.await.ok().flatten()
     }
@@ -113,13 +114,14 @@ impl Herder {
         Peer { id: self.config.worker_id.clone(), url: sharing.url.clone() }
     }
 
-    /// Takes what the group has given; whether something was ended, which others wait for.
+    /// Applies a new assignment. Returns true if work was revoked, in which case the worker must
+    /// rejoin so that others can receive it.
     async fn take(&self, assigned: Assigned) -> bool {
         let Assigned { identity, leads, assignment, lease } = assigned;
         let (leader, workers, has) = match protocol::decode::<Share>(&assignment) {
             Ok(Share { leader, workers, has }) => (Some(leader), workers, has),
             Err(error) => {
-                // What it had may be given to others.
+                // The previous work may have been assigned to other workers.
                 tracing::error!(%error, "the leader's assignment cannot be decoded; this worker runs nothing");
                 (None, Vec::new(), BTreeSet::new())
             }
@@ -142,8 +144,8 @@ impl Herder {
         if self.shared.cluster.write_under(lease.clone()) {
             self.close_journals().await;
         }
-        // What is new is nobody's until it is known how it is configured: others may have begun with
-        // what this worker has not read.
+        // Catch up with the configuration topic before starting new work: other workers may already
+        // use configurations that this worker has not read.
         while let Err(error) = self.read_configs().await {
             tracing::warn!(%error, "the configuration topic could not be read to the end");
             sleep(READ_PAUSE).await;
@@ -152,27 +154,27 @@ impl Herder {
             }
         }
         self.runners.assign(membership(has));
-        // At once: one whose check hangs takes its time-out, and no more for all of them.
+        // Plan concurrently, so that the timeouts of hanging validations overlap.
         join_all(self.names().iter().map(|name| self.replan(name))).await;
         self.update_wanted();
         self.tell_all();
         ends
     }
 
-    /// Ends what is not this worker's any more, and waits until it has ended.
+    /// Stops the work that is not in `assignment`, and waits until it has stopped.
     async fn narrow(&self, assignment: LocalAssignment) {
         self.runners.assign(assignment);
         let ending = self.runners.portions();
         ending.iter().for_each(|(name, ..)| self.tell(name));
         for (_, mut here, portion) in ending {
-            // A runner that leaves drops its end.
+            // A runner that exits drops its sender, which ends the wait.
             let ended = here.wait_for(|here| !portion.is_empty() && here.is_within(&portion));
             drop(ended.await);
         }
         self.runners.have_left().await;
     }
 
-    /// What it had may be somebody else's.
+    /// Stops all work after the assignment was lost, because other workers may now own it.
     async fn lose(&self, reason: &str) {
         tracing::warn!(
             group = self.config.group_id,
@@ -185,14 +187,14 @@ impl Herder {
         self.close_journals().await;
     }
 
-    /// Their writers are under a lease that has ended.
+    /// Closes the journals, whose writers hold an expired lease.
     async fn close_journals(&self) {
         self.shared.journal.close().await;
         self.shared.active_topics.close().await;
     }
 }
 
-/// Lives in the group until it shall leave off, or the group does not let it in at first.
+/// Maintains group membership until asked to stop, or until the first join fails.
 async fn live(
     herder: Arc<Herder>,
     sharing: Sharing,
@@ -208,7 +210,7 @@ async fn live(
         };
         drop(member);
         herder.lose(&error.to_string()).await;
-        // Whoever still waits for the start is told; all others come back when they can.
+        // Report the error if startup is still waiting. Otherwise keep trying to rejoin.
         if !was_in && failed.take().is_some_and(|failed| failed.send(error).is_ok()) {
             return None;
         }
@@ -226,7 +228,7 @@ fn enter(herder: &Arc<Herder>, sharing: &Sharing) -> Member {
         session_timeout: sharing.session_timeout,
         heartbeat_interval: sharing.heartbeat_interval,
         rebalance_timeout: sharing.rebalance_timeout,
-        // The protocol itself waits for news.
+        // `is_stale` itself waits for changes, so no polling interval is needed.
         refresh_interval: Duration::ZERO,
         join_timeout: JOIN_TIMEOUT,
     };
@@ -238,10 +240,10 @@ fn enter(herder: &Arc<Herder>, sharing: &Sharing) -> Member {
     Member::join_group(&herder.shared.cluster.reader, settings, protocol)
 }
 
-/// Does what the group says until it is out of it for good, and says why.
+/// Handles group events until the membership fails, and returns the error.
 async fn follow(herder: &Arc<Herder>, member: &mut Member, was_in: &mut bool) -> KafkaError {
-    // Whether it has joined anew since it was assigned something. What came before that still waits
-    // to be heard, and a second join would say that nothing is held of what is being assigned.
+    // True if the worker has rejoined since its last assignment. Earlier events may still be
+    // queued, and a second join would claim none of the work that is being assigned.
     let mut joins = false;
     loop {
         let must_join = match next(member).await {
@@ -272,7 +274,7 @@ async fn next(member: &mut Member) -> GroupEvent {
     }
 }
 
-/// Works on something, and has the member hear of it.
+/// Awaits `work` while periodically telling the member that the worker is alive.
 async fn heard<T>(member: &Member, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     loop {
@@ -283,11 +285,11 @@ async fn heard<T>(member: &Member, work: impl Future<Output = T>) -> T {
     }
 }
 
-/// What the group shares out.
+/// The group protocol that assigns connectors and tasks.
 struct SharingOut {
     herder: Weak<Herder>,
     peer: Peer,
-    /// All that was shared out last.
+    /// All work as of the last assignment.
     wanted: BTreeSet<Work>,
 }
 
@@ -312,7 +314,7 @@ impl GroupProtocol for SharingOut {
         if let Err(error) = herder.hear_configs().await {
             tracing::warn!(%error, "assigning work from configurations that may be out of date");
         }
-        // What takes longer is shared out in the next round.
+        // Changes that take longer to apply are assigned in the next rebalance.
         drop(timeout(SETTLE, herder.act()).await);
         herder.update_wanted();
         self.wanted = herder.wanted.borrow().clone();
@@ -336,12 +338,12 @@ impl GroupProtocol for SharingOut {
             self.herder.upgrade().filter(|_| leads).map(|herder| herder.wanted.subscribe());
         let Some(mut wanted) = wanted else { return std::future::pending().await };
         let changed = wanted.wait_for(|wanted| *wanted != self.wanted).await.is_ok();
-        // Else the worker has ended.
+        // The wait fails only if the worker has shut down.
         if changed { Ok(true) } else { std::future::pending().await }
     }
 }
 
-/// One whose word cannot be read gets nothing.
+/// Decodes a member's metadata. A member with invalid metadata is assigned no work.
 fn claim(member: GroupMember) -> Option<(String, Claim)> {
     match protocol::decode(&member.metadata) {
         Ok(claim) => Some((member.member_id, claim)),
@@ -353,7 +355,8 @@ fn claim(member: GroupMember) -> Option<(String, Claim)> {
     }
 }
 
-/// Requests that are for one would come to the other.
+/// Logs an error if two workers advertise the same URL, because requests for one would reach the
+/// other.
 fn warn_of_namesakes(claims: &BTreeMap<String, Claim>) {
     let mut urls = BTreeSet::new();
     for Claim { worker, .. } in claims.values() {

@@ -1,5 +1,5 @@
-//! Whether the worker makes progress (KIP-1017): it takes its turn for a change, the log answers, and
-//! which of its tasks do not move.
+//! The worker's health check (KIP-1017): whether changes can proceed, whether the log responds, and
+//! which tasks make no progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use super::Herder;
 use crate::distributed::{LocalAssignment, Work};
 use crate::status::{RemoteStatus, State, Whereabouts};
 
-/// How long an answer of the log counts: whoever asks more often costs it nothing.
+/// Time for which the result of a log probe is cached, so that frequent checks add no load.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// Tasks that are named, at most.
+/// Maximum number of tasks in each list.
 const NAMED: usize = 100;
 
-/// What the log was last asked, and whether it answered.
+/// The time and result of the last probe of the log.
 #[derive(Debug, Default)]
 pub(crate) struct LogProbe(Mutex<Option<(Instant, Result<(), String>)>>);
 
 impl LogProbe {
-    /// Asks the log for the end of the configs topic.
+    /// Requests the end offset of the configuration topic, unless a recent result is cached.
     async fn ask(&self, herder: &Herder, limit: Duration) -> Result<(), String> {
         let mut last = self.0.lock().await;
         if let Some((at, answer)) = &*last
@@ -44,14 +44,14 @@ impl LogProbe {
     }
 }
 
-/// How the worker is.
+/// The result of the worker's health check.
 pub(crate) enum Health {
     Healthy,
-    /// What it could not do in time.
+    /// The worker is unhealthy for this reason.
     Stuck(String),
 }
 
-/// Looks, within the worker's time for it.
+/// Checks the worker's health within `health_timeout`.
 pub(crate) async fn look(herder: &Herder) -> Health {
     let limit = herder.config.health_timeout;
     let seconds = limit.as_secs_f64();
@@ -74,7 +74,7 @@ pub(crate) async fn look(herder: &Herder) -> Health {
     if failures.is_empty() { Health::Healthy } else { Health::Stuck(failures.join("; ")) }
 }
 
-/// The tasks of all workers: this one's, and apart from them what the others have said of theirs.
+/// Summarizes this worker's tasks and, separately, the tasks that other workers have reported.
 pub(crate) fn tasks(herder: &Herder) -> Value {
     let mut tasks = own_tasks(herder);
     tasks["worker_id"] = json!(herder.config.worker_id);
@@ -88,7 +88,7 @@ pub(crate) fn tasks(herder: &Herder) -> Value {
     tasks
 }
 
-/// The worker's tasks: how many in each state, which have failed, and which do not move.
+/// Summarizes this worker's tasks: the count in each state, the failed tasks and the blocked tasks.
 fn own_tasks(herder: &Herder) -> Value {
     let statuses = herder.runners.tasks();
     let tasks = statuses.iter().flat_map(|(name, tasks)| {
@@ -113,7 +113,7 @@ fn own_tasks(herder: &Herder) -> Value {
     json!({ "tasks": counts, "failed": failed, "still": still })
 }
 
-/// The tasks of connectors that are there which this worker does not run.
+/// Returns the tasks of existing connectors that are not assigned to this worker.
 fn remote(herder: &Herder) -> Vec<(String, u32, RemoteStatus)> {
     let configs = herder.configs();
     let (assignment, book) = (herder.assignment(), herder.shared.statuses.borrow());
@@ -128,7 +128,8 @@ fn remote(herder: &Herder) -> Vec<(String, u32, RemoteStatus)> {
     tasks.collect()
 }
 
-/// Tasks of others: how many in each state, which have failed, and whose worker is gone.
+/// Summarizes other workers' tasks: the count in each state, the failed tasks, and the tasks whose
+/// worker has left.
 fn others(tasks: &[(String, u32, RemoteStatus)]) -> Value {
     let (mut counts, mut failed, mut gone) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (name, id, part) in tasks {

@@ -49,10 +49,10 @@ use health::LogProbe;
 use reconciler::Folder;
 use runners::Runners;
 
-/// How long between attempts to reach the log at start.
+/// Delay between attempts to reach the log at startup.
 const START_RETRY: Duration = Duration::from_millis(200);
 
-/// Holds the wanted state of all connectors and runs this worker's share of them.
+/// Holds the desired state of all connectors and runs this worker's share of them.
 pub(crate) struct Herder {
     pub(crate) config: WorkerConfig,
     pub(crate) plugins: Plugins,
@@ -60,27 +60,27 @@ pub(crate) struct Herder {
     pub(crate) shared: Arc<Shared>,
     configs: watch::Sender<ConfigState>,
     pub(crate) plans: PlanCache,
-    /// All work that there is, for the leader of a group to share out.
+    /// All connectors and tasks that the group's leader has to assign.
     wanted: watch::Sender<BTreeSet<Work>>,
-    /// What the group was when this worker shared out last.
+    /// The last rebalance that this worker led.
     pub(crate) round: watch::Sender<Round>,
     joined: tokio::sync::Mutex<Option<Joined>>,
     pub(crate) runners: Runners,
     /// The folder of connector files.
     pub(crate) folder: Folder,
-    /// One change at a time, as with Kafka Connect's herder.
+    /// Serializes changes, as Kafka Connect's herder does.
     turn: tokio::sync::Mutex<()>,
     config_tail: tokio::sync::Mutex<Replay>,
-    /// What was read of configurations and is still to be done, in this order.
+    /// The effects of configuration records that have been read but not yet applied, in log order.
     pending_effects: Mutex<VecDeque<Effect>>,
-    /// Who does it: one at a time, while others read on.
+    /// Held while effects are applied. Other callers can keep reading the topic meanwhile.
     acting: tokio::sync::Mutex<()>,
     status_tail: tokio::sync::Mutex<Replay>,
     followers: Mutex<Vec<AbortHandle>>,
     probe: LogProbe,
 }
 
-/// What the log says of a connector at one time.
+/// A snapshot of a connector's stored configuration and task configurations.
 struct Given {
     properties: Properties,
     revision: u64,
@@ -88,8 +88,8 @@ struct Given {
 }
 
 impl Herder {
-    /// Restores everything from the log and, where it shares its work with nobody, starts what shall
-    /// run; tries again while the log cannot be reached, within the start time-out.
+    /// Restores the state from the log and, on a standalone worker, starts the connectors. Retries
+    /// until the start timeout while the log is unreachable.
     pub(crate) async fn start(
         config: WorkerConfig,
         plugins: Plugins,
@@ -116,27 +116,28 @@ impl Herder {
         Ok(herder)
     }
 
-    /// All configurations as they are now.
+    /// Returns the current configurations of all connectors.
     pub(crate) fn configs(&self) -> watch::Ref<'_, ConfigState> {
         self.configs.borrow()
     }
 
-    /// Names of all connectors.
+    /// Returns the names of all connectors.
     pub(crate) fn names(&self) -> Vec<String> {
         self.configs().names().map(str::to_owned).collect()
     }
 
-    /// What of the work is this worker's.
+    /// Returns this worker's current assignment.
     pub(crate) fn assignment(&self) -> watch::Ref<'_, LocalAssignment> {
         self.shared.assignment.borrow()
     }
 
-    /// Whether it alone changes what operators want.
+    /// Returns true if this worker is the leader or standalone, and may therefore change
+    /// configurations.
     pub(crate) fn leads(&self) -> bool {
         self.assignment().leads()
     }
 
-    /// A connector's properties.
+    /// Returns a connector's properties.
     ///
     /// # Errors
     /// Not found.
@@ -145,19 +146,19 @@ impl Herder {
         properties.ok_or_else(|| Refusal::NotFound(format!("Connector {name} not found")))
     }
 
-    /// The plugin of a configuration, when this worker has it.
+    /// Returns the plugin that a configuration names, if this worker has it.
     pub(crate) fn plugin(&self, properties: &Properties) -> Option<&Plugin> {
         let class = properties.get(keys::CLASS)?;
         self.plugins.find(class)
     }
 
-    /// What follows from a connector's configuration as it is stored.
+    /// Returns the cached plan for a connector's stored configuration.
     pub(crate) fn plan(&self, name: &str) -> Planned {
         self.plans.get(name)
     }
 
-    /// What follows from a configuration, whether it is stored or not, with the tasks that are
-    /// `stored`, if any are.
+    /// Plans a configuration, which need not be stored. Uses the task configurations in `stored`,
+    /// if there are any.
     pub(crate) async fn planned(
         &self,
         name: &str,
@@ -167,8 +168,8 @@ impl Herder {
         task_plan::within_time(name, properties, stored, &self.plugins, &self.config).await
     }
 
-    /// What follows from a connector's configuration as the log says it. How the leader has divided its
-    /// work counts for all.
+    /// Plans a connector's stored configuration, unless the cached plan is current. The leader's
+    /// division into tasks applies on all workers.
     pub(crate) async fn replan(&self, name: &str) {
         let Some(given) = self.given(name) else { return };
         if !self.plans.fits(name, given.revision, &given.tasks) {
@@ -176,7 +177,8 @@ impl Herder {
         }
     }
 
-    /// The same, whether there is a plan already or not: the one that there is counts until then.
+    /// Plans a connector's stored configuration even if the cached plan is current. The cached plan
+    /// stays in use until the new one is ready.
     pub(crate) async fn plan_anew(&self, name: &str) {
         if let Some(given) = self.given(name) {
             self.plan_given(name, given).await;
@@ -200,15 +202,15 @@ impl Herder {
         } else {
             (own, Division::Own)
         };
-        // Kept until it is set: whoever deletes it next removes its plan.
+        // Hold the borrow until the plan is set, so that a later deletion removes this plan.
         let configs = self.configs();
-        // Else whoever changed or deleted it meanwhile has seen to its plan.
+        // If the revision changed, the concurrent update or deletion has already handled the plan.
         if configs.revision(name) == revision {
             self.plans.set(name, revision, planned, division);
         }
     }
 
-    /// What a connector is doing, as far as this worker knows.
+    /// Returns a connector's status, as far as this worker knows it.
     ///
     /// # Errors
     /// Not found.
@@ -217,7 +219,7 @@ impl Herder {
         let (own, assignment) = self.runners.statuses(name);
         let book = self.shared.statuses.borrow();
         let remote = |said: &StoredStatus| {
-            // Its own word of before, on what is not its any more.
+            // This worker wrote the status earlier, for work that it no longer owns.
             if said.worker_id == self.shared.worker.worker_id {
                 return Seen::Here(Status::let_go().into());
             }
@@ -230,7 +232,7 @@ impl Herder {
         let (own, own_tasks) = own.unzip();
         let here = own.filter(|_| assignment.has(&whole)).map(|own| Seen::Here(own.into()));
         let connector = here.or_else(|| book.get(&whole).map(remote));
-        // One that no worker was given yet exists all the same.
+        // A connector that has not been assigned yet still exists.
         let exists = self.configs().properties(name).is_some();
         let nobodys = || exists.then(|| Seen::Here(Status::unassigned().into()));
         let connector = connector.or_else(nobodys);
@@ -242,47 +244,47 @@ impl Herder {
         }
     }
 
-    /// Drains all tasks and ends them.
+    /// Drains and stops all tasks, then leaves the group.
     pub(crate) async fn shutdown(&self) {
         let _turn = self.turn.lock().await;
-        // First of all: nothing is given to it any more.
+        // Stop taking part in rebalances first, so that no new work is assigned.
         let member = self.leave_off().await;
         self.followers.lock().drain(..).for_each(|follower| follower.abort());
         self.runners.end_all().await;
         if let Some(member) = member {
             member.leave().await;
         }
-        // The log ends next, and its client would complain that it is gone.
+        // The log shuts down next, and open clients would log errors about it.
         self.shared.journal.close().await;
         self.shared.active_topics.close().await;
     }
 
-    /// Waits for its turn to change something.
+    /// Acquires the lock that serializes changes.
     ///
     /// # Errors
-    /// It is another worker that makes changes, since it waited.
+    /// This worker is not the leader once it has the lock.
     pub(crate) async fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Refusal> {
         let turn = self.turn.lock().await;
         if self.leads() { Ok(turn) } else { Err(Refusal::rebalancing()) }
     }
 
-    /// Whether any worker may run a task of a connector.
+    /// Returns true if any worker may be running a task of the connector.
     pub(crate) fn has_tasks_of(&self, name: &str) -> bool {
         self.runners.has_tasks_of(name) || self.round.borrow().has_tasks_of(name)
     }
 
-    /// Writes records of the configs topic; on return what they say is done.
+    /// Writes records to the configuration topic, then reads them back and applies them.
     pub(crate) async fn write(&self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError> {
         self.shared.journal.write(records).await?;
         self.read_configs().await
     }
 
-    /// Tells all runners what is wanted.
+    /// Sends each connector's desired state to its runner.
     pub(crate) fn tell_all(&self) {
         self.names().iter().for_each(|name| self.tell(name));
     }
 
-    /// Tells a connector's runner what is wanted.
+    /// Sends a connector's desired state to its runner.
     pub(crate) fn tell(&self, name: &str) {
         self.runners.steer(name, |portion| self.wish(name, portion));
     }

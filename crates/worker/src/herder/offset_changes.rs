@@ -1,4 +1,4 @@
-//! Edits of stored offsets that an operator asks for (rule P8, KIP-875).
+//! Changes of stored offsets at an operator's request (rule P8, KIP-875).
 
 use std::sync::Arc;
 
@@ -21,21 +21,22 @@ pub(crate) struct Wanted {
     pub(crate) offset: Option<SourceOffset>,
 }
 
-/// How an edit was asked for.
+/// The options and audit details of an offset change.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
     /// Whether changes may be skipped. `None` leaves that to the source.
     pub(crate) allow_skip: Option<bool>,
-    /// Why, kept beside the offset.
+    /// The operator's reason, stored with the offset.
     pub(crate) reason: String,
     /// The authenticated user, for the history.
     pub(crate) who: Option<String>,
-    /// The history's sentence, if a plan has provided one.
+    /// The summary for the history, if a move plan provided one.
     pub(crate) summary: Option<String>,
 }
 
 impl Herder {
-    /// Stored offsets of a connector, those of other partitions than its present one included.
+    /// Returns a connector's stored offsets, including those of partitions from earlier
+    /// configurations.
     ///
     /// # Errors
     /// Not found, or the log fails.
@@ -44,7 +45,7 @@ impl Herder {
         if let Some(pipeline) = self.plan(name).ok().as_deref().and_then(Plan::sink) {
             return self.sink_offsets(pipeline).await;
         }
-        // What it is given as may be a reference.
+        // Prefer the plan's resolved topic name, because the property may be a reference.
         let planned = self.plan(name).ok();
         let planned = planned.as_ref().map(|plan| plan.settings.offsets_topic.as_deref());
         let named = properties.get(keys::OFFSETS_TOPIC).map(|topic| topic.trim());
@@ -61,18 +62,19 @@ impl Herder {
         Ok(stored.find(|it| it.partition == pipeline.partition).and_then(|it| it.offset))
     }
 
-    /// A source's stored offset in words; none of a connector that cannot be planned.
+    /// Describes a source's stored offset in sentences. Returns none if the connector has no valid
+    /// plan.
     pub(crate) fn explain(&self, name: &str, offset: &SourceOffset) -> Vec<String> {
         let plan = self.plan(name).ok();
         let source = plan.as_ref().and_then(|plan| plan.tasks.first()?.source());
         source.map_or_else(Vec::new, |pipeline| pipeline.connector.explain(offset))
     }
 
-    /// Stores or resets the offsets of the partitions given.
+    /// Stores or resets the offsets of the given partitions.
     ///
     /// # Errors
-    /// Nothing has changed then, unless the log failed: not stopped, a partition or offset that
-    /// does not fit, a refusal of the source.
+    /// The connector is not stopped, a partition or offset is invalid, the source rejects the
+    /// change, or the log fails. Nothing has changed unless the log failed.
     pub(crate) async fn alter_offsets(
         &self,
         name: &str,
@@ -90,7 +92,7 @@ impl Herder {
         self.change(&plan, &stored, wanted, terms).await
     }
 
-    /// Resets all offsets of a connector; without any, that is done.
+    /// Resets all offsets of a connector. Succeeds if there are none.
     ///
     /// # Errors
     /// As [`Self::alter_offsets`].
@@ -124,7 +126,8 @@ impl Herder {
         }
     }
 
-    /// The plan of a connector whose offsets may be changed.
+    /// Returns a connector's plan if the connector has fully stopped, so that its offsets may be
+    /// changed.
     pub(crate) fn stopped(&self, name: &str) -> Result<Arc<Plan>, Refusal> {
         self.properties(name)?;
         let ended =
@@ -135,7 +138,8 @@ impl Herder {
         self.plan(name).map_err(Refusal::Invalid)
     }
 
-    /// A task that somebody runs still must not commit an offset over the one that is set (KIP-618).
+    /// Fences an exactly-once connector's tasks, so that a zombie task cannot overwrite the new
+    /// offset (KIP-618).
     pub(crate) async fn fence(&self, plan: &Plan) -> Result<(), Refusal> {
         match plan.settings.delivery {
             Delivery::AtLeastOnce => Ok(()),
@@ -153,7 +157,7 @@ impl Herder {
         wanted: Vec<Wanted>,
         terms: &Terms,
     ) -> Result<(), Refusal> {
-        // At once: others wait for the turn.
+        // Validate concurrently, because other changes are waiting for the lock.
         let edits = wanted.into_iter().map(|wanted| self.edit(plan, stored, wanted, terms));
         let changes = join_all(edits).await.into_iter().collect::<Result<_, _>>()?;
         self.write_offsets(plan, changes, terms).await
@@ -228,8 +232,8 @@ impl Herder {
     }
 }
 
-/// Some of its fields name a partition, where the connector has no other with them: nobody can know a
-/// fingerprint before an offset is stored under it.
+/// Completes a partial partition if its fields match exactly one of the connector's partitions.
+/// Users cannot know a fingerprint before an offset is stored under it.
 fn completed(plan: &Plan, named: SourcePartition) -> SourcePartition {
     let mut readers = plan.readers();
     readers

@@ -1,4 +1,5 @@
-//! Keeps the connectors as a folder of files says, by the changes that operators ask for, too.
+//! Keeps the connectors in line with a folder of connector files, using the same operations as the
+//! REST API.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,23 +17,23 @@ use super::error::Refusal;
 use crate::connectors_dir::{Change, Declaration, Look, changes};
 use crate::storage::Mark;
 
-/// How long a look at the folder may take before that is said.
+/// Time after which an unfinished folder scan is reported.
 const LOOK_PATIENCE: Duration = Duration::from_secs(30);
 
-/// After how long a change that was refused is tried again while its file stays as it is: what it
-/// depends on may have changed.
+/// Delay before a rejected change is retried although its file is unchanged. Its preconditions may
+/// have changed.
 const RETRY: Duration = Duration::from_secs(30);
 
-/// What is known of the folder, for those who ask.
+/// The latest results of scanning the folder.
 #[derive(Default)]
 pub(crate) struct FolderState {
-    /// The newest look; `None` before the first.
+    /// The latest scan. `None` before the first.
     look: Option<Look>,
-    /// What is wrong, by file; of the folder itself under no name.
+    /// Errors by file name. The empty name stands for the folder itself.
     wrong: BTreeMap<String, String>,
 }
 
-/// A folder of connector files; nothing where the server has none.
+/// The folder of connector files, if the server has one.
 #[derive(Default)]
 pub(crate) struct Folder {
     path: Option<PathBuf>,
@@ -44,20 +45,20 @@ impl Folder {
         Self { path, state: Mutex::default() }
     }
 
-    /// Whether the folder has this file, as far as is known.
+    /// Returns true if the latest scan found this file, or if the folder has not been scanned yet.
     fn has(&self, file: &str) -> bool {
         let state = self.state.lock();
         self.path.is_some() && state.look.as_ref().is_none_or(|look| look.files.contains_key(file))
     }
 
-    /// What an operator should know of it.
+    /// Returns a finding for each error in the folder.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let Some(folder) = &self.path else { return Vec::new() };
         let state = self.state.lock();
         state.wrong.iter().map(|(file, why)| finding(folder, file, why)).collect()
     }
 
-    /// Says what is wrong now, each thing once.
+    /// Replaces the current errors, and logs each error that is new or resolved.
     fn tell(&self, wrong: BTreeMap<String, String>) {
         let Some(folder) = &self.path else { return };
         let mut state = self.state.lock();
@@ -88,16 +89,16 @@ fn finding(folder: &Path, file: &str, why: &str) -> Finding {
     .about(format!("file {}", place(folder, file).display()))
 }
 
-/// Where something is wrong: a file, or the folder itself, which goes under no name.
+/// Returns the path of a file, or of the folder itself for the empty name.
 fn place(folder: &Path, file: &str) -> PathBuf {
     if file.is_empty() { folder.to_owned() } else { folder.join(file) }
 }
 
 impl Herder {
-    /// Refuses a change of a connector that a file wants.
+    /// Rejects a change to a connector that a file manages.
     ///
     /// # Errors
-    /// The file's name.
+    /// `Declared`, with the file's name.
     pub(crate) fn check_undeclared(&self, name: &str) -> Result<(), Refusal> {
         let file = self.configs().mark(name).map(|mark| mark.file.clone());
         match file.filter(|file| self.folder.has(file)) {
@@ -107,14 +108,14 @@ impl Herder {
     }
 }
 
-/// The task that follows the folder.
+/// The background task that scans the folder and applies its changes.
 pub(crate) struct Reconciler {
     stop: watch::Sender<bool>,
     ended: JoinHandle<()>,
 }
 
 impl Reconciler {
-    /// Follows the folder that the worker is configured with, where there is one.
+    /// Starts the task. Returns `None` if no folder is configured.
     pub(crate) fn start(herder: &Arc<Herder>) -> Option<Self> {
         let folder = herder.folder.path.clone()?;
         let (stop, stopped) = watch::channel(false);
@@ -127,10 +128,10 @@ impl Reconciler {
         Some(Self { stop, ended: tokio::spawn(reconcile_loop.run(stopped)) })
     }
 
-    /// Ends it; a change that it has begun is done.
+    /// Stops the task, after it completes the change in progress.
     pub(crate) async fn stop(self) {
         self.stop.send_replace(true);
-        // Its panic, if it had one, is in the log already.
+        // Any panic of the task has already been logged.
         drop(self.ended.await);
     }
 }
@@ -138,9 +139,9 @@ impl Reconciler {
 struct ReconcileLoop {
     herder: Arc<Herder>,
     folder: PathBuf,
-    /// The look before; `None` before the first.
+    /// The previous scan. `None` before the first.
     before: Option<Look>,
-    /// Changes that were refused, by file: which, why, and when.
+    /// Rejected changes by file name: the definition, the error and the time of the attempt.
     refused: BTreeMap<String, (Declaration, String, Instant)>,
 }
 
@@ -160,7 +161,8 @@ impl ReconcileLoop {
         }
     }
 
-    /// Looks at the folder. One that does not answer has one look that waits, and no more.
+    /// Scans the folder. A scan that hangs is reported and awaited, so that blocked threads do not
+    /// accumulate.
     async fn look(&self) -> Result<Look, String> {
         let (folder, before) = (self.folder.clone(), self.before.clone().unwrap_or_default());
         let mut looking = tokio::task::spawn_blocking(move || Look::at(&folder, &before));
@@ -202,7 +204,7 @@ impl ReconcileLoop {
         self.before = Some(look);
     }
 
-    /// What is to be said of a folder that has lost everything.
+    /// Returns an error message if the folder is empty although connectors were created from it.
     fn empty(&self, look: &Look) -> Option<String> {
         let configs = self.herder.configs();
         let made = configs.marks().keys().filter(|name| configs.properties(name).is_some()).count();
@@ -244,7 +246,7 @@ impl ReconcileLoop {
         if tried.is_some_and(|(_, _, when)| when.elapsed() < RETRY) {
             return;
         }
-        // Boxed: the whole of it is too deep for this one's type.
+        // Boxed, because the future would exceed the compiler's type depth limit.
         match Box::pin(self.herder.declare(&declaration, &mark)).await {
             Ok(()) => {
                 self.refused.remove(&file);

@@ -1,4 +1,4 @@
-//! What a worker restores from the log when it starts.
+//! Restores a worker's state from the log at startup.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use crate::storage::{
 use crate::task::{Fences, RetentionProbe, Shared};
 use crate::telemetry::MeterRegistry;
 
-/// Reads everything; writes nothing but the topics that are missing.
+/// Reads the state topics and builds the herder. Creates missing topics, but writes no records.
 ///
 /// # Errors
-/// When the log cannot be used.
+/// The log is unavailable.
 pub(crate) async fn restore(
     config: &WorkerConfig,
     plugins: &Plugins,
@@ -96,12 +96,12 @@ async fn plans(configs: &ConfigState, plugins: &Plugins, worker: &WorkerConfig) 
         let planned = task_plan::within_time(name, &properties, &[], plugins, worker).await;
         plans.set(name, configs.revision(name), planned, Division::Own);
     });
-    // At once: one whose check hangs takes its time-out, and no more for all of them.
+    // Plan concurrently, so that the timeouts of hanging validations overlap.
     join_all(each).await;
     plans
 }
 
-/// The tasks that a connector shall have now, as they are stored.
+/// Returns the task configurations that should be stored for a connector in this target state.
 pub(crate) fn wanted_tasks(target: TargetState, plan: &task_plan::Plan) -> &[Properties] {
     match target {
         TargetState::Started | TargetState::Paused => &plan.stored,
@@ -109,8 +109,8 @@ pub(crate) fn wanted_tasks(target: TargetState, plan: &task_plan::Plan) -> &[Pro
     }
 }
 
-/// Records for the tasks of a connector that are stored otherwise than they are run: this worker
-/// divides its work in another way than the one before, or not all of its tasks are stored.
+/// Returns the records that rewrite a connector's task configurations, if the stored ones are
+/// incomplete or differ from this worker's plan.
 pub(crate) fn changed_tasks(
     topic: &str,
     name: &str,
@@ -134,7 +134,7 @@ async fn read_configs(cluster: &Cluster, topic: &str) -> Result<(ConfigState, Re
     let mut state = ConfigState::default();
     let mut tail = Replay::open(&cluster.reader, &cluster.admin, topic).await?;
     tail.catch_up(&mut |record| {
-        // What was asked for before this start is done.
+        // Discard the effects: requests from before this start are not repeated.
         let _ = state.apply(record.key.as_deref(), record.value.as_deref());
     })
     .await?;

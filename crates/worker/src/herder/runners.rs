@@ -1,5 +1,5 @@
-//! The runners of the connectors of which this worker has a part, and which part of the work that is:
-//! both change behind one lock, so that nothing is started that was taken away a moment before.
+//! The runners of this worker's connectors. The runners and the assignment change under one lock,
+//! so that work that was just revoked is never started.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::distributed::{LocalAssignment, Portion};
 use crate::status::{Blocked, State, Status, unconfirmed_since};
 use crate::task::Shared;
 
-/// How tasks stand, by their ids.
+/// Task statuses by task ID.
 pub(crate) type TaskStatuses = BTreeMap<u32, Status>;
 
-/// See the module's text.
+/// The runners of all connectors that have a part on this worker.
 pub(crate) struct Runners {
     shared: Arc<Shared>,
     kept: Mutex<Kept>,
@@ -28,8 +28,8 @@ pub(crate) struct Runners {
 #[derive(Default)]
 struct Kept {
     running: BTreeMap<String, Handle>,
-    /// Of connectors that have gone elsewhere or are deleted, and have not ended. Who is made under
-    /// such a name next waits for it.
+    /// Runners of revoked or deleted connectors that have not exited yet. A new runner of the same
+    /// name waits for its predecessor.
     leaving: BTreeMap<String, JoinHandle<()>>,
 }
 
@@ -38,14 +38,14 @@ impl Runners {
         Self { shared: Arc::clone(shared), kept: Mutex::default(), log_full: Mutex::default() }
     }
 
-    /// Says which part of the work is this worker's from now on.
+    /// Replaces this worker's assignment.
     pub(crate) fn assign(&self, assignment: LocalAssignment) {
         let _kept = self.kept.lock();
         self.shared.assignment.send_replace(assignment);
     }
 
-    /// Tells a connector's runner what is wanted of this worker's part, starting it where there is none.
-    /// One that has no part here any more leaves.
+    /// Sends the desired state to a connector's runner, spawning one if needed. If no part of the
+    /// connector is assigned here, stops the runner instead.
     pub(crate) fn steer(&self, name: &str, wish: impl FnOnce(Portion) -> ConnectorWish) {
         let mut kept = self.kept.lock();
         let portion = self.shared.assignment.borrow().portion(name);
@@ -64,12 +64,12 @@ impl Runners {
         }
     }
 
-    /// Has the runner of a connector that is deleted end.
+    /// Stops the runner of a deleted connector.
     pub(crate) fn vanish(&self, name: &str) {
         self.kept.lock().leave(name, ConnectorWish::Vanish);
     }
 
-    /// Drains all tasks, and waits until they have ended.
+    /// Drains all tasks, and waits until all runners have exited.
     pub(crate) async fn end_all(&self) {
         let Kept { running, leaving } = std::mem::take(&mut *self.kept.lock());
         let ending: Vec<_> = running.into_values().map(|it| it.end(ConnectorWish::Leave)).collect();
@@ -78,7 +78,7 @@ impl Runners {
         }
     }
 
-    /// Waits until those have ended of whose connector this worker has no part.
+    /// Waits for the exiting runners of connectors that have no part assigned here.
     pub(crate) async fn have_left(&self) {
         let gone: Vec<_> = {
             let mut kept = self.kept.lock();
@@ -94,7 +94,8 @@ impl Runners {
         }
     }
 
-    /// What of each connector is here from now on, and which part of it is this worker's.
+    /// Returns, for each runner, the connector's name, a watch of its running parts, and its
+    /// assigned portion.
     pub(crate) fn portions(&self) -> Vec<(String, watch::Receiver<Here>, Portion)> {
         let (kept, assignment) = (self.kept.lock(), self.shared.assignment.borrow());
         let portion = |(name, handle): (&String, &Handle)| {
@@ -103,7 +104,8 @@ impl Runners {
         kept.running.iter().map(portion).collect()
     }
 
-    /// How a connector itself and its tasks stand that are here, and what this worker has of the work.
+    /// Returns the statuses of a connector and its local tasks, if it has a runner here, together
+    /// with the current assignment.
     pub(crate) fn statuses(&self, name: &str) -> (Option<(Status, TaskStatuses)>, LocalAssignment) {
         let kept = self.kept.lock();
         let here =
@@ -111,7 +113,7 @@ impl Runners {
         (here, self.shared.assignment.borrow().clone())
     }
 
-    /// How the tasks of all connectors stand that are here.
+    /// Returns the statuses of all local tasks, by connector name.
     pub(crate) fn tasks(&self) -> BTreeMap<String, TaskStatuses> {
         let kept = self.kept.lock();
         kept.running
@@ -133,18 +135,18 @@ impl Runners {
         tasks
     }
 
-    /// Whether any task of a connector is here.
+    /// Returns true if any task of the connector is on this worker.
     pub(crate) fn has_tasks_of(&self, name: &str) -> bool {
         let kept = self.kept.lock();
         kept.running.get(name).is_some_and(|handle| handle.watch_here().borrow().has_tasks())
     }
 
-    /// Sees how a connector itself stands from now on; its end is that of the runner.
+    /// Subscribes to the status of a connector instance. The channel closes when its runner exits.
     pub(crate) fn watch(&self, name: &str) -> Option<watch::Receiver<Status>> {
         self.kept.lock().running.get(name).map(Handle::watch)
     }
 
-    /// Restarts these of a connector's tasks, as far as they are here; whether any is.
+    /// Restarts the connector's local tasks that `which` selects. Returns true if there were any.
     pub(crate) fn restart(&self, name: &str, which: impl Fn(u32, &Status) -> bool) -> bool {
         let kept = self.kept.lock();
         kept.running.get(name).is_some_and(|handle| handle.restart(which))

@@ -1,5 +1,5 @@
-//! Offsets of a sink connector, which are those of its consumer group: seen and edited in Kafka
-//! Connect's form (KIP-875).
+//! Reads and changes a sink's offsets, which are its consumer group's, in Kafka Connect's format
+//! (KIP-875).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,10 +25,10 @@ pub(super) const OFFSET: &str = "kafka_offset";
 type Wishes = BTreeMap<TopicPartition, Option<i64>>;
 
 impl Herder {
-    /// What the group has committed.
+    /// Returns the committed offsets of the sink's consumer group.
     ///
     /// # Errors
-    /// When the log fails.
+    /// The log fails.
     pub(crate) async fn sink_offsets(
         &self,
         pipeline: &Arc<SinkPipeline>,
@@ -39,11 +39,11 @@ impl Herder {
         Ok(offsets.iter().map(|(partition, offset)| stored(partition, *offset)).collect())
     }
 
-    /// Stores or removes the offsets of the partitions given.
+    /// Stores or removes the offsets of the given partitions.
     ///
     /// # Errors
-    /// Nothing has changed then, unless the log failed: one that does not fit, a partition that is not
-    /// there, a group with members, or a refusal of the sink.
+    /// An entry is invalid, a partition does not exist, the group has members, the sink rejects the
+    /// change, or the log fails. Nothing has changed unless the log failed.
     pub(crate) async fn alter_sink_offsets(
         &self,
         pipeline: &Arc<SinkPipeline>,
@@ -73,7 +73,7 @@ impl Herder {
         self.shared.journal.write(record).await.map_err(Refusal::Log)
     }
 
-    /// Deletes the group; where there is none, that is done.
+    /// Deletes the sink's consumer group. Succeeds if it does not exist.
     ///
     /// # Errors
     /// As [`Self::alter_sink_offsets`].
@@ -110,8 +110,8 @@ impl Herder {
         self.history_record(&pipeline.name, changes.collect(), terms).await
     }
 
-    /// An offset is set where there is something to read. A broker would store the others and say of
-    /// one that it is not.
+    /// Rejects offsets for partitions that do not exist. A broker would report such a partition but
+    /// still store the other offsets.
     async fn check_partitions(
         &self,
         pipeline: &SinkPipeline,
@@ -131,8 +131,8 @@ impl Herder {
         }
     }
 
-    /// While a group has members, they alone may store its offsets. One that was killed is a member
-    /// until its session has ended, and a static one that has stopped as well.
+    /// Rejects the change if the group has members, because only they may commit offsets. A killed
+    /// member, or a stopped static one, stays in the group until its session expires.
     async fn check_group(&self, pipeline: &SinkPipeline) -> Result<(), Refusal> {
         self.shared.remove_dead_members(&pipeline.sink.consumer.group).await;
         let described = self.shared.cluster.admin.describe_group(&pipeline.sink.consumer.group);
@@ -156,7 +156,7 @@ impl Herder {
     }
 }
 
-/// What is not there of a partition.
+/// Returns an error message if the topic or the partition does not exist.
 fn missing(at: &TopicPartition, topics: &[TopicDescription]) -> Option<String> {
     let Some(topic) = topics.iter().find(|topic| *topic.name == *at.topic) else {
         return Some(format!("{TOPIC} {:?} does not exist", at.topic));
@@ -169,12 +169,12 @@ fn missing(at: &TopicPartition, topics: &[TopicDescription]) -> Option<String> {
     })
 }
 
-/// Members of a group that are named, at most.
+/// Maximum number of group members listed in an error.
 const NAMED: usize = 3;
 
 fn in_use(pipeline: &SinkPipeline, members: &[GroupMemberDescription]) -> Refusal {
     let consumer = &pipeline.sink.consumer;
-    // What a client calls itself may hold anything.
+    // Escape the names, because clients can choose any text.
     let named = members.iter().take(NAMED).map(|member| match &member.instance_id {
         Some(instance) => format!("static member {instance:?} at {:?}", member.client_host),
         None => format!("{:?} at {:?}", member.client_id, member.client_host),
@@ -191,7 +191,8 @@ fn in_use(pipeline: &SinkPipeline, members: &[GroupMemberDescription]) -> Refusa
     }
 }
 
-/// What a failure to change a group's offsets means: one that has got members since is in use.
+/// Maps a failed change of group offsets to an error. The group may have gained members since the
+/// check.
 fn refusal(pipeline: &SinkPipeline, error: KafkaError) -> Refusal {
     let in_use_by_others = [ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC];
     if in_use_by_others.into_iter().any(|code| error.is(code)) {
@@ -216,7 +217,7 @@ pub(super) fn stored(at: &TopicPartition, offset: i64) -> StoredOffset {
     }
 }
 
-/// One entry of a request. Numbers may stand as text.
+/// Parses one entry of a request. Numbers may be given as strings.
 pub(super) fn wish(wanted: &Wanted) -> Result<(TopicPartition, Option<i64>), Refusal> {
     let refused = |what: String| Refusal::BadRequest(what);
     let partition = &wanted.partition.0;

@@ -10,7 +10,8 @@ use super::{Herder, Refusal};
 use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::silent;
 
-/// Longer than the default connect timeouts, so that a source can name the address that is silent.
+/// Timeout of a source check. It exceeds the default connect timeouts, so that a source can report
+/// which address did not respond.
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Herder {

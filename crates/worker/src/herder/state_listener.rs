@@ -1,5 +1,5 @@
-//! Does what the topics of state say, whichever worker wrote it: what operators want, and how all parts
-//! stand.
+//! Follows the configuration and status topics, and applies their records regardless of which
+//! worker wrote them.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -16,10 +16,10 @@ use crate::status::{State, Status};
 use crate::storage::{ConfigState, Effect, News, Restart, status_store};
 use crate::telemetry::LogLevel;
 
-/// Pause before a topic is looked at again that could not be read.
+/// Delay before retrying a state topic that could not be read.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// A topic of state.
+/// A state topic that the herder follows.
 #[derive(Clone, Copy, Debug)]
 enum Topic {
     Configs,
@@ -27,7 +27,7 @@ enum Topic {
 }
 
 impl Herder {
-    /// Follows the topics until it ends.
+    /// Spawns the background tasks that follow the state topics and apply them until shutdown.
     pub(crate) fn follow(self: &Arc<Self>) {
         for topic in [Topic::Configs, Topic::Statuses] {
             let follower = tokio::spawn(follow(Arc::downgrade(self), topic)).abort_handle();
@@ -53,20 +53,20 @@ impl Herder {
         }
     }
 
-    /// Reads the configurations to their end, and does what they say.
+    /// Reads the configuration topic to its end and applies the effects.
     ///
     /// # Errors
-    /// When the log cannot be read; what could be read is done.
+    /// The log cannot be read. The records read so far are still applied.
     pub(crate) async fn read_configs(&self) -> Result<(), KafkaError> {
         let read = self.hear_configs().await;
         self.act().await;
         read
     }
 
-    /// Reads the configurations to their end.
+    /// Reads the configuration topic to its end and queues the effects.
     ///
     /// # Errors
-    /// When the log cannot be read.
+    /// The log cannot be read.
     pub(crate) async fn hear_configs(&self) -> Result<(), KafkaError> {
         let mut each = |record: highwater_kafka::ReadRecord| {
             self.configs.send_modify(|configs| {
@@ -77,7 +77,7 @@ impl Herder {
         self.config_tail.lock().await.catch_up(&mut each).await
     }
 
-    /// Does what was read, whoever read it. What hangs keeps nobody from reading on.
+    /// Applies the queued effects. An effect that hangs does not block reading the topic.
     pub(crate) async fn act(&self) {
         let _acting = self.acting.lock().await;
         let effects: Vec<Effect> = self.pending_effects.lock().iter().cloned().collect();
@@ -87,16 +87,16 @@ impl Herder {
                 self.do_one(effect).await;
             }
         });
-        // At once: one whose check hangs takes its time-out, and no more for all of them.
+        // Handle connectors concurrently, so that the timeouts of hanging validations overlap.
         join_all(each).await;
-        // Not before: who is held up and given up leaves it to the next.
+        // Dequeue only now, so that the next call applies the effects if this one is cancelled.
         self.pending_effects.lock().drain(..effects.len());
     }
 
-    /// Reads the statuses to their end.
+    /// Reads the status topic to its end.
     ///
     /// # Errors
-    /// When the log cannot be read.
+    /// The log cannot be read.
     pub(crate) async fn read_statuses(&self) -> Result<(), KafkaError> {
         let active_topics = &self.shared.active_topics;
         let mut each = |record: highwater_kafka::ReadRecord| {
@@ -119,7 +119,7 @@ impl Herder {
         }
     }
 
-    /// Has a connector run as it is wanted now.
+    /// Brings a connector's plan and runner in line with its stored configuration.
     async fn settle(&self, name: &str) {
         let exists = self.configs().properties(name).is_some();
         if exists {
@@ -144,11 +144,11 @@ impl Herder {
         }
     }
 
-    /// As who leads: has the log say which tasks are run, and removes statuses of what is not there,
-    /// left by a crash.
+    /// On the leader, rewrites outdated task configurations and deletes statuses that a crash left
+    /// behind.
     ///
     /// # Errors
-    /// When the log cannot be written.
+    /// The log cannot be written.
     pub(crate) async fn lead(&self) -> Result<(), KafkaError> {
         let _turn = self.turn.lock().await;
         if !self.leads() {
@@ -178,7 +178,7 @@ impl Herder {
         restore::changed_tasks(topic, name, &self.configs(), &self.plan(name))
     }
 
-    /// All work of all connectors as the log says it.
+    /// Returns all connectors and tasks in the configuration topic.
     fn everything(&self) -> BTreeSet<Work> {
         self.names().iter().flat_map(|name| self.works(name)).collect()
     }
@@ -189,10 +189,12 @@ impl Herder {
         std::iter::once(Work::Connector(name.to_owned())).chain(tasks).collect()
     }
 
-    /// Says what there is to share out: nothing of a connector whose tasks are about to be others.
+    /// Recomputes the work to assign. Omits connectors whose stored task configurations are about
+    /// to be rewritten.
     pub(crate) fn update_wanted(&self) {
         self.wanted.send_if_modified(|old| {
-            // Seen behind the lock: of two that look, the later has the last word.
+            // Compute under the channel's lock, so that an older result never overwrites a newer
+            // one.
             let names = self.names();
             let orderly = names.iter().filter(|name| self.is_orderly(name));
             let wanted: BTreeSet<Work> = orderly.flat_map(|name| self.works(name)).collect();
@@ -215,8 +217,9 @@ impl Herder {
     }
 }
 
-/// Sets the log in order each time that the group has made this worker its leader. Apart from its life in
-/// the group, which goes on while a change waits for a source that does not answer.
+/// Reconciles the stored state after each assignment in which this worker is the leader. Runs in
+/// its own task, so that group membership continues while a change waits for an unresponsive
+/// source.
 async fn put_in_order(herder: Weak<Herder>, mut assignment: watch::Receiver<LocalAssignment>) {
     while assignment.changed().await.is_ok() {
         let Some(herder) = herder.upgrade() else { return };
@@ -226,7 +229,7 @@ async fn put_in_order(herder: Weak<Herder>, mut assignment: watch::Receiver<Loca
     }
 }
 
-/// Does what is read, apart from who reads on.
+/// Applies queued effects in its own task, so that reading the topic is never blocked.
 async fn do_what_is_read(herder: Weak<Herder>, mut configs: watch::Receiver<ConfigState>) {
     while configs.changed().await.is_ok() {
         let Some(herder) = herder.upgrade() else { return };
@@ -234,7 +237,7 @@ async fn do_what_is_read(herder: Weak<Herder>, mut configs: watch::Receiver<Conf
     }
 }
 
-/// Reads a topic whenever there is something new in it.
+/// Reads a state topic whenever it has new records.
 async fn follow(herder: Weak<Herder>, topic: Topic) {
     while let Some(strong) = herder.upgrade() {
         let news = match strong.news(topic).await {

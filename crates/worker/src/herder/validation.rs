@@ -1,4 +1,4 @@
-//! Whether a configuration that somebody gives may become a connector's.
+//! Validates a submitted connector configuration.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::plan::{Plan, Planned};
 use crate::plugins::Properties;
 use crate::storage::StoredOffset;
 
-/// How often a configuration is checked whose connector is changed each time meanwhile.
+/// Maximum number of validations of a configuration whose connector keeps changing concurrently.
 const ATTEMPTS: usize = 10;
 
-/// A configuration that may become a connector's, and the turn to store it.
+/// A validated configuration, with the lock under which it must be stored.
 pub(crate) struct Admitted<'a> {
     pub(crate) turn: MutexGuard<'a, ()>,
     pub(crate) properties: Properties,
@@ -23,12 +23,13 @@ pub(crate) struct Admitted<'a> {
 }
 
 impl Herder {
-    /// Checks the configuration that `wanted` makes for a connector: its name, its secrets, its keys, its
-    /// topics; and takes the turn to store it. Others have theirs while the connector's code checks it,
-    /// which may hang: where this connector was changed meanwhile, it is checked anew.
+    /// Validates the configuration that `wanted` returns (name, secrets, keys and topics) and
+    /// acquires the lock to store it. The lock is not held while the connector's own validation
+    /// runs, because that may hang. If the connector changed meanwhile, the validation is repeated.
     ///
     /// # Errors
-    /// What is wrong with it; or the connector was changed each time, or another worker makes changes.
+    /// The configuration is invalid, the connector changed during every attempt, or this worker is
+    /// not the leader.
     pub(crate) async fn admit(
         &self,
         name: &str,
@@ -49,18 +50,19 @@ impl Herder {
         Err(Refusal::rebalancing())
     }
 
-    /// What follows from a configuration that somebody gives, with the secrets that are stored in place of
-    /// their masks.
+    /// Validates and plans a submitted configuration, after replacing its masks with the stored
+    /// secrets.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The configuration's problems.
     pub(crate) async fn judged(&self, name: &str, properties: &mut Properties) -> Planned {
         let plan = self.fitting(name, properties).await?;
         self.check_others(&plan)?;
         Ok(plan)
     }
 
-    /// The same, whatever other connectors have.
+    /// Validates and plans a submitted configuration, without checking for conflicts with other
+    /// connectors.
     async fn fitting(&self, name: &str, properties: &mut Properties) -> Planned {
         self.checked(name, properties).await.map_err(size_limits::abridged)
     }
@@ -86,8 +88,9 @@ impl Herder {
         Ok(plan)
     }
 
-    /// Refuses records in another format than those before the stored offset. An offset that no task of this
-    /// server stored is Kafka Connect's, so the choice is still open.
+    /// Rejects a change of `debezium.defaults` once an offset is stored, because it changes the
+    /// record format. An offset that no task of this server stored is Kafka Connect's, so the
+    /// choice is still open.
     async fn check_format(
         &self,
         plan: &Plan,
@@ -132,7 +135,7 @@ impl Herder {
         self.check_claims(plan)
     }
 
-    /// What a connector claims is nobody else's.
+    /// Rejects a plan that claims a resource which another connector uses.
     fn check_claims(&self, plan: &Plan) -> Result<(), Vec<Problem>> {
         let others = self.plans.others(&plan.name);
         let others = others.iter().map(|other| (other.name.as_str(), other.claims.as_slice()));
@@ -148,7 +151,8 @@ impl Herder {
         }
     }
 
-    /// Rule R2: a topic has one owner.
+    /// Rejects a plan that would write an internal topic, or a topic that another connector owns
+    /// (rule R2).
     fn check_owner(&self, plan: &Plan) -> Result<(), Vec<Problem>> {
         let Some(topics) = &plan.topics else { return Ok(()) };
         if let Some(topic) = ownership::internal(topics) {
@@ -173,7 +177,7 @@ impl Herder {
     }
 }
 
-/// Its name may stand in the configuration, too.
+/// Adds the connector's name to its properties, or checks that the name in them matches.
 fn check_named(name: &str, properties: &mut Properties) -> Result<(), Refusal> {
     let named = properties.entry(keys::NAME.to_owned()).or_insert_with(|| name.to_owned());
     if named == name {
@@ -184,7 +188,7 @@ fn check_named(name: &str, properties: &mut Properties) -> Result<(), Refusal> {
     )))
 }
 
-/// Longest name of a connector, in bytes.
+/// Maximum length of a connector name, in bytes.
 const MAX_NAME: usize = 255;
 
 fn check_name(name: &str) -> Result<(), Refusal> {

@@ -1,5 +1,5 @@
-//! What lies between a connector and the log: converters between values and bytes, and the
-//! transforms beside them. Knows no task: what is done about a failure is decided elsewhere.
+//! The converters and transforms between a connector and the log. The caller decides how to handle
+//! their failures.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use crate::config::{
 use crate::plugins::{Properties, kinds};
 use crate::secrets::Redactor;
 
-/// What failed with a record, and how.
+/// A converter's or transform's failure on one record.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) stage: Stage,
-    /// Full name of the class of the converter or transform.
+    /// The full class name of the converter or transform.
     pub(crate) class: String,
     pub(crate) error: ConnectorError,
 }
 
-/// A converter and its place in a record.
+/// A converter for a record's key, value or headers.
 struct Placed {
     role: Role,
     class: String,
@@ -41,18 +41,18 @@ pub(crate) struct ConversionChain {
     value: Placed,
     header: Placed,
     pub(crate) chain: Arc<Chain>,
-    /// Takes what the configuration refers to out of what is said of a failure.
+    /// Removes resolved secrets from error messages.
     redactor: Redactor,
     /// On a trail, the rows that a gap record replaces if they fail here.
     pub(crate) gaps: SkipList,
 }
 
 impl ConversionChain {
-    /// The path that a connector's properties name; where they name no converter, the worker's is
-    /// taken with its own options, as Kafka Connect does.
+    /// Builds the chain that a connector's properties configure. Where they name no converter, the
+    /// worker's converter is used with the worker's options, as in Kafka Connect.
     ///
     /// # Errors
-    /// All that is wrong with them.
+    /// Returns all problems found.
     pub(crate) fn new(
         properties: &Properties,
         defaults: &DefaultConverters,
@@ -88,7 +88,7 @@ impl ConversionChain {
         self
     }
 
-    /// The first transform that may drop records or send them elsewhere.
+    /// Returns the first transform that may drop or reroute records.
     pub(crate) fn rerouting(&self) -> Option<&str> {
         self.chain.rerouting()
     }
@@ -97,7 +97,7 @@ impl ConversionChain {
         !self.chain.is_empty()
     }
 
-    /// What transforms make of a record; none when they drop it.
+    /// Applies the transforms. Returns `None` if they drop the record.
     pub(crate) fn transform(&self, record: Record) -> Result<Option<Record>, Box<Failure>> {
         if self.chain.is_empty() {
             return Ok(Some(record));
@@ -110,12 +110,12 @@ impl ConversionChain {
         failure
     }
 
-    /// The values of a record of the log.
+    /// Deserializes a log record into Connect values.
     pub(crate) async fn read(&self, record: &LogRecord) -> Result<Record, Box<Failure>> {
         self.values(record).await.map_err(|failure| self.redacted(failure))
     }
 
-    /// The bytes of a record for the log.
+    /// Serializes a record for the log.
     pub(crate) async fn write(&self, record: &Record) -> Result<OutgoingRecord, Box<Failure>> {
         self.bytes(record).await.map_err(|failure| self.redacted(failure))
     }
@@ -265,7 +265,7 @@ fn shape(class: &str, options: &Properties) -> Shape {
     }
 }
 
-/// Options that no converter has.
+/// Returns a problem for each option that no converter has.
 fn misspelt(properties: &Properties) -> Vec<Problem> {
     let of_place = |role| {
         let key = converter_key(role);
@@ -274,7 +274,7 @@ fn misspelt(properties: &Properties) -> Vec<Problem> {
     [Role::Key, Role::Value, Role::Header].into_iter().flat_map(of_place).collect()
 }
 
-/// A problem of the class has an empty key.
+/// Prefixes the problems' keys with the converter's key. An empty key refers to the class itself.
 fn prefixed(key: &str, problems: Vec<Problem>) -> Vec<Problem> {
     let full = |option: String| {
         if option.is_empty() { key.to_owned() } else { format!("{key}.{option}") }
@@ -282,7 +282,7 @@ fn prefixed(key: &str, problems: Vec<Problem>) -> Vec<Problem> {
     problems.into_iter().map(|problem| Problem { key: full(problem.key), ..problem }).collect()
 }
 
-/// The full name of the class of a kind that a configuration names.
+/// Returns the full name of a configured class of the given kind.
 fn full_name(kind: &str, named: &str) -> String {
     let classes = kinds::classes(kind);
     kinds::resolved(&classes, named).unwrap_or(named).to_owned()
@@ -328,7 +328,8 @@ mod tests {
 
     #[tokio::test]
     async fn without_a_word_the_workers_converters_count_with_their_own_options() {
-        // As in Kafka Connect, options without a class of the connector's own count for nothing.
+        // As in Kafka Connect, converter options are ignored unless the connector names the
+        // converter class.
         let conversion = conversion(&[("value.converter.schemas.enable", "false")]).unwrap();
         let enveloped = record(br#"{"schema":{"type":"string"},"payload":"a"}"#);
         let read = conversion.read(&enveloped).await.unwrap();

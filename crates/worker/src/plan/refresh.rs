@@ -1,5 +1,5 @@
-//! A task's plan with what its references lead to now: secrets change while a server runs, and each
-//! start of a task, and each question to its source, takes them as they are.
+//! Resolves the secret references of a task's plan again. Secrets can change while the server runs,
+//! so each task start and each query of a source uses their current values.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::plugins::{Properties, listed, panic_guard, silent};
 use crate::secrets::has_reference;
 
 impl TaskPlan {
-    /// See the module's text.
+    /// Returns the plan with the current values of its references.
     ///
     /// # Errors
-    /// When a reference leads nowhere, or to what does not fit.
+    /// A reference cannot be resolved, or its value is invalid.
     pub(crate) async fn fresh(&self, worker: &WorkerConfig) -> Result<Self, ConnectorError> {
         match self {
             Self::Source(pipeline) => Ok(Self::Source(pipeline.fresh(worker).await?)),
@@ -27,10 +27,10 @@ impl TaskPlan {
 }
 
 impl SourcePipeline {
-    /// See the module's text.
+    /// Returns the source pipeline with the current values of its references.
     ///
     /// # Errors
-    /// When a reference leads nowhere, or to what does not fit.
+    /// A reference cannot be resolved, or its value is invalid.
     pub(crate) async fn fresh(
         self: &Arc<Self>,
         worker: &WorkerConfig,
@@ -50,10 +50,10 @@ impl SourcePipeline {
 }
 
 impl SinkPipeline {
-    /// See the module's text.
+    /// Returns the sink pipeline with the current values of its references.
     ///
     /// # Errors
-    /// When a reference leads nowhere, or to what does not fit.
+    /// A reference cannot be resolved, or its value is invalid.
     pub(crate) async fn fresh(
         self: &Arc<Self>,
         worker: &WorkerConfig,
@@ -67,7 +67,8 @@ impl SinkPipeline {
     }
 }
 
-/// The new one, or the old one where there is none; both must lead to the same.
+/// Returns the new pipeline, or the old one if there is none. Fails if `leads_to` differs between
+/// them.
 fn unmoved<T, U: PartialEq>(
     old: &Arc<T>,
     new: Option<T>,
@@ -81,8 +82,8 @@ fn unmoved<T, U: PartialEq>(
     }
 }
 
-/// What `plan` makes of a configuration; `None` of one that refers to nothing. Reading files may
-/// take for ever: it has a thread of its own, which is given up after a while.
+/// Runs `plan` again, or returns `None` if the configuration has no references. Reading files can
+/// block indefinitely, so it runs on a validation thread with a timeout.
 async fn renewed<T: Send + 'static>(
     given: &Properties,
     worker: &WorkerConfig,
@@ -95,7 +96,8 @@ async fn renewed<T: Send + 'static>(
     let (limit, checks) = (worker.source_timeout, worker.checks.clone());
     let work = move || {
         let looked = worker.secrets.resolve(&given).map_err(|problems| unavailable(&problems))?;
-        // Between both looks a file may change: what the second one finds wrong is said by its key.
+        // `plan` resolves the references again. If a file changed in between, the error names the
+        // key.
         let planned = panic_guard::caught(|| plan(&worker));
         let planned =
             planned.map_err(|panic| panic_guard::panicked(&looked.redactor.text(&panic)))?;
@@ -111,7 +113,7 @@ async fn renewed<T: Send + 'static>(
     }
 }
 
-/// It may be that somebody is exchanging the file just now.
+/// Returns a retriable error, because the secret's file may be in the middle of being replaced.
 fn unavailable(problems: &[Problem]) -> ConnectorError {
     let what = format!("a secret is unavailable: {}", listed(problems));
     ConnectorError {
@@ -135,7 +137,8 @@ fn unfit(problems: &[Problem]) -> ConnectorError {
     )
 }
 
-/// Whose topics and source they are is checked where a configuration is given, and nowhere else.
+/// Returns the error for a reference that now resolves to another source, sink or topic. Ownership
+/// is checked only when a configuration is submitted.
 fn moved(name: &str) -> ConnectorError {
     ConnectorError::stop(
         "REFERENCE_MOVED",

@@ -16,25 +16,25 @@ use crate::secrets::{Redactor, Resolved};
 /// Everything that one run of a sink task needs.
 pub(crate) struct SinkPipeline {
     pub(crate) name: String,
-    /// Id of the task.
+    /// The task ID.
     pub(crate) task: u32,
     pub(crate) connector: Arc<dyn SinkConnector>,
     pub(crate) config: Config,
     pub(crate) settings: TaskSettings,
     pub(crate) sink: SinkSettings,
-    /// What lies between the log and the sink.
+    /// The converters and transforms between the log and the sink.
     pub(crate) conversion: Arc<ConversionChain>,
-    /// Its properties as they are stored, with references.
+    /// The stored properties, with references unresolved.
     pub(crate) given: Properties,
-    /// Takes what they refer to out of texts.
+    /// Removes resolved secrets from messages.
     pub(crate) redactor: Redactor,
 }
 
 impl SinkPipeline {
-    /// Checks the properties of task `task` of connector `name`.
+    /// Validates the properties of task `task` of connector `name`.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn plan(
         name: &str,
         task: u32,
@@ -61,7 +61,7 @@ impl SinkPipeline {
         if !problems.is_empty() {
             return Err(redactor.problems(problems, given));
         }
-        // The task is made to see whether the values fit each other, and dropped again.
+        // Create and drop a task, only to check that the values are consistent.
         connector
             .task(&config)
             .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;

@@ -1,4 +1,4 @@
-//! A source task's configuration, checked and resolved: what a run needs to know.
+//! A source task's configuration, validated and with its references resolved.
 
 use std::sync::Arc;
 
@@ -20,33 +20,33 @@ use crate::secrets::{Redactor, Resolved};
 /// Everything that one run of a source task needs.
 pub(crate) struct SourcePipeline {
     pub(crate) name: String,
-    /// Id of the task.
+    /// The task ID.
     pub(crate) task: u32,
     pub(crate) connector: Arc<dyn SourceConnector>,
-    /// Its properties as they are stored, with references.
+    /// The stored properties, with references unresolved.
     pub(crate) given: Properties,
-    /// Takes what they refer to out of texts.
+    /// Removes resolved secrets from messages.
     pub(crate) redactor: Redactor,
     pub(crate) config: Config,
     pub(crate) settings: TaskSettings,
     pub(crate) topics: Topics,
     pub(crate) partition: SourcePartition,
     pub(crate) fingerprint: String,
-    /// What lies between the source and the log, where the source yields values.
+    /// The transforms and converters. `None` if the source encodes its own records.
     pub(crate) conversion: Option<Arc<ConversionChain>>,
     /// The topic for skipped rows.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
-    /// The rows that an operator has allowed it to skip.
+    /// The rows that an operator has allowed the source to skip.
     pub(crate) skips: SkipList,
-    /// One for each partition, where it has several: they run in its place.
+    /// One pipeline per source partition, if the task has several. They run instead of this one.
     pub(crate) several: Vec<Arc<Self>>,
 }
 
 impl SourcePipeline {
-    /// Checks the properties of task `task` of connector `name`.
+    /// Validates the properties of task `task` of connector `name`.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn plan(
         name: &str,
         task: u32,
@@ -60,13 +60,13 @@ impl SourcePipeline {
         if !problems.is_empty() {
             return Err(redactor.problems(problems, properties));
         }
-        // The task is made to see whether the values fit each other, and dropped again.
+        // Create and drop a task, only to check that the values are consistent.
         connector
             .task(&config)
             .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
         let reader = |properties: &Properties| {
             let mut reader = Self::plan(name, task, connector, properties, worker)?;
-            // A task has one transactional id, and those who shared it would fence each other.
+            // A task has one transactional ID, and readers that shared it would fence each other.
             reader.settings.delivery = Delivery::AtLeastOnce;
             Ok::<_, Vec<Problem>>(Arc::new(reader))
         };
@@ -89,12 +89,12 @@ impl SourcePipeline {
         })
     }
 
-    /// One for each partition that the task reads.
+    /// Returns one pipeline for each source partition that the task reads.
     pub(crate) fn readers(self: &Arc<Self>) -> &[Arc<Self>] {
         if self.several.is_empty() { std::slice::from_ref(self) } else { &self.several }
     }
 
-    /// A call into the connector, isolated, whose error bears no secret of the configuration.
+    /// Awaits a call into the connector, catching panics and removing secrets from its error.
     pub(crate) async fn redacted<T>(
         &self,
         call: impl Future<Output = Result<T, ConnectorError>> + Send,
@@ -126,7 +126,8 @@ fn dead_letters(
     }
 }
 
-/// What lies between the source and the log.
+/// Builds a source's transforms and converters. Rejects transforms that could drop or reroute a
+/// trail's records.
 fn conversion(
     properties: &Properties,
     (topics, skips): (&Topics, &SkipList),
@@ -135,7 +136,7 @@ fn conversion(
 ) -> Result<Arc<ConversionChain>, Vec<Problem>> {
     let mut conversion = ConversionChain::new(properties, &worker.converters, redactor)?;
     match (&topics.routing, conversion.rerouting()) {
-        // Rule R2: a trail holds all that its source has committed.
+        // Rule R2: a trail holds everything that its source has committed.
         (Routing::Trail(trail), Some(transform)) => Err(vec![Problem::new(
             converter_keys::TRANSFORMS,
             format!(
@@ -151,7 +152,8 @@ fn conversion(
     }
 }
 
-/// The connector's part of `properties`. Converters and transforms check their own options.
+/// Parses the connector's own keys in `properties`. Converters and transforms validate their own
+/// options.
 fn own_config(
     connector: &dyn SourceConnector,
     properties: &Properties,
@@ -187,24 +189,24 @@ fn own_config(
     Err(strange.into_iter().map(not_taken).chain(parsed.err().unwrap_or_default()).collect())
 }
 
-/// The worker's part of a configuration and the connector's.
+/// A source's parsed configuration: the worker's settings and the connector's own.
 pub(crate) struct Parsed {
     pub(crate) settings: TaskSettings,
     pub(crate) config: Config,
-    /// What lies between the source and the log, where the source yields values.
+    /// The transforms and converters. `None` if the source encodes its own records.
     pub(crate) conversion: Option<Arc<ConversionChain>>,
     /// The topic for skipped rows.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
-    /// The rows that an operator has allowed it to skip.
+    /// The rows that an operator has allowed the source to skip.
     pub(crate) skips: SkipList,
-    /// Takes what the configuration refers to out of texts.
+    /// Removes resolved secrets from messages.
     pub(crate) redactor: Redactor,
 }
 
-/// Reads `given`, with what its references lead to now.
+/// Resolves the references in `given` and parses it.
 ///
 /// # Errors
-/// All problems of both at once.
+/// Returns all problems of the worker's keys and the connector's.
 pub(crate) fn parse(
     connector: &dyn SourceConnector,
     given: &Properties,

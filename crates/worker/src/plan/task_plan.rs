@@ -1,4 +1,4 @@
-//! A connector's configuration, checked and divided among its tasks.
+//! A connector's configuration, validated and divided among its tasks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::secrets::{Redactor, has_reference};
 
 const TASK_CLASS: &str = "task.class";
 
-/// What a run of one task needs to know.
+/// The validated configuration of one source or sink task.
 #[derive(Clone)]
 pub(crate) enum TaskPlan {
     Source(Arc<SourcePipeline>),
@@ -27,7 +27,7 @@ pub(crate) enum TaskPlan {
 }
 
 impl TaskPlan {
-    /// What a task of a source needs to know.
+    /// Returns the source pipeline, or `None` for a sink task.
     pub(crate) const fn source(&self) -> Option<&Arc<SourcePipeline>> {
         match self {
             Self::Source(pipeline) => Some(pipeline),
@@ -35,7 +35,7 @@ impl TaskPlan {
         }
     }
 
-    /// The partitions that a source's task stores its offsets under.
+    /// Returns the partitions under which a source task stores its offsets.
     pub(crate) fn partitions(&self) -> Vec<&SourcePartition> {
         let readers = self.source().into_iter().flat_map(SourcePipeline::readers);
         readers.map(|reader| &reader.partition).collect()
@@ -48,7 +48,7 @@ impl TaskPlan {
         }
     }
 
-    /// Takes what its configuration refers to out of texts.
+    /// Returns the redactor that removes the task's resolved secrets from messages.
     pub(crate) fn redactor(&self) -> &Redactor {
         match self {
             Self::Source(pipeline) => &pipeline.redactor,
@@ -67,7 +67,7 @@ impl TaskPlan {
         conversions.into_iter().map(|it| Arc::clone(&it.chain)).collect()
     }
 
-    /// Id of the task.
+    /// Returns the task ID.
     pub(crate) fn id(&self) -> u32 {
         match self {
             Self::Source(pipeline) => pipeline.task,
@@ -75,7 +75,7 @@ impl TaskPlan {
         }
     }
 
-    /// Version of the plugin.
+    /// Returns the plugin's version.
     pub(crate) fn version(&self) -> &'static str {
         match self {
             Self::Source(pipeline) => pipeline.connector.version(),
@@ -83,7 +83,7 @@ impl TaskPlan {
         }
     }
 
-    /// Whether both are one plan, so that nothing but what is wanted of it can differ.
+    /// Returns true if both refer to the same pipeline instance.
     pub(crate) fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Source(one), Self::Source(other)) => Arc::ptr_eq(one, other),
@@ -93,25 +93,25 @@ impl TaskPlan {
     }
 }
 
-/// See the module's text.
+/// A connector's validated configuration, with the plans of its tasks.
 pub(crate) struct Plan {
     pub(crate) name: String,
     pub(crate) settings: TaskSettings,
-    /// Topics that a source owns.
+    /// The topics that a source writes. `None` for a sink.
     pub(crate) topics: Option<Topics>,
     pub(crate) claims: Vec<Claim>,
-    /// One for each task, at least one, in the order of their ids.
+    /// The task plans, ordered by task ID. There is at least one.
     pub(crate) tasks: Vec<TaskPlan>,
-    /// The tasks' configurations as they are stored.
+    /// The task configurations, in their stored form.
     pub(crate) stored: Vec<Properties>,
-    /// Keys that are taken and change nothing.
+    /// Keys that are accepted but have no effect.
     pub(crate) without_effect: Vec<WithoutEffect>,
     /// A warning about the configuration.
     pub(crate) warning: Option<&'static str>,
 }
 
 impl Plan {
-    /// Returns what its user should know about a valid configuration.
+    /// Returns the warnings about a valid configuration.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let keys = Some(client_overrides::listed(&self.without_effect)).filter(|it| !it.is_empty());
         let keys = keys.map(|keys| format!("these configuration keys have no effect: {keys}"));
@@ -124,12 +124,12 @@ impl Plan {
         self.tasks.iter().flat_map(TaskPlan::transforms).flat_map(|it| it.warnings()).collect()
     }
 
-    /// One for each partition of a source; none of a sink.
+    /// Returns one pipeline for each source partition. Empty for a sink.
     pub(crate) fn readers(&self) -> Vec<&Arc<SourcePipeline>> {
         self.tasks.iter().filter_map(TaskPlan::source).flat_map(SourcePipeline::readers).collect()
     }
 
-    /// What the tasks of a sink need to know, all of them the same; none of a source.
+    /// Returns the first task's sink pipeline, which is representative of all. `None` for a source.
     pub(crate) fn sink(&self) -> Option<&Arc<SinkPipeline>> {
         match self.tasks.first()? {
             TaskPlan::Sink(pipeline) => Some(pipeline),
@@ -137,11 +137,11 @@ impl Plan {
         }
     }
 
-    /// Checks the properties of connector `name`, whose work is divided as `stored` says; by the
-    /// connector itself where it says nothing.
+    /// Validates the properties of connector `name` and plans its tasks. Uses the `stored` task
+    /// configurations, or lets the connector generate them if `stored` is empty.
     ///
     /// # Errors
-    /// All problems at once.
+    /// Returns all problems found.
     pub(crate) fn of(
         name: &str,
         properties: &Properties,
@@ -169,11 +169,11 @@ impl Plan {
     }
 }
 
-/// [`Plan::of`] for connectors whose code may never answer: it gets a thread of its own, which is
-/// given up after [`WorkerConfig::source_timeout`].
+/// Runs [`Plan::of`] on a validation thread, because connector code may hang. Gives up after
+/// [`WorkerConfig::source_timeout`].
 ///
 /// # Errors
-/// All problems at once.
+/// Returns all problems found.
 pub(crate) async fn within_time(
     name: &str,
     properties: &Properties,
@@ -262,7 +262,8 @@ fn divide(
     })
 }
 
-/// A sink's tasks are alike: their group shares out among them what there is to read.
+/// Plans a sink. Its tasks have identical configurations, and their consumer group divides the
+/// partitions among them.
 fn multiply(
     name: &str,
     properties: &Properties,
@@ -288,8 +289,8 @@ fn multiply(
     })
 }
 
-/// A task's configuration as it is stored: with the task's class, as Kafka Connect's connectors name
-/// it beside their own. A worker of Kafka Connect that comes after this one reads it.
+/// Adds `task.class` to a task configuration, derived from the connector class by Kafka Connect's
+/// naming convention. A Kafka Connect worker that later takes over the topic needs the key.
 fn with_task_class(mut properties: Properties, classes: &[&str]) -> Properties {
     if let Some(class) = classes.first() {
         let stem = class.strip_suffix("Connector").unwrap_or(class);
@@ -298,7 +299,7 @@ fn with_task_class(mut properties: Properties, classes: &[&str]) -> Properties {
     properties
 }
 
-/// The same as the connector gave it.
+/// Returns a stored task configuration without `task.class`.
 fn without_task_class(stored: &Properties) -> Properties {
     let mut properties = stored.clone();
     properties.remove(TASK_CLASS);
@@ -321,7 +322,8 @@ fn check_number(tasks: usize, settings: &TaskSettings) -> Result<(), Vec<Problem
     Ok(())
 }
 
-/// What a task's configuration has in place of a reference would be stored.
+/// Rejects task configurations in which a reference was replaced, because the resolved value would
+/// be stored.
 fn check_references(given: &Properties, divided: &[Properties]) -> Result<(), Vec<Problem>> {
     let by_reference = given.iter().filter(|(_, value)| has_reference(value));
     let is_kept = |(key, value): &(&String, &String)| {
@@ -338,7 +340,7 @@ fn check_references(given: &Properties, divided: &[Properties]) -> Result<(), Ve
     }
 }
 
-/// Two tasks would overwrite each other's offsets.
+/// Rejects tasks that share a source partition, because they would overwrite each other's offsets.
 fn check_partitions(tasks: &[Arc<SourcePipeline>]) -> Result<(), Vec<Problem>> {
     let all: Vec<_> =
         tasks.iter().flat_map(SourcePipeline::readers).map(|it| &it.partition).collect();

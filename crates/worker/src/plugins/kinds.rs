@@ -1,20 +1,21 @@
-//! What a connector can be made of besides connectors: converters, transforms and predicates.
+//! The plugins other than connectors: converters, transforms and predicates.
 
 use highwater_connector::{ConfigKey, Importance, KeyType};
 use highwater_data::{Role, converter_keys, converters};
 use highwater_transforms::{PREDICATES, TRANSFORMS, predicate_keys, transform_keys};
 
-/// Version of what the worker brings with it.
+/// Version of the built-in plugins.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A class that Kafka Connect has, too, and its kind in Kafka Connect's words.
+/// A built-in converter, transform or predicate, with Kafka Connect's class name and plugin type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Part {
     pub(crate) class: String,
     pub(crate) kind: &'static str,
 }
 
-/// All of them; a converter of headers stands twice where it converts values, too.
+/// Returns all built-in converters, transforms and predicates. A converter for both values and
+/// headers is listed twice.
 pub(crate) fn all() -> Vec<Part> {
     let of = |kind| move |class: &str| Part { class: class.to_owned(), kind };
     let transforms = TRANSFORMS.iter().flat_map(|kind| kind.classes());
@@ -27,7 +28,7 @@ pub(crate) fn all() -> Vec<Part> {
         .collect()
 }
 
-/// The classes of a kind, in order.
+/// Returns the sorted class names of one plugin type.
 pub(crate) fn classes(kind: &str) -> Vec<String> {
     let mut classes: Vec<_> =
         all().into_iter().filter(|part| part.kind == kind).map(|part| part.class).collect();
@@ -35,8 +36,8 @@ pub(crate) fn classes(kind: &str) -> Vec<String> {
     classes
 }
 
-/// The full name among `classes` of the class that a configuration names: by that, or by its last part
-/// with or without the word that converters end with.
+/// Resolves a configured class name to its full name in `classes`. Accepts the full name, or the
+/// simple name with or without the suffix `Converter`.
 pub(crate) fn resolved<'a>(classes: &'a [String], named: &str) -> Option<&'a str> {
     let is_meant = |full: &&String| {
         let simple = full.rsplit('.').next().unwrap_or_default();
@@ -45,14 +46,14 @@ pub(crate) fn resolved<'a>(classes: &'a [String], named: &str) -> Option<&'a str
     classes.iter().find(is_meant).map(String::as_str)
 }
 
-/// The keys of a converter, without the prefix of its place; `None` for a class that is none.
+/// Returns a converter's keys without their prefix, or `None` if `class` is not a converter.
 pub(crate) fn keys_of_converter(class: &str) -> Option<Vec<ConfigKey>> {
     let keys = converter_keys(class)?;
     let place = (!class.ends_with("SimpleHeaderConverter")).then_some(CONVERTER_PLACE);
     Some(place.into_iter().chain(keys).collect())
 }
 
-/// The key by which Kafka Connect tells a converter its place; whatever it says, ours know theirs.
+/// The key with which Kafka Connect tells a converter its role. Highwater's converters ignore it.
 const CONVERTER_PLACE: ConfigKey = ConfigKey::new(
     "converter.type",
     KeyType::String,
@@ -62,7 +63,7 @@ const CONVERTER_PLACE: ConfigKey = ConfigKey::new(
      not set it.",
 );
 
-/// The keys of a transform or predicate, without the prefix that a configuration gives them.
+/// Returns the keys of a transform or predicate, without their prefix.
 pub(crate) fn keys_of_transform(class: &str) -> Option<Vec<ConfigKey>> {
     transform_keys(class).or_else(|| predicate_keys(class))
 }

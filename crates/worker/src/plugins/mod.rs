@@ -21,17 +21,17 @@ pub(crate) fn listed(problems: &[Problem]) -> String {
     problems.iter().map(text).collect::<Vec<_>>().join("; ")
 }
 
-/// A kind of connector.
+/// A connector class that the worker can run.
 #[derive(Clone)]
 pub enum Plugin {
-    /// It reads a system and writes to the log.
+    /// A connector that reads an external system and writes to the log.
     Source(Arc<dyn SourceConnector>),
-    /// It reads the log and writes to a system.
+    /// A connector that reads the log and writes to an external system.
     Sink(Arc<dyn SinkConnector>),
 }
 
 impl Plugin {
-    /// Names that `connector.class` may give, the canonical one first.
+    /// Returns the accepted values of `connector.class`, the canonical name first.
     pub(crate) fn classes(&self) -> &'static [&'static str] {
         match self {
             Self::Source(source) => source.classes(),
@@ -46,7 +46,7 @@ impl Plugin {
         }
     }
 
-    /// The keys that it takes beside the worker's.
+    /// Returns the connector's own configuration keys.
     pub(crate) fn config(&self) -> &ConfigDef {
         match self {
             Self::Source(source) => source.config(),
@@ -54,7 +54,7 @@ impl Plugin {
         }
     }
 
-    /// Whether its records are converted and transformed.
+    /// Returns true if converters and transforms can apply to the connector's records.
     pub(crate) fn has_values(&self) -> bool {
         match self {
             Self::Source(source) => source.form() != RecordForm::Encoded,
@@ -62,7 +62,7 @@ impl Plugin {
         }
     }
 
-    /// Kafka Connect's word for the kind.
+    /// Returns Kafka Connect's connector type, `source` or `sink`.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
             Self::Source(_) => "source",
@@ -80,19 +80,19 @@ impl Plugins {
         Self(plugins)
     }
 
-    /// The connector that answers to `class`: a full class name or any of its short names.
+    /// Finds a connector by its full class name or any of its short names.
     pub(crate) fn find(&self, class: &str) -> Option<&Plugin> {
         self.0
             .iter()
             .find(|it| it.classes().iter().any(|own| own.eq_ignore_ascii_case(class.trim())))
     }
 
-    /// All connectors, as registered.
+    /// Iterates over the connectors in the order of registration.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Plugin> {
         self.0.iter()
     }
 
-    /// Canonical class names, for messages.
+    /// Returns the canonical class names as a list for messages.
     pub(crate) fn class_names(&self) -> String {
         let names: Vec<_> = self.0.iter().filter_map(|plugin| plugin.classes().first()).collect();
         names.into_iter().copied().collect::<Vec<_>>().join(", ")

@@ -1,4 +1,4 @@
-//! Calls into connectors whose panic is an error of that connector and of nobody else.
+//! Catches panics in connector code, so that a panic fails only that connector.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,22 +7,23 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
 
-/// What a call says, or how it panicked, in words. Whatever the call was given by reference must not
-/// be used on: a panic may leave it half changed.
+/// Runs `call`, and returns a description of its panic as the error. After a panic, anything that
+/// the call borrowed may be inconsistent and must not be used.
 pub(crate) fn caught<T>(call: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|panic| in_words(panic.as_ref()))
 }
 
-/// The same of an asynchronous call: `TASK_PANICKED` where it panics.
+/// Awaits a call into a connector, and turns a panic into a `TASK_PANICKED` error.
 pub(crate) fn isolated<'a, T: 'a>(
     call: impl Future<Output = Result<T, ConnectorError>> + Send + 'a,
 ) -> impl Future<Output = Result<T, ConnectorError>> + Send + 'a {
-    // Boxed: a connector's call is too deep for a caller's type.
+    // Boxed, because a connector's future would exceed the compiler's type depth limit in the
+    // caller.
     let ended = AssertUnwindSafe(call.boxed()).catch_unwind();
     ended.map(|ended| ended.unwrap_or_else(|panic| Err(panicked(&in_words(panic.as_ref())))))
 }
 
-/// Code that panicked, `how` in words.
+/// Returns the retriable `TASK_PANICKED` error. `how` describes the panic.
 pub(crate) fn panicked(how: &str) -> ConnectorError {
     ConnectorError {
         remedy: format!("{BY_ITSELF}; report this with the server's log"),
@@ -34,7 +35,7 @@ pub(crate) fn panicked(how: &str) -> ConnectorError {
     }
 }
 
-/// The source did not answer in time.
+/// Returns the retriable error for a source that did not respond within `timeout`.
 pub(crate) fn silent(about: &str, timeout: Duration) -> ConnectorError {
     let what = format!("the source did not respond to {about} within {timeout:?}");
     ConnectorError {

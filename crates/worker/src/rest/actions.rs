@@ -1,4 +1,5 @@
-//! `/connectors/{name}/reports/{report}` and `/connectors/{name}/orders/{order}`; ours, not Kafka Connect's.
+//! `/connectors/{name}/reports/{report}` and `/connectors/{name}/orders/{order}`: Highwater's
+//! extensions to Kafka Connect's API.
 
 use axum::Json;
 use axum::extract::State;
@@ -8,7 +9,7 @@ use serde_json::{Map, Value};
 use super::request::{Body, Form, Segments};
 use super::{Answer, App, Requester};
 
-/// Body of an order.
+/// The request body of an operator action.
 #[derive(Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Arguments(Map<String, Value>);

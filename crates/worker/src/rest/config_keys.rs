@@ -1,5 +1,5 @@
-//! The keys that a connector takes: its own, the worker's, and those of the converters, transforms and
-//! predicates that a configuration names.
+//! Lists the keys that a connector accepts: its own, the worker's, and those of its configured
+//! converters, transforms and predicates.
 
 use highwater_connector::{ConfigKey, Importance, KeyType};
 use highwater_data::Role;
@@ -10,19 +10,19 @@ use crate::config::{
 };
 use crate::plugins::{Plugin, Properties, VERSION, kinds};
 
-/// Where converters are named, and the kind of them.
+/// The converter roles, each with Kafka Connect's plugin type.
 const CONVERTERS: [(Role, &str); 3] =
     [(Role::Key, "converter"), (Role::Value, "converter"), (Role::Header, "header_converter")];
 
 const PLUGIN_VERSION: &str = "plugin.version";
 
-/// The keys of connectors of this plugin, whatever their configuration.
+/// Returns the plugin's keys that do not depend on a configuration.
 pub(crate) fn of_plugin(plugin: &Plugin) -> Vec<Described> {
     let is_sink = matches!(plugin, Plugin::Sink(_));
     let mut all = plugin.config().keys().to_vec();
     all.extend(keys::worker_keys());
     if plugin.has_values() {
-        // A database source names the converters too.
+        // Avoid duplicates: a database source defines the converter keys too.
         all.retain(|key| CONVERTERS.iter().all(|(role, _)| key.name != converter_key(*role)));
         all.extend(record_keys());
     }
@@ -43,7 +43,7 @@ fn of_version(key: Described, version: &str) -> Described {
     key.with_default(Some(version.to_owned())).recommending(vec![version.to_owned()])
 }
 
-/// The keys of a connector of this plugin with this configuration.
+/// Returns the plugin's keys, plus those that the configuration `given` brings in.
 pub(crate) fn of_config(
     plugin: &Plugin,
     given: &Properties,
@@ -78,7 +78,7 @@ pub(crate) fn of_config(
 const MAX_DESCRIBED: usize = 100;
 const MAX_NAME_BYTES: usize = 255;
 
-/// A key that names a converter.
+/// A key that selects a converter, with the available classes and the default.
 struct ConverterPlace {
     at: &'static str,
     classes: Vec<String>,
@@ -95,7 +95,8 @@ impl ConverterPlace {
         format!("{}.{PLUGIN_VERSION}", self.at)
     }
 
-    /// The key itself, and that of its version.
+    /// Adds defaults and recommended values to the converter key and its version key. Returns other
+    /// keys unchanged.
     fn refined(&self, key: Described, given: &Properties) -> Described {
         if key.name == self.at {
             key.with_default(Some(self.default.clone())).recommending(self.classes.clone())
@@ -108,7 +109,8 @@ impl ConverterPlace {
         }
     }
 
-    /// The keys of the converter that is named; those of the default are the worker's to set.
+    /// Returns the option keys of the configured converter. The default converter has none here,
+    /// because the worker sets its options.
     fn keys(&self, given: &Properties) -> Vec<Described> {
         let version = given.get(&self.version_key()).map_or(VERSION, |version| version.trim());
         if !given.contains_key(self.at) || version != VERSION {
@@ -126,7 +128,7 @@ impl ConverterPlace {
     }
 }
 
-/// A key that lists transforms or predicates by names of their own.
+/// A key that lists the aliases of transforms or predicates.
 struct Links {
     list: &'static str,
     kind: &'static str,
@@ -167,7 +169,7 @@ impl Links {
         (0..).zip(keys).map(placed).collect()
     }
 
-    /// The options of a class, in the order of a form.
+    /// Returns the options of a class, in display order.
     fn options(&self, class: &str) -> Vec<Described> {
         let mut keys = kinds::keys_of_transform(class).unwrap_or_default();
         if self.kind == "transformation" {

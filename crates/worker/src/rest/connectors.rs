@@ -18,7 +18,7 @@ use crate::plugins::{Plugin, Properties};
 use crate::status::{ConnectorStatus, Seen, State as TaskState};
 use crate::storage::{Restart as Anew, TargetState};
 
-/// `expand` may be given several times; what is not known of it is ignored.
+/// Handles `GET /connectors`. `expand` may be repeated, and unknown values are ignored.
 pub(crate) async fn list(
     State(herder): App,
     Params(query): Params<Vec<(String, String)>>,
@@ -31,7 +31,7 @@ pub(crate) async fn list(
     }
     let entry = |name: &String| {
         let mut entry = Map::new();
-        // A connector that is deleted meanwhile is left out.
+        // Omit a connector that was deleted meanwhile.
         if status {
             entry.insert("status".to_owned(), status_json(&herder, name).ok()?);
         }
@@ -60,7 +60,7 @@ impl Form for Create {
         r#"{"name": "NAME", "config": {"KEY": VALUE, …}}: the connector's keys go under "config""#;
 }
 
-/// What Kafka Connect takes off the ends of a name: Java's white space.
+/// The characters that Kafka Connect trims from a name: those of Java's `String.trim`.
 const BLANK: RangeToInclusive<char> = ..=' ';
 
 pub(crate) async fn create(
@@ -120,15 +120,16 @@ pub(crate) async fn patch_config(
     info_json(&herder, &name).map(Json)
 }
 
-/// Query of `DELETE`; ours.
+/// Query parameters of `DELETE`, a Highwater extension.
 #[derive(Deserialize)]
 pub(crate) struct Delete {
-    /// Whether the source lets go of what it keeps for the connector.
+    /// Whether to release the resources that the source holds for the connector.
     #[serde(default)]
     release: bool,
 }
 
-/// Kafka Connect's answer has no body; what a source let go of is said in one.
+/// Deletes a connector. As in Kafka Connect, the response has no body, unless `release` is set:
+/// then it names the released resources.
 pub(crate) async fn delete(
     State(herder): App,
     Segments(name): Segments<String>,
@@ -141,7 +142,7 @@ pub(crate) async fn delete(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let released = herder.release(&name).await?;
-    // Nothing can go on from the offset any more, and a connector of this name would be refused for it.
+    // The offset can no longer be resumed from, and would make a new connector of this name fail.
     let terms = Terms {
         allow_skip: Some(true),
         reason: "the source resources for this offset were released".to_owned(),
@@ -167,8 +168,8 @@ pub(crate) struct Restart {
     only_failed: bool,
 }
 
-/// A connector is nothing beside its tasks here, so restarting the connector alone tries a
-/// configuration again that could not be run, and leaves tasks alone.
+/// Restarts a connector. A connector instance runs no code of its own, so without `includeTasks`
+/// this only retries an invalid configuration.
 pub(crate) async fn restart(
     State(herder): App,
     Segments(name): Segments<String>,
@@ -281,7 +282,7 @@ fn status_of(herder: &Herder, name: &str, status: &ConnectorStatus) -> Value {
     })
 }
 
-/// Kafka Connect's word for it; `unknown` for a class that is not known here.
+/// Returns Kafka Connect's connector type, or `unknown` if the class is not installed.
 fn kind(herder: &Herder, name: &str) -> &'static str {
     let properties = herder.properties(name).unwrap_or_default();
     herder.plugin(&properties).map_or("unknown", Plugin::kind)
@@ -305,7 +306,8 @@ fn task_id(name: &str, id: u32) -> Value {
     json!({ "connector": name, "task": id })
 }
 
-/// A name as one segment of a path (RFC 3986), in which Kafka Connect leaves all as it is that may be.
+/// Percent-encodes a name as one path segment (RFC 3986). Like Kafka Connect, leaves allowed
+/// characters unencoded.
 pub(crate) fn segment(name: &str) -> String {
     let mut encoded = String::with_capacity(name.len());
     for byte in name.bytes() {

@@ -1,4 +1,4 @@
-//! Keys of configurations as Kafka Connect's API describes them.
+//! Configuration key definitions in the format of Kafka Connect's API.
 
 use highwater_connector::{ConfigKey, Importance, KeyType, Problem, mask_url_passwords};
 use serde_json::{Value, json};
@@ -8,10 +8,10 @@ use crate::config::{client_overrides, keys};
 use crate::plugins::{Properties, kinds};
 use crate::secrets::{MASK, is_reference};
 
-/// A key at its place in a form.
+/// A configuration key's definition, with its display properties.
 pub(crate) struct Described {
     pub(crate) name: String,
-    /// Kafka Connect's word for its type.
+    /// Kafka Connect's name for the key's type.
     kind: &'static str,
     required: bool,
     default: Option<String>,
@@ -21,35 +21,36 @@ pub(crate) struct Described {
     order: i32,
     width: &'static str,
     title: String,
-    /// What a form may offer; of a class, all that there are.
+    /// The recommended values. For a class key, all available classes.
     recommended: Vec<String>,
     visible: bool,
-    /// What it is where nobody gives it, though it has no default.
+    /// The value shown if the key is not set, although it is not reported as the default.
     implied: Option<String>,
 }
 
 impl Described {
-    /// A key of connectors.
+    /// Describes a connector key.
     pub(crate) fn of_connector(key: &ConfigKey) -> Self {
         let mut described = Self::of(key, key_groups::of_connectors(key.name)).titled_bare();
         if key.name == keys::NAME {
-            // Kafka Connect's key of the name has no default; ours is empty where a file has one connector.
+            // In Kafka Connect, `name` has no default. Highwater's is empty, because a connector
+            // file may omit the name.
             described = described.without_default(true);
         }
         described
     }
 
-    /// A key of a converter, without its prefix.
+    /// Describes a converter key, without its prefix.
     pub(crate) fn of_converter(key: &ConfigKey) -> Self {
         Self::of(key, key_groups::of_converters(key.name))
     }
 
-    /// A key of a transform or predicate, without its prefix.
+    /// Describes a transform or predicate key, without its prefix.
     pub(crate) fn of_transform(key: &ConfigKey) -> Self {
         Self::of(key, None)
     }
 
-    /// A setting of one of Kafka's clients, which is text to us.
+    /// Describes a Kafka client override, as a string or a password.
     pub(crate) fn of_override(key: &str) -> Self {
         let secret = client_overrides::is_secret(key);
         let key_type = if secret { KeyType::Password } else { KeyType::String };
@@ -59,7 +60,7 @@ impl Described {
             .titled_bare()
     }
 
-    /// A setting of a client is called what it is there.
+    /// Uses the client's own setting name as the title of an override.
     fn titled_bare(self) -> Self {
         match client_overrides::setting(&self.name) {
             Some(setting) => Self { title: setting.to_owned(), ..self },
@@ -93,42 +94,43 @@ impl Described {
         Self { default: None, required, ..self }
     }
 
-    /// With another default.
+    /// Replaces the default value.
     pub(crate) fn with_default(self, default: Option<String>) -> Self {
         Self { default, ..self }
     }
 
-    /// With what a form may offer.
+    /// Sets the recommended values.
     pub(crate) fn recommending(self, recommended: Vec<String>) -> Self {
         Self { recommended, ..self }
     }
 
-    /// Not to be shown in a form, for now.
+    /// Marks the key as not visible.
     pub(crate) fn hidden(self) -> Self {
         Self { visible: false, ..self }
     }
 
-    /// With a value that follows from its place.
+    /// Sets the value that is shown if the key is not set.
     pub(crate) fn implying(self, value: String) -> Self {
         Self { implied: Some(value), ..self }
     }
 
-    /// The key behind a prefix.
+    /// Prepends a prefix to the key's name.
     pub(crate) fn behind(self, prefix: &str) -> Self {
         Self { name: format!("{prefix}{}", self.name), ..self }
     }
 
-    /// In a group of its own.
+    /// Sets the key's group and its order in that group.
     pub(crate) fn within(self, group: &str, order: i32) -> Self {
         Self { group: Some(group.to_owned()), order, ..self }
     }
 
-    /// With a place like that of Kafka Connect's own keys.
+    /// Sets the display name, with the width of Kafka Connect's own keys.
     pub(crate) fn titled(self, title: String) -> Self {
         Self { title, width: "LONG", ..self }
     }
 
-    /// Kafka Connect's order of keys that have no places: what must be given first, then by importance.
+    /// Returns Kafka Connect's sort key for ungrouped keys: required keys first, then by importance
+    /// and name.
     pub(crate) fn rank(&self) -> (bool, u8, String) {
         let importance = match self.importance {
             Importance::High => 0,
@@ -138,7 +140,7 @@ impl Described {
         (!self.required, importance, self.name.clone())
     }
 
-    /// Kafka Connect's `definition` of the key.
+    /// Returns Kafka Connect's `definition` object for the key.
     pub(crate) fn definition(&self) -> Value {
         json!({
             "name": self.name,
@@ -155,7 +157,7 @@ impl Described {
         })
     }
 
-    /// Kafka Connect's `value` of the key, with what is wrong about it.
+    /// Returns Kafka Connect's `value` object for the key, with its errors.
     pub(crate) fn value(&self, given: &Properties, problems: &[Problem]) -> Value {
         let text = given.get(&self.name).or(self.implied.as_ref()).or(self.default.as_ref());
         json!({
@@ -167,7 +169,8 @@ impl Described {
         })
     }
 
-    /// A value as it is read; what cannot be read has none.
+    /// Returns a value normalized for its type and with passwords masked, or `None` if it cannot be
+    /// parsed.
     fn shown(&self, text: &str) -> Option<String> {
         let trimmed = text.trim();
         let number = |least: i64, most: i64| {
@@ -189,7 +192,7 @@ impl Described {
     }
 }
 
-/// The groups of these keys, in order.
+/// Returns the groups of these keys, in order of first appearance.
 pub(crate) fn groups(keys: &[Described]) -> Vec<&str> {
     let mut groups: Vec<&str> = Vec::new();
     for group in keys.iter().filter_map(|key| key.group.as_deref()) {
@@ -200,7 +203,8 @@ pub(crate) fn groups(keys: &[Described]) -> Vec<&str> {
     groups
 }
 
-/// Classes are text to us.
+/// Returns Kafka Connect's type name for a key. Class keys are strings in Highwater, so they are
+/// recognized by name.
 fn type_of(key: &ConfigKey) -> &'static str {
     match key.key_type {
         _ if key.name.ends_with(".converter") => "CLASS",
@@ -216,12 +220,13 @@ fn type_of(key: &ConfigKey) -> &'static str {
     }
 }
 
-/// Kafka Connect's milliseconds are long numbers, whatever their bound.
+/// Returns true for keys in milliseconds, which are `LONG` in Kafka Connect regardless of their
+/// range.
 fn is_time(key: &str) -> bool {
     key.ends_with(".ms")
 }
 
-/// And its numbers of replicas short ones.
+/// Returns true for replication factors, which are `SHORT` in Kafka Connect.
 fn is_short(key: &str) -> bool {
     key.ends_with(".replication.factor")
 }
@@ -239,7 +244,7 @@ fn errors(key: &str, problems: &[Problem]) -> Vec<String> {
     of_key.map(|problem| format!("{} {}", problem.key, problem.message)).collect()
 }
 
-/// A problem whose key no definition has, as an entry of its own.
+/// Returns a separate validation entry for a problem whose key has no definition.
 pub(crate) fn stray(problem: &Problem, given: &Properties) -> Value {
     let name = problem.key.as_str();
     json!({
@@ -258,7 +263,7 @@ pub(crate) fn stray(problem: &Problem, given: &Properties) -> Value {
         },
         "value": {
             "name": name,
-            // It may be a secret under a mistyped name.
+            // The value may be a secret under a misspelt key.
             "value": given.contains_key(name).then_some(MASK),
             "recommended_values": [],
             "errors": errors(name, std::slice::from_ref(problem)),

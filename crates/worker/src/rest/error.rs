@@ -1,4 +1,5 @@
-//! Refusals of the REST API: Kafka Connect's codes and `{error_code, message}`, with ours beside.
+//! Error responses of the REST API: Kafka Connect's status codes and `{error_code, message}`, plus
+//! Highwater's own fields.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -35,11 +36,12 @@ impl Thing {
     }
 }
 
-/// A worker that is out of its group, since Kafka is away for it, says so there.
+/// The remedy during a rebalance. `GET /health` reports a worker that has left its group because
+/// Kafka is unreachable.
 const REBALANCING_REMEDY: &str =
     "retry the request in a few seconds; if the error persists, GET /health reports the cause";
 
-/// What is kept when a request is refused before anything is done.
+/// The `kept` text of a request that was rejected before any change.
 const UNCHANGED: &str = "everything: nothing was changed";
 
 impl Refusal {
@@ -67,7 +69,7 @@ impl Refusal {
         }
     }
 
-    /// The parts of rule U3: code, what, kept, do.
+    /// Returns the error fields of rule U3: `code`, `what`, `kept` and `do`.
     fn parts(&self) -> Value {
         let parts = |code: &str, kept: &str, remedy: &str| json!({ "code": code, "what": self.message(), "kept": kept, "do": remedy });
         match self {
@@ -163,7 +165,7 @@ impl Refusal {
     }
 }
 
-/// Code and remedy of a request that no handler saw.
+/// Returns the error code and remedy for a request that was rejected before it reached a handler.
 const fn http(status: StatusCode) -> (&'static str, &'static str) {
     match status {
         StatusCode::NOT_FOUND => {

@@ -1,5 +1,5 @@
-//! Requests that another worker has to do: changes are the leader's, and a task is started anew by who
-//! runs it. They are brought there, and the answer is brought back.
+//! Forwards requests to the worker that must handle them: changes to the leader, and task restarts
+//! to the task's owner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,46 +18,46 @@ use super::connectors::segment;
 use crate::distributed::Work;
 use crate::herder::{Herder, Refusal};
 
-/// How long another worker may take to be connected to.
+/// Timeout for connecting to another worker.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a server answers without a login, and how long it may take for it.
+/// A path that needs no login, used to probe another worker.
 const PROBE: &str = "/highwater/v1/health/live";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// No body that goes there or comes back is longer.
+/// Maximum size of a forwarded request or response body, in bytes.
 const LONGEST_BODY: usize = 16 << 20;
 
-/// What says how often a request may be brought on, as between Kafka Connect's workers.
+/// The query parameter that limits forwarding hops, as in Kafka Connect.
 const FORWARD: &str = "forward";
 
-/// What is passed on of the request: who asks, and what is brought.
+/// Request headers that are forwarded.
 const ASKED: [HeaderName; 3] = [header::AUTHORIZATION, header::CONTENT_TYPE, header::ACCEPT];
 
-/// What is passed back.
+/// Response headers that are passed back.
 const ANSWERED: [HeaderName; 4] =
     [header::CONTENT_TYPE, header::LOCATION, header::ALLOW, header::WWW_AUTHENTICATE];
 
-/// Header in which a worker says for which user it brings a request, as one segment of a path. Whoever
-/// serves the API must take it from workers alone.
+/// Header that names the user for whom a worker forwards a request, encoded as a path segment. The
+/// HTTP server must accept it only from workers.
 pub const ON_BEHALF_OF: HeaderName = HeaderName::from_static("highwater-on-behalf-of");
 
-/// Who a request comes from where no header of it says so, but its connection: whoever serves the API
-/// puts it among the request's extensions.
+/// The user of a request that is authenticated by its connection rather than an `Authorization`
+/// header. The HTTP server adds it to the request's extensions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Caller(pub String);
 
-/// Who has to do a request.
+/// The worker that must handle a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Doer {
     Here,
     /// The worker at this URL.
     There(String),
-    /// Nobody at present.
+    /// No worker, because the leader is currently unknown.
     Nobody,
 }
 
-/// Has a request done by the worker that has to.
+/// Middleware that handles a request locally or forwards it to the responsible worker.
 pub(crate) async fn forwarded(
     State(herder): State<Arc<Herder>>,
     request: Request,
@@ -72,7 +72,7 @@ pub(crate) async fn forwarded(
     let tls = herder.config.sharing.as_ref().map(|sharing| sharing.tls.clone());
     let answer = bring(&url, &tls.unwrap_or_default(), parts, body).await;
     if answer.as_ref().is_ok_and(|answer| answer.status().is_success()) {
-        // What is asked here next shows what was done there.
+        // Catch up, so that the next request to this worker sees the change.
         for read in [herder.read_configs().await, herder.read_statuses().await] {
             if let Err(error) = read {
                 tracing::debug!(%error, "another worker's change could not be read yet");
@@ -114,7 +114,7 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> Doer {
     }
 }
 
-/// The query of a request that is brought on; none where it was brought on often enough.
+/// Returns the query string for the next hop, or `None` if the hop limit is reached.
 fn next_query(uri: &Uri) -> Option<String> {
     let pairs = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
     let (hops, others): (Vec<&str>, Vec<&str>) =
@@ -128,8 +128,8 @@ fn next_query(uri: &Uri) -> Option<String> {
     Some(others.into_iter().chain([own.as_str()]).collect::<Vec<_>>().join("&"))
 }
 
-/// For whom this worker asks, where the request's headers do not say so. What nobody asks is nobody's,
-/// and not this worker's.
+/// Returns the on-behalf-of header for a request without an `Authorization` header. An anonymous
+/// request gets an empty name, so that it does not run as this worker.
 fn on_behalf(url: &str, tls: &ClientTls, parts: &Parts) -> Result<Option<HeaderValue>, Refusal> {
     if parts.headers.contains_key(header::AUTHORIZATION) {
         return Ok(None);
@@ -175,7 +175,7 @@ fn literal_path(path: &str) -> Result<String, Refusal> {
 /// Checks that another worker responds, with any status.
 ///
 /// # Errors
-/// Why it does not.
+/// The worker is unreachable, or the TLS handshake fails.
 pub(crate) async fn reach(url: &str, tls: &ClientTls) -> Result<(), Refusal> {
     let silent = format!("no response within {} ms", PROBE_TIMEOUT.as_millis());
     let answered = timeout(PROBE_TIMEOUT, send(url, tls, PROBE, Request::default())).await;

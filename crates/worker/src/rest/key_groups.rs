@@ -1,6 +1,6 @@
-//! Where keys stand in a form: Kafka Connect's groups, orders, widths and titles of its own keys.
+//! The display properties of Kafka Connect's own keys: group, order, width and title.
 
-/// A key's place.
+/// The display properties of one key.
 pub(crate) struct KeyPlacement {
     key: &'static str,
     pub(crate) group: Option<&'static str>,
@@ -24,7 +24,7 @@ const ERRORS: &str = "Error Handling";
 const TOPICS: &str = "Topic Creation";
 const ONCE: &str = "Exactly Once Support";
 
-/// Keys of connectors that are the worker's.
+/// Display properties of the worker's connector keys.
 const OF_CONNECTORS: &[KeyPlacement] = &[
     place("name", COMMON, 1, "MEDIUM", "Connector name"),
     place("connector.class", COMMON, 2, "LONG", "Connector class"),
@@ -78,7 +78,7 @@ const OF_CONNECTORS: &[KeyPlacement] = &[
 const SCHEMAS: &str = "Schemas";
 const SERIALISATION: &str = "Serialization";
 
-/// Keys of converters; transforms and predicates have no places.
+/// Display properties of converter keys. Transform and predicate keys have none.
 const OF_CONVERTERS: &[KeyPlacement] = &[
     place("schemas.enable", SCHEMAS, 0, "MEDIUM", "Enable Schemas"),
     place("schemas.cache.size", SCHEMAS, 1, "MEDIUM", "Schema Cache Size"),
@@ -94,7 +94,8 @@ const OF_CONVERTERS: &[KeyPlacement] = &[
     },
 ];
 
-/// Keys whose default is none with Kafka Connect, where ours is empty or depends on another key.
+/// Keys that have no default in Kafka Connect, whereas Highwater's default is empty or depends on
+/// another key.
 const WITHOUT_DEFAULT: &[&str] = &[
     "key.converter",
     "value.converter",
@@ -117,17 +118,17 @@ const WITHOUT_DEFAULT: &[&str] = &[
     "predicate",
 ];
 
-/// The place of a key of connectors, if it has one.
+/// Returns the display properties of a connector key, if it has any.
 pub(crate) fn of_connectors(key: &str) -> Option<&'static KeyPlacement> {
     OF_CONNECTORS.iter().find(|place| place.key == key)
 }
 
-/// The place of a key of converters, without its prefix.
+/// Returns the display properties of a converter key, given without its prefix.
 pub(crate) fn of_converters(key: &str) -> Option<&'static KeyPlacement> {
     OF_CONVERTERS.iter().find(|place| place.key == key)
 }
 
-/// Whether Kafka Connect shows no default of a key.
+/// Returns true if Kafka Connect shows no default for the key.
 pub(crate) fn is_without_default(key: &str) -> bool {
     WITHOUT_DEFAULT.contains(&key)
 }

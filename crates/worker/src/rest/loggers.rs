@@ -13,7 +13,7 @@ use crate::herder::{Refusal, Thing};
 use crate::storage::{LOGGER, record};
 use crate::telemetry::{LogLevel, Logger, ROOT};
 
-/// Query of a change. Any scope but `cluster` is this worker.
+/// Query parameters of a level change. Any scope other than `cluster` means this worker only.
 #[derive(Deserialize)]
 pub(crate) struct ScopeQuery {
     #[serde(default)]
@@ -46,9 +46,10 @@ pub(crate) async fn set(
     let name = canonical(&name);
     if query.scope.eq_ignore_ascii_case("cluster") {
         herder.config.loggers.set(name, level);
-        // A name that is no logger's would stand in the topic for ever.
+        // Do not store unknown logger names, which would stay in the topic forever.
         if herder.config.loggers.all().contains_key(name) {
-            // As Kafka Connect keeps it; workers hear of it while they run, and begin without it.
+            // Kafka Connect's format. Running workers apply the record, but starting workers ignore
+            // it.
             let key = format!("{LOGGER}{name}");
             let value = json!({ "level": level.name() });
             let told = record(&herder.config.configs_topic, &key, Some(&value));

@@ -1,6 +1,6 @@
-//! What is the same of every request, whatever it asks for: each runs to its end in a task of its
-//! own and within a bound, `OPTIONS` names the methods, only JSON is answered, and a slash at the
-//! end of a path says nothing.
+//! Middleware for all requests. Each request runs to completion in its own task, with a timeout on
+//! the response. `OPTIONS` lists the methods, all responses are JSON, and a trailing slash is
+//! ignored.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use tower_service::Service as _;
 
 use crate::herder::Refusal;
 
-/// Answers within `limit`. What a request began is not left half done by a client that goes away,
-/// and a panic is the request's alone.
+/// Runs the request in its own task, and responds within `limit`. A client that disconnects cannot
+/// leave the request half done, and a panic affects only this request.
 pub(crate) async fn bounded(limit: Duration, request: Request, next: Next) -> Response {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let working = tokio::spawn(next.run(request));
@@ -35,7 +35,7 @@ pub(crate) async fn bounded(limit: Duration, request: Request, next: Next) -> Re
     }
 }
 
-/// Refuses who takes no JSON.
+/// Rejects a request whose `Accept` header excludes JSON.
 pub(crate) async fn negotiated(request: Request, next: Next) -> Response {
     if request.method() != Method::OPTIONS && !takes_json(request.headers()) {
         let text = "HTTP 406 Not Acceptable".to_owned();
@@ -52,7 +52,8 @@ pub(crate) fn options(methods: &str) -> Response {
     }
 }
 
-/// Whether `Accept` has a range that JSON is in. Its weight is not looked at.
+/// Returns true if `Accept` is absent or has a media range that includes JSON. Quality values are
+/// ignored.
 fn takes_json(headers: &HeaderMap) -> bool {
     let mut given = headers.get_all(header::ACCEPT).iter().peekable();
     given.peek().is_none() || given.any(|value| value.to_str().is_ok_and(has_json))
@@ -65,7 +66,7 @@ fn has_json(accept: &str) -> bool {
     })
 }
 
-/// Asks `routes` again for a path without the slash at its end.
+/// Routes the request again without the trailing slash of its path.
 pub(crate) async fn without_slash(mut routes: Router, mut request: Request) -> Response {
     if let Some(uri) = shorter(request.uri()) {
         *request.uri_mut() = uri;

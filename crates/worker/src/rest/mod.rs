@@ -34,10 +34,10 @@ use crate::herder::{Health, Herder, Refusal, health};
 pub(crate) use connectors::status_json;
 use forward::forwarded;
 
-/// Shared by all handlers.
+/// The state that all handlers share.
 pub(crate) type App = State<Arc<Herder>>;
 
-/// A handler's JSON response, or why the request was rejected.
+/// A handler's JSON response, or the reason for rejecting the request.
 type Answer = Result<Json<Value>, Refusal>;
 
 /// The authenticated user of a request, which the history of moves records. The server that
@@ -53,10 +53,10 @@ impl<S: Sync> FromRequestParts<S> for Requester {
     }
 }
 
-/// The version of Kafka Connect whose API this is: clients read in it what they may ask for.
+/// The Kafka Connect version that this API implements. Clients use it to detect features.
 const CONNECT_VERSION: &str = "4.3.1";
 
-/// All paths, each with what answers.
+/// Returns all paths with their handlers.
 fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
     let config =
         get(connectors::config).put(connectors::put_config).patch(connectors::patch_config);
@@ -96,7 +96,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
     ]
 }
 
-/// The API in front of `herder`.
+/// Builds the router of the REST API.
 pub(crate) fn router(herder: Arc<Herder>) -> Router {
     let limit = herder.config.request_timeout;
     let router = routes().into_iter().fold(Router::new(), |router, (path, methods)| {
@@ -126,7 +126,8 @@ async fn root(State(herder): App) -> Json<Value> {
     }))
 }
 
-/// A worker that is still starting has no API yet: whoever serves it answers 503.
+/// Handles `GET /health`. While the worker is still starting, this router does not exist and the
+/// HTTP server responds with 503.
 async fn health(State(herder): App) -> (StatusCode, Json<Value>) {
     let (code, status, mut message) = match health::look(&herder).await {
         Health::Healthy => (StatusCode::OK, "healthy", HEALTHY.to_owned()),

@@ -10,7 +10,7 @@ use super::request::{Body, Form, Params, Segments};
 use super::{Answer, App, Requester};
 use crate::herder::{Refusal, Terms, Wanted};
 
-/// Query of a change; ours, beside Kafka Connect's body.
+/// Query parameters of an offset change, a Highwater extension.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ChangeQuery {
@@ -25,7 +25,7 @@ impl ChangeQuery {
     }
 }
 
-/// Body of a change.
+/// Request body of an offset change.
 #[derive(Deserialize)]
 pub(crate) struct Offsets {
     #[serde(default)]
@@ -121,7 +121,7 @@ impl Entry {
     }
 }
 
-/// Source partitions and offsets are flat maps of primitive values.
+/// Rejects nested values, because source partitions and offsets must be flat maps.
 fn primitive(what: &str, map: &Map<String, Value>) -> Result<(), Refusal> {
     match map.iter().find(|(_, value)| value.is_object() || value.is_array()) {
         None => Ok(()),

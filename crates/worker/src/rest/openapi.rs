@@ -1,4 +1,4 @@
-//! `GET /openapi.json`: the API in the form that tools read (OpenAPI 3.1).
+//! `GET /openapi.json`: the OpenAPI 3.1 description of the REST API.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +7,22 @@ use serde_json::{Map, Value, json};
 
 use super::{moves, schemas, snapshots};
 
-/// A method of a path.
+/// One HTTP method on one path.
 pub(crate) struct Operation {
     pub(crate) path: &'static str,
     method: &'static str,
     summary: &'static str,
-    /// What it may be answered with when it is done, each status with the shape of its body.
+    /// The success statuses, each with the schema name of its body.
     answers: &'static [(u16, &'static str)],
-    /// What a client may be refused with, beside what may meet any request.
+    /// The error statuses, in addition to those that any request can return.
     refusals: &'static [u16],
-    /// Parameters of the query.
+    /// The names of the query parameters.
     query: &'static [&'static str],
-    /// Shape of the body that it takes.
+    /// The schema name of the request body.
     body: &'static str,
 }
 
-/// No body.
+/// The schema name that stands for no body.
 const NOTHING: &str = "";
 
 const fn operation(
@@ -50,9 +50,10 @@ impl Operation {
         self
     }
 
-    /// What it may be refused with, in all.
+    /// Returns all error statuses of the operation.
     fn all_refusals(&self) -> BTreeSet<u16> {
-        // Who does not say who it is, or may not; who takes no JSON; what takes too long, or breaks.
+        // Any request can fail on authentication, authorization, `Accept`, rate limits or an
+        // internal error.
         let mut all = BTreeSet::from([401, 403, 406, 429, 500]);
         all.extend(self.refusals);
         if self.path.contains('{') || !self.query.is_empty() {
@@ -62,7 +63,7 @@ impl Operation {
             all.extend([400, 413]);
         }
         if self.method != "get" {
-            // Also where no body is wanted, so that no form of another site's page can send one.
+            // The content type is checked even without a body, to block cross-site form posts.
             all.insert(415);
         }
         all
@@ -71,7 +72,7 @@ impl Operation {
 
 const CONNECTOR: &str = "/connectors/{connector}";
 
-/// All operations, by path.
+/// All operations, grouped by path.
 pub(crate) const OPERATIONS: &[Operation] = &[
     operation("get", "/", "Get the version and cluster ID", &[(200, "Worker")]),
     operation(
@@ -296,7 +297,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .refused(&[403]),
 ];
 
-/// The methods of a path, as header `Allow` has them.
+/// Returns the `Allow` header value for a path.
 pub(crate) fn methods(path: &str) -> String {
     let operations = OPERATIONS.iter().filter(|operation| operation.path == path);
     let mut names: Vec<_> = operations.map(|operation| operation.method.to_uppercase()).collect();
@@ -338,7 +339,7 @@ fn described(operation: &Operation) -> Value {
     for (status, shape) in operation.answers {
         let mut answer = if *shape == NOTHING { json!({}) } else { content(shape) };
         answer["description"] = json!("Done");
-        // Where an answer has the status of a refusal, either may come.
+        // A status that is also an error status can have either body.
         if let Some(refusal) = responses.get(&status.to_string()) {
             let either = [schemas::reference(shape), schemas::reference("Error")];
             answer["content"]["application/json"]["schema"] = json!({ "oneOf": either });

@@ -13,7 +13,7 @@ use crate::config::keys;
 use crate::herder::{Refusal, Thing};
 use crate::plugins::{Part, Plugin, Properties, VERSION, kinds};
 
-/// Query of the list: connectors alone, unless it says otherwise.
+/// Query parameters of the plugin list. By default, only connectors are listed.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Listed {
@@ -39,7 +39,7 @@ pub(crate) async fn list(State(herder): App, Params(query): Params<Listed>) -> J
     Json(plugins)
 }
 
-/// Query of a definition (KIP-891).
+/// Query parameters of a request for a plugin's key definitions (KIP-891).
 #[derive(Deserialize)]
 pub(crate) struct Wanted {
     #[serde(default)]
@@ -62,7 +62,7 @@ pub(crate) async fn config(
     Ok(Json(keys.iter().map(Described::definition).collect()))
 }
 
-/// The keys of a connector, or of a part of one.
+/// Returns the keys and version of a connector, converter, transform or predicate.
 fn described(connector: Option<&Plugin>, class: &str) -> Option<(Vec<Described>, &'static str)> {
     if let Some(plugin) = connector {
         return Some((config_keys::of_plugin(plugin), plugin.version()));
@@ -75,10 +75,10 @@ fn described(connector: Option<&Plugin>, class: &str) -> Option<(Vec<Described>,
     Some((keys, VERSION))
 }
 
-/// The longest value that the validation of an invalid configuration repeats.
+/// Maximum size of a value that is echoed in the validation of an invalid configuration.
 const MAX_ECHOED_BYTES: usize = 64 << 10;
 
-/// Query of a validation. Kafka Connect has none.
+/// Query parameters of a validation, a Highwater extension.
 #[derive(Deserialize)]
 pub(crate) struct Validation {
     /// Whether to check the source too.
@@ -92,7 +92,7 @@ pub(crate) async fn validate(
     Params(query): Params<Validation>,
     Body(Configuration(given)): Body<Configuration>,
 ) -> Answer {
-    // A null says that the key is not given.
+    // A null value counts as an absent key.
     let mut given: Properties =
         given.into_iter().filter_map(|(key, text)| Some((key, text.0?))).collect();
     let Some(class) = given.get(keys::CLASS).cloned() else {
@@ -138,7 +138,7 @@ fn name_of(given: &Properties) -> &str {
     given.get(keys::NAME).map_or("", String::as_str)
 }
 
-/// A class without the word that every class ends with.
+/// Returns a class name without the suffix `Connector`.
 fn stem(class: &str) -> &str {
     class.strip_suffix("Connector").unwrap_or(class)
 }

@@ -1,4 +1,4 @@
-//! What a request brings, refused in Kafka Connect's shape when it cannot be read.
+//! Request extractors, which reject invalid input in Kafka Connect's error format.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::herder::Refusal;
 use crate::plugins::Properties;
 
-/// Parts of the path.
+/// Extracts path parameters.
 pub(crate) struct Segments<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Segments<T> {
@@ -31,7 +31,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Segment
     }
 }
 
-/// Whether every `%` of a path begins an encoded byte.
+/// Returns true if every `%` in the path is followed by two hexadecimal digits.
 fn is_encoded(path: &str) -> bool {
     let mut parts = path.split('%');
     parts.next();
@@ -41,7 +41,7 @@ fn is_encoded(path: &str) -> bool {
     })
 }
 
-/// The query.
+/// Extracts query parameters.
 pub(crate) struct Params<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
@@ -55,21 +55,22 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
     }
 }
 
-/// A truth value of a query. What is not `true`, in any case, is false, as with Kafka Connect.
+/// Deserializes a Boolean query parameter. As in Kafka Connect, anything other than `true`
+/// (ignoring case) is false.
 ///
 /// # Errors
-/// None of ours.
+/// Only those of the deserializer.
 pub(crate) fn truth<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     Ok(String::deserialize(deserializer)?.eq_ignore_ascii_case("true"))
 }
 
-/// What a path takes for a body.
+/// A type of request body.
 pub(crate) trait Form: DeserializeOwned {
-    /// Its form, for who has sent another.
+    /// The expected form, shown in the error for an invalid body.
     const FORM: &'static str;
 }
 
-/// A JSON body.
+/// Extracts a JSON body.
 pub(crate) struct Body<T>(pub(crate) T);
 
 impl<T: Form, S: Send + Sync> FromRequest<S> for Body<T> {
@@ -96,7 +97,7 @@ fn is_json(request: &Request) -> bool {
     media.eq_ignore_ascii_case("application/json")
 }
 
-/// Text where a number or a truth value stands for its text, as Kafka Connect reads it; none for null.
+/// A JSON scalar as text, as Kafka Connect reads it. `None` for null.
 #[derive(Default)]
 pub(crate) struct Text(pub(crate) Option<String>);
 
@@ -121,7 +122,7 @@ impl Form for Given {
         r#"{"KEY": VALUE, …}, in which each value is a string, a number, true, false or null"#;
 }
 
-/// The body that is a configuration and nothing else.
+/// A request body that consists only of configuration keys.
 #[derive(Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Configuration(pub(crate) Given);
@@ -130,10 +131,10 @@ impl Form for Configuration {
     const FORM: &'static str = r#"only the keys, {"KEY": VALUE, …}, without "name" and "config" around them; each value is a string, a number, true, false or null"#;
 }
 
-/// A whole configuration, in which null is no value.
+/// Converts a complete configuration to properties.
 ///
 /// # Errors
-/// The key that is null.
+/// A value is null. The error names the key.
 pub(crate) fn whole(given: Given) -> Result<Properties, Refusal> {
     let text = |(key, Text(value)): (String, Text)| match value {
         Some(value) => Ok((key, value)),

@@ -1,9 +1,9 @@
-//! The shapes of bodies, as `GET /openapi.json` has them (JSON Schema, draft 2020-12). What stands in
-//! `highwater` is ours: its members come and go with what there is to say.
+//! The schemas of request and response bodies for `GET /openapi.json` (JSON Schema, draft 2020-12).
+//! The `highwater` member holds Highwater's additions, whose fields vary.
 
 use serde_json::{Value, json};
 
-/// All shapes by their names.
+/// Returns all schemas by name.
 pub(crate) fn all() -> Value {
     let mut all = json!({});
     for part in [
@@ -37,12 +37,12 @@ fn snapshots() -> Value {
     })
 }
 
-/// Refers to a shape.
+/// Returns a `$ref` to a named schema.
 pub(crate) fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-/// An object with these members, of which `optional` may be absent, and no others.
+/// Returns the schema of an object with exactly these members, of which `optional` may be absent.
 fn object(members: Value, optional: &[&str]) -> Value {
     let names = members.as_object().into_iter().flat_map(|members| members.keys());
     let required: Vec<_> = names.filter(|name| !optional.contains(&name.as_str())).collect();

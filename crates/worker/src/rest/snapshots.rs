@@ -1,4 +1,4 @@
-//! Snapshots on request. The source implements them as two orders and a report.
+//! Snapshots on request. The source implements them as two operator actions and a report.
 
 use axum::Json;
 use axum::extract::State;
@@ -47,7 +47,7 @@ pub(crate) async fn cancel(State(herder): App, Segments(name): Segments<String>)
 fn answer(name: &str, answer: Result<Value, Refusal>) -> Answer {
     match answer {
         Ok(mut answer) => {
-            // These orders never stop the connector.
+            // These actions never stop the connector.
             answer.as_object_mut().map(|members| members.remove("stopped"));
             Ok(Json(answer))
         }

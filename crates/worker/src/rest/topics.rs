@@ -10,7 +10,7 @@ use super::{Answer, App};
 use crate::config::TopicTracking;
 use crate::herder::Refusal;
 
-/// A connector that does not exist uses none, as with Kafka Connect.
+/// Lists a connector's active topics. As in Kafka Connect, an unknown connector has an empty list.
 pub(crate) async fn list(State(herder): App, Segments(name): Segments<String>) -> Answer {
     if herder.config.topic_tracking == TopicTracking::Off {
         return Err(off("Topic tracking is disabled."));

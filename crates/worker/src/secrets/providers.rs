@@ -1,4 +1,4 @@
-//! Where configurations may take secrets from, and the look there (rule A4).
+//! Resolves secret references from the allowed files and environment variables (rule A4).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,7 +16,7 @@ use super::redact::Redactor;
 use super::references::{Piece, Provider, Reference, has_reference, pieces};
 use crate::plugins::Properties;
 
-/// Largest file that a reference may lead to, in bytes.
+/// Maximum size of a referenced file, in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
 /// Keys that cannot hold a reference. Their values become parts of other keys or of Kafka's
@@ -24,8 +24,8 @@ const MAX_FILE: u64 = 1 << 20;
 const NAMES: [&str; 4] =
     ["transforms", "predicates", "topic.creation.groups", "offsets.storage.topic"];
 
-/// What references in configurations may lead to: files below folders, and environment variables by
-/// their names. Nothing is remembered: each look is a new one.
+/// The allowed sources of secrets: files below certain folders, and listed environment variables.
+/// Nothing is cached between resolutions.
 #[derive(Clone)]
 pub struct SecretProviders {
     paths: AllowedPaths,
@@ -36,8 +36,8 @@ pub struct SecretProviders {
 }
 
 impl SecretProviders {
-    /// Files below `paths`, and the environment variables `names`, which the server's setting
-    /// `setting` holds.
+    /// Allows files below `paths` and the environment variables `names`. `setting` is the server
+    /// setting that lists the names, for use in errors.
     pub fn new(
         paths: AllowedPaths,
         setting: &'static str,
@@ -47,25 +47,26 @@ impl SecretProviders {
         Self { paths, setting, names: names.into_iter().collect(), environment }
     }
 
-    /// The same with another environment.
+    /// Replaces the lookup of environment variables.
     #[cfg(test)]
     pub(crate) fn with_environment(mut self, environment: fn(&str) -> Option<OsString>) -> Self {
         self.environment = environment;
         self
     }
 
-    /// A configuration with what its references lead to, for a command that asks a source itself.
+    /// Resolves a configuration's references, for a command that connects to a source itself.
     ///
     /// # Errors
-    /// All that lead nowhere.
+    /// Returns a problem for each reference that cannot be resolved.
     pub fn reveal(&self, given: &Properties) -> Result<Properties, Vec<Problem>> {
         self.resolve(given).map(|resolved| resolved.properties)
     }
 
-    /// A configuration with what its references lead to now.
+    /// Resolves a configuration's references to their current values.
     ///
     /// # Errors
-    /// All that lead nowhere: the key, the reference and why, never what is there.
+    /// Returns a problem for each reference that cannot be resolved. It has the key, the reference
+    /// and the cause, but never a secret.
     pub(crate) fn resolve(&self, given: &Properties) -> Result<Resolved, Vec<Problem>> {
         let mut look = Look { providers: self, files: BTreeMap::new(), found: Vec::new() };
         let (mut properties, mut problems) = (given.clone(), Vec::new());
@@ -96,15 +97,15 @@ impl fmt::Debug for SecretProviders {
     }
 }
 
-/// A configuration with secrets in it. It is not printed for debugging.
+/// A configuration with its secrets resolved. It deliberately has no `Debug`.
 pub(crate) struct Resolved {
     pub(crate) properties: Properties,
-    /// Takes the secrets out of texts.
+    /// Removes the secrets from messages.
     pub(crate) redactor: Redactor,
 }
 
-/// One look at what all references of a configuration lead to: each file is read once, so that a
-/// user and a password of it fit each other.
+/// One pass over a configuration's references. Each properties file is read once, so that a user
+/// name and password from it are consistent.
 struct Look<'a> {
     providers: &'a SecretProviders,
     files: BTreeMap<String, Properties>,
@@ -144,7 +145,7 @@ impl Look<'_> {
                 let found = self.properties(path)?.get(key).cloned();
                 found.ok_or_else(|| format!("{path} has no key {key}"))
             }
-            // As with Kafka Connect a line end belongs to it, and a name is no path.
+            // As in Kafka Connect, a trailing newline is kept, and the name must not be a path.
             Provider::Dir if is_name(key) => self.providers.file(&Path::new(path).join(key)),
             Provider::Dir => Err(format!("{key:?} is not a valid file name")),
         }
@@ -177,16 +178,16 @@ impl SecretProviders {
         value.into_string().map_err(|_| "the value is not valid UTF-8".to_owned())
     }
 
-    /// The text of a file, in whole.
+    /// Reads an entire file as text.
     fn file(&self, path: &Path) -> Result<String, String> {
         let told = |error: io::Error| match error.kind() {
-            // It says all there is to say.
+            // These errors need no path added.
             io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput => error.to_string(),
             _ => format!("{}: {error}", path.display()),
         };
         let file = self.paths.open(path, OpenOptions::new().read(true)).map_err(told)?;
         let mut bytes = Vec::new();
-        // More may come while it is read than it had when it was opened.
+        // Limit the read, because the file may grow after it is opened.
         file.take(MAX_FILE + 1).read_to_end(&mut bytes).map_err(told)?;
         if bytes.len() as u64 > MAX_FILE {
             return Err(format!("{} is larger than {MAX_FILE} bytes", path.display()));

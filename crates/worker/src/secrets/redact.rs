@@ -1,4 +1,4 @@
-//! Takes secrets out of texts that others see.
+//! Removes secrets from text that is shown or logged.
 
 use std::sync::Arc;
 
@@ -7,26 +7,27 @@ use highwater_connector::{ConnectorError, Finding, Problem};
 use super::references::has_reference;
 use crate::plugins::Properties;
 
-/// What is shown in place of a password.
+/// The text that is shown in place of a secret.
 pub(crate) const MASK: &str = "********";
 
-/// A secret as short as this is taken out where it is a word of its own: else every text would be
-/// full of holes.
+/// A secret up to this length is masked only as a whole word. Otherwise it would match all over the
+/// text.
 const SHORT: usize = 3;
 
-/// A line of a secret that is shorter, such as a bracket, tells nothing.
+/// Minimum length of a secret's line that is masked by itself. A shorter line, such as a bracket,
+/// reveals nothing.
 const LINE: usize = 8;
 
-/// What the references of a configuration lead to, to be taken out of texts. It is not printed for
-/// debugging.
+/// Masks a configuration's resolved secrets in text. It deliberately has no `Debug`.
 #[derive(Clone, Default)]
 pub(crate) struct Redactor {
-    /// Longest first, so that a part of one does not hide the rest of it.
+    /// The secrets, longest first, so that masking a substring does not leave the rest of a longer
+    /// secret visible.
     secrets: Arc<[String]>,
 }
 
 impl Redactor {
-    /// Takes out these values, their lines, and both as they look in quotes.
+    /// Creates a redactor for these values, their lines, and the escaped forms of both.
     pub(crate) fn of(values: impl IntoIterator<Item = String>) -> Self {
         let mut secrets: Vec<String> = values.into_iter().flat_map(|value| forms(&value)).collect();
         secrets.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
@@ -38,7 +39,7 @@ impl Redactor {
         self.secrets.is_empty()
     }
 
-    /// A text without them.
+    /// Returns the text with its secrets masked.
     pub(crate) fn text(&self, text: &str) -> String {
         let redacted = |text: String, secret: &String| match secret.len() {
             ..=SHORT => without_word(&text, secret),
@@ -47,7 +48,7 @@ impl Redactor {
         self.secrets.iter().fold(text.to_owned(), redacted)
     }
 
-    /// A document without them in its texts.
+    /// Returns the JSON document with the secrets in its strings masked.
     pub(crate) fn json(&self, document: serde_json::Value) -> serde_json::Value {
         use serde_json::Value::{Array, Object, String};
         match document {
@@ -60,7 +61,7 @@ impl Redactor {
         }
     }
 
-    /// An error without them.
+    /// Returns the error with its secrets masked.
     pub(crate) fn error(&self, error: ConnectorError) -> ConnectorError {
         if self.is_empty() {
             return error;
@@ -82,7 +83,8 @@ impl Redactor {
         sql.filter(|sql| self.text(sql) == **sql)
     }
 
-    /// What is wrong with a configuration that was `given` with references, without what they lead to.
+    /// Masks the resolved secrets in the problems of a configuration. `given` is the configuration
+    /// with its references.
     pub(crate) fn problems(&self, problems: Vec<Problem>, given: &Properties) -> Vec<Problem> {
         let redacted = |Problem { key, message }: Problem| {
             let by_reference = given.get(&key).is_some_and(|value| has_reference(value));
@@ -93,7 +95,8 @@ impl Redactor {
     }
 }
 
-/// A refused value may be quoted in part, which is not found again by its whole.
+/// Drops the quoted value from an error message. The quote may be truncated, and would then escape
+/// masking.
 fn unquoted(message: &str) -> String {
     let wanted = message.rsplit_once("; it must be ").map(|(_, wanted)| wanted);
     match wanted {
@@ -104,7 +107,7 @@ fn unquoted(message: &str) -> String {
     }
 }
 
-/// A value, its lines, and both as they look in quotes.
+/// Returns the strings to mask for a value: the value, its lines, and the escaped forms of both.
 fn forms(value: &str) -> Vec<String> {
     let lines = value.lines().map(str::trim).filter(|line| line.len() >= LINE);
     let plain = std::iter::once(value.trim()).chain(lines);

@@ -1,5 +1,5 @@
-//! A connector's tasks whose errors and sentences bear none of its secrets, wherever they go: into
-//! statuses, log lines or the headers of dead letters.
+//! Wraps tasks so that their errors and status texts contain no secrets, whether they go to
+//! statuses, log lines or dead-letter headers.
 
 use std::sync::Arc;
 
@@ -12,13 +12,13 @@ use highwater_connector::{
 
 use super::redact::Redactor;
 
-/// A task of a source or sink, or what it is given, with the secrets to take out of what it says.
+/// A source task, sink task or sink context whose output is redacted.
 struct Redacting<T> {
     inner: T,
     redactor: Redactor,
 }
 
-/// The same task, in such words.
+/// Wraps a source task so that its errors and status texts are redacted.
 pub(crate) fn source(inner: Box<dyn SourceTask>, redactor: &Redactor) -> Box<dyn SourceTask> {
     if redactor.is_empty() {
         inner
@@ -27,7 +27,7 @@ pub(crate) fn source(inner: Box<dyn SourceTask>, redactor: &Redactor) -> Box<dyn
     }
 }
 
-/// The same task, in such words.
+/// Wraps a sink task so that its errors and status texts are redacted.
 pub(crate) fn sink(inner: Box<dyn SinkTask>, redactor: &Redactor) -> Box<dyn SinkTask> {
     if redactor.is_empty() {
         inner

@@ -1,15 +1,13 @@
-//! References in a configuration's values to what stands elsewhere: `${provider:path:key}`, as Kafka
-//! Connect has them.
+//! Parses Kafka Connect's `${provider:path:key}` references in configuration values.
 
-/// Who knows what a reference stands for.
+/// The provider that resolves a reference.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Provider {
-    /// `${file:path:key}`: a key of a file in the format of Java's `Properties`; without a key the
-    /// whole file.
+    /// `${file:path:key}`: a key in a Java properties file. Without a key, the entire file.
     File,
     /// `${env:name}`: an environment variable.
     Env,
-    /// `${dir:path:name}`: a file of a folder.
+    /// `${dir:path:name}`: a file in a folder.
     Dir,
 }
 
@@ -25,26 +23,26 @@ impl Provider {
     }
 }
 
-/// One reference.
+/// A parsed `${provider:path:key}` reference.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Reference<'a> {
     pub(crate) provider: Provider,
-    /// Empty where there is one part alone behind the provider.
+    /// The path. Empty if only one part follows the provider.
     pub(crate) path: &'a str,
     pub(crate) key: &'a str,
-    /// As it was written.
+    /// The reference's original text.
     pub(crate) text: &'a str,
 }
 
-/// A piece of a value.
+/// A part of a configuration value: literal text or a reference.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Piece<'a> {
     Text(&'a str),
     Reference(Reference<'a>),
 }
 
-/// The pieces of a value, in order. What names a provider that there is none of stays text, as with
-/// Kafka Connect.
+/// Splits a value into text and references. As in Kafka Connect, a reference to an unknown provider
+/// remains text.
 pub(crate) fn pieces(value: &str) -> Vec<Piece<'_>> {
     let mut pieces = Vec::new();
     let (mut rest, mut from) = (value, 0);
@@ -66,7 +64,7 @@ pub(crate) fn pieces(value: &str) -> Vec<Piece<'_>> {
     pieces
 }
 
-/// The reference that a text begins with.
+/// Parses the reference at the start of `text`, if there is one.
 fn reference(text: &str) -> Option<Reference<'_>> {
     let end = text.find('}')?;
     let (provider, rest) = text.get("${".len()..end)?.split_once(':')?;
@@ -78,12 +76,12 @@ fn reference(text: &str) -> Option<Reference<'_>> {
     Some(Reference { provider, path, key, text: &text[..=end] })
 }
 
-/// Whether a value has any.
+/// Returns true if the value contains a reference.
 pub(crate) fn has_reference(value: &str) -> bool {
     pieces(value).iter().any(|piece| matches!(piece, Piece::Reference(_)))
 }
 
-/// Whether a value says nothing beside its references: what joins them has no letter and no digit.
+/// Returns true if the value consists of references, with no letters or digits around them.
 pub(crate) fn is_reference(value: &str) -> bool {
     let silent = |piece: &Piece<'_>| match piece {
         Piece::Text(text) => !text.contains(char::is_alphanumeric),
@@ -115,7 +113,7 @@ mod tests {
             ("${env:PGPASSWORD}", vec![(Env, "", "PGPASSWORD")]),
             ("${dir:/run/secrets:pg}", vec![(Dir, "/run/secrets", "pg")]),
             ("a${env:A}b${env:B}", vec![(Env, "", "A"), (Env, "", "B")]),
-            // A key may hold colons, a path may not.
+            // A key may contain colons, but a path may not.
             ("${file:/a:b:c}", vec![(File, "/a", "b:c")]),
             ("${file::a}", vec![(File, "", "a")]),
             ("${a} ${env:A}", vec![(Env, "", "A")]),

@@ -107,7 +107,8 @@ pub(crate) fn unconfirmed_since(meter: &TaskMetrics, now: Timestamp) -> Option<T
     (now.duration_since(since) >= limit).then_some(since)
 }
 
-/// A source's writes time out while the log is full, so it also waits while it restarts or opens.
+/// Returns true if the task is waiting for the log. A source's writes time out while the log is
+/// full, so it also waits while it restarts or opens.
 fn waits_for_log(status: &Status, meter: &TaskMetrics, now: Timestamp) -> bool {
     let has_waited = |since| now.duration_since(since) >= WAITED;
     match status.state {

@@ -1,17 +1,17 @@
-//! What is not done by a connector that does not do its work, in words.
+//! Sentences that describe the consequences of a connector not running.
 
 use crate::plugins::Plugin;
 
 /// The consequence of each condition, as the doctor reports it.
 #[derive(Clone, Copy)]
 pub(crate) struct Impact {
-    /// While a task has failed.
+    /// The consequence of a failed task.
     pub(crate) failed: &'static str,
-    /// While a task is tried again.
+    /// The consequence of a task that is being retried.
     pub(crate) retried: &'static str,
-    /// While it is paused or stopped.
+    /// The consequence of a paused or stopped connector.
     pub(crate) at_rest: &'static str,
-    /// While a task stands still.
+    /// The consequence of a stalled task.
     pub(crate) still: &'static str,
 }
 
@@ -32,7 +32,8 @@ impl Impact {
              never delivered",
     };
 
-    /// Of what a connector is, as far as that is known here.
+    /// Returns the impact descriptions for a source or a sink. An unknown plugin counts as a
+    /// source.
     pub(crate) const fn of(plugin: Option<&Plugin>) -> Self {
         match plugin {
             Some(Plugin::Sink(_)) => Self::BY_SINK,

@@ -1,5 +1,5 @@
-//! What a connector and each of its tasks are doing now: the state and, in one sentence, whether it
-//! moves (rule U4).
+//! The status of a connector and its tasks: the state, and one sentence on whether it makes
+//! progress (rule U4).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use super::state::{State, status_json};
 /// The fact that holds a task's warnings, one on each line.
 const WARNINGS: &str = "warnings";
 
-/// What the source keeps for a connector.
+/// The latest report of the data that a source retains for a connector.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Held {
-    /// When it was asked.
+    /// The time of the query.
     pub(crate) seen: Timestamp,
-    /// What it said, or why it said nothing.
+    /// The source's report, or the error of the query.
     pub(crate) hold: Result<Option<Hold>, String>,
 }
 
 impl Held {
-    /// What was seen just now.
+    /// Wraps a report with the current time.
     pub(crate) fn now(hold: Result<Option<Hold>, String>) -> Self {
         Self { seen: Timestamp::now(), hold }
     }
@@ -60,12 +60,12 @@ fn facts_json(facts: &[Fact]) -> Value {
         .into()
 }
 
-/// How a part stands, as far as this worker knows.
+/// The status of a connector instance or task, as this worker knows it.
 #[derive(Clone, Debug)]
 pub(crate) enum Seen {
-    /// It is this worker's.
+    /// It is assigned to this worker.
     Here(Box<Status>),
-    /// It is another's, and this is what that one has said last.
+    /// It runs on another worker, which last reported this status.
     Remote(RemoteStatus),
 }
 
@@ -77,7 +77,7 @@ impl Seen {
         }
     }
 
-    /// Its status where it is this worker's.
+    /// Returns the status if it is local.
     pub(crate) fn here(&self) -> Option<&Status> {
         match self {
             Self::Here(status) => Some(status),
@@ -85,7 +85,7 @@ impl Seen {
         }
     }
 
-    /// What another has said of it where it is that one's.
+    /// Returns the status if another worker reported it.
     pub(crate) const fn remote(&self) -> Option<&RemoteStatus> {
         match self {
             Self::Here(_) => None,
@@ -93,7 +93,7 @@ impl Seen {
         }
     }
 
-    /// The same, as if it were about to be started anew.
+    /// Returns the status with its state set to RESTARTING.
     pub(crate) fn restarting(mut self) -> Self {
         match &mut self {
             Self::Here(status) => status.state = State::Restarting,
@@ -110,7 +110,7 @@ impl Seen {
     }
 }
 
-/// A connector's own standing, and that of each task by its id.
+/// The statuses of a connector instance and of its tasks, by task ID.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectorStatus {
     pub(crate) connector: Seen,
@@ -118,15 +118,16 @@ pub(crate) struct ConnectorStatus {
 }
 
 impl ConnectorStatus {
-    /// RUNNING where all its parts run; else the state of one that does not.
+    /// Returns the first state other than RUNNING among the connector and its tasks. Otherwise
+    /// returns RUNNING, or UNASSIGNED if there are no tasks.
     pub(crate) fn state(&self) -> State {
         let mut states = [&self.connector].into_iter().chain(self.tasks.values()).map(Seen::state);
         let otherwise = if self.tasks.is_empty() { State::Unassigned } else { State::Running };
         states.find(|state| *state != State::Running).unwrap_or(otherwise)
     }
 
-    /// Kafka Connect's `connector` object of a status. What is kept for a task that does not run is
-    /// kept for its connector.
+    /// Returns the `connector` object of Kafka Connect's status. If the connector has no report of
+    /// retained data, a task's report is shown.
     pub(crate) fn connector_json(&self, worker_id: &str, version: Option<&str>) -> Value {
         let mut shown = self.connector.clone();
         if let Seen::Here(status) = &mut shown
@@ -138,12 +139,12 @@ impl ConnectorStatus {
         Value::Object(shown.json(worker_id, version))
     }
 
-    /// Kafka Connect's `tasks` of a status.
+    /// Returns the `tasks` array of Kafka Connect's status.
     pub(crate) fn tasks_json(&self, worker_id: &str, version: Option<&str>) -> Vec<Value> {
         self.tasks.keys().filter_map(|id| self.task_json(*id, worker_id, version)).collect()
     }
 
-    /// Kafka Connect's object of one task, if there is such a task.
+    /// Returns Kafka Connect's status object for one task, or `None` if the task does not exist.
     pub(crate) fn task_json(
         &self,
         id: u32,
@@ -164,49 +165,50 @@ pub(crate) struct Restarts {
     pub(crate) error: ConnectorError,
 }
 
-/// How a connector or a task stands.
+/// The status of a connector instance or task on this worker.
 #[derive(Clone, Debug)]
 pub(crate) struct Status {
     pub(crate) state: State,
-    /// What stopped it, while it is failed or waits to be tried again.
+    /// The error, while the task has failed or is waiting for a retry.
     pub(crate) error: Option<ConnectorError>,
     /// Set until the task has recovered, so that a lasting error also shows during each short run.
     pub(crate) restarts: Option<Restarts>,
-    /// One sentence: whether it moves, and if not why.
+    /// One sentence that says whether it makes progress, and if not, why.
     pub(crate) activity: String,
-    /// Whether the log takes what its task sends.
+    /// Detects that the log has stopped accepting the task's records.
     pub(crate) stall: StallDetector,
-    /// The reason why the task does not move. It is set when the status is read, because a blocked task
-    /// cannot report anything.
+    /// The reason why the task makes no progress. It is set when the status is read, because a
+    /// blocked task cannot report anything.
     pub(crate) blocked: Option<Blocked>,
     /// The time since which a sink's target has confirmed none of the waiting records. It is set with
     /// `blocked`.
     pub(crate) unconfirmed_since: Option<Timestamp>,
     /// The transforms of the task's latest run, which collect their own warnings.
     pub(crate) transforms: Vec<Arc<Chain>>,
-    /// The numbers of that sentence.
+    /// The figures behind `activity`, as named values.
     pub(crate) facts: Vec<Fact>,
-    /// What the source keeps for it; `None` before it was asked.
+    /// The data that the source retains for it. `None` before the first query.
     pub(crate) held: Option<Held>,
-    /// When it entered its state.
+    /// The time at which the current state was entered.
     pub(crate) since: Timestamp,
-    /// When the log acknowledged or the target confirmed a record last, in this run of the server.
+    /// The time of the last record that the log acknowledged or the target confirmed, since the
+    /// server started.
     pub(crate) last_record: Option<Timestamp>,
-    /// The newest stored offset, in this run of the server.
+    /// The newest offset stored since the server started.
     pub(crate) position: Option<SourceOffset>,
-    /// What its records bear.
+    /// The generation that the task's records carry.
     pub(crate) generation: Option<Generation>,
 }
 
 impl Status {
-    /// Of what this worker had, and has no more.
+    /// Returns the status of work that this worker has released and no other has reported yet.
     pub(crate) fn let_go() -> Self {
         let activity =
             "Released by this server; no other server has reported taking over".to_owned();
         Self { activity, ..Self::unassigned() }
     }
 
-    /// One that nobody runs yet.
+    /// Returns the status of work that has not started yet.
     pub(crate) fn unassigned() -> Self {
         Self {
             state: State::Unassigned,
@@ -226,7 +228,7 @@ impl Status {
         }
     }
 
-    /// Moves to another state, now.
+    /// Sets the state, error and activity. `since` changes only if the state does.
     pub(crate) fn enter(
         &mut self,
         state: State,
@@ -236,7 +238,7 @@ impl Status {
         if self.state != state {
             self.since = Timestamp::now();
             self.facts.clear();
-            // What is kept while it runs says nothing of what is kept once it does not.
+            // The retention reported while running does not apply once the task has stopped.
             if !matches!(state, State::Running | State::Restarting) {
                 self.held = None;
             }
@@ -251,17 +253,17 @@ impl Status {
         self.activity = activity.into();
     }
 
-    /// What Kafka Connect shows of it, and ours.
+    /// Returns Kafka Connect's status object, with Highwater's additional fields.
     fn json(&self, worker_id: &str, version: Option<&str>) -> Map<String, Value> {
         status_json(self.state, worker_id, self.trace().as_deref(), version, self.ours())
     }
 
-    /// The error's five parts as text, while it has one.
+    /// Returns the error as text, if there is one.
     pub(crate) fn trace(&self) -> Option<String> {
         self.error.as_ref().map(ToString::to_string)
     }
 
-    /// What it is doing; a task that waits for the log has said what it did before.
+    /// Returns the activity sentence, extended by any blocking condition and repeated restarts.
     fn says(&self) -> String {
         let restarts = self.restarts.as_ref().filter(|it| it.count > 1 && self.error.is_none());
         let restarts = restarts.map(|Restarts { count, error }| {
@@ -291,7 +293,7 @@ impl Status {
         facts
     }
 
-    /// What Kafka Connect has no field for.
+    /// Returns the fields of the `highwater` member, which Kafka Connect does not have.
     fn ours(&self) -> Value {
         let facts = self.all_facts();
         let mut ours = json!({ "activity": self.says(), "since": self.since.to_string() });
@@ -315,7 +317,7 @@ impl Status {
     }
 }
 
-/// The parts of an error (rule U3).
+/// Returns an error's `code`, `what`, `kept` and `do` as JSON (rule U3).
 pub(crate) fn error_json(error: &ConnectorError) -> Value {
     json!({
         "code": error.code,

@@ -1,4 +1,5 @@
-//! What this worker knows of parts that others run: what they have said last, and whether they are there.
+//! The statuses of connectors and tasks on other workers: their last report, and whether the worker
+//! is still in the group.
 
 use highwater_connector::{Finding, Severity};
 use serde_json::{Map, Value, json};
@@ -8,46 +9,46 @@ use super::state::{State, status_json};
 use super::trace::{self, Told};
 use crate::secrets::Redactor;
 
-/// Code of a connector that is paused or stopped.
+/// Finding code for a paused or stopped connector.
 pub(crate) const NOT_RUNNING: &str = "CONNECTOR_NOT_RUNNING";
 
-/// What the topic says of a part.
+/// A status as it is stored in the status topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct StoredStatus {
     pub(crate) state: State,
     pub(crate) trace: Option<String>,
-    /// Who said so.
+    /// The worker that reported the status.
     pub(crate) worker_id: String,
-    /// Generation of its group.
+    /// The group generation at the time of the report.
     pub(crate) generation: i64,
     pub(crate) version: Option<String>,
 }
 
-/// Where another worker is.
+/// The location of another worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Whereabouts {
-    /// In the group, reached at this URL.
+    /// The worker is in the group, at this URL.
     At(String),
-    /// In the group no more, or never.
+    /// The worker is not in the group.
     Gone,
-    /// Nobody has said who is in the group.
+    /// The group's members are unknown.
     Unknown,
 }
 
 /// The status of a connector or task that another worker runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteStatus {
-    /// What was said of it last.
+    /// The last reported status.
     pub(crate) said: StoredStatus,
-    /// Where who said it is.
+    /// The location of the worker that reported it.
     pub(crate) worker: Whereabouts,
 }
 
-/// Of a part that has said no more than its state.
+/// Activity text for a remote status that has only a state.
 const KNOWN_THERE: &str = "Details are available from its worker";
 
 impl RemoteStatus {
-    /// What Kafka Connect shows of it, and ours.
+    /// Returns Kafka Connect's status object, with Highwater's additional fields.
     pub(crate) fn json(&self) -> Map<String, Value> {
         let StoredStatus { state, trace, worker_id, version, .. } = &self.said;
         let mut ours = json!({ "activity": self.activity() });
@@ -57,22 +58,22 @@ impl RemoteStatus {
         status_json(*state, worker_id, trace.as_deref(), version.as_deref(), ours)
     }
 
-    /// The error that its worker has told.
+    /// Returns the error parsed from the trace, if a Highwater worker wrote it.
     fn told(&self) -> Option<Told> {
         trace::told(self.said.trace.as_deref()?)
     }
 
-    /// What is wrong: what happened, where its worker is one of ours, or the first line of what it says.
+    /// Returns the error message of a Highwater trace, or else the trace's first line.
     fn what(&self) -> Option<String> {
         self.told().map(|told| told.what).or_else(|| self.headline())
     }
 
-    /// The first line of what its worker says.
+    /// Returns the first line of the trace.
     fn headline(&self) -> Option<String> {
         Some(trace::headline(self.said.trace.as_deref()?))
     }
 
-    /// One sentence: what is wrong with it, or who knows what it does.
+    /// Returns one sentence with the error, or with the worker that has the details.
     pub(crate) fn activity(&self) -> String {
         let id = &self.said.worker_id;
         match (&self.worker, self.what()) {
@@ -85,8 +86,8 @@ impl RemoteStatus {
         }
     }
 
-    /// What an operator should know of it. `redactor` takes the connector's secrets out of what a worker
-    /// wrote that does not do so itself.
+    /// Returns the doctor's finding for this status, if any. `redactor` masks the connector's
+    /// secrets in traces from workers that do not redact them.
     pub(crate) fn finding(
         &self,
         group: &str,
@@ -125,7 +126,7 @@ impl RemoteStatus {
         }
     }
 
-    /// An error without the parts that ours have.
+    /// Builds an error from a trace that is not in Highwater's format.
     fn untold(&self, redactor: &Redactor) -> Told {
         let headline = self.headline().unwrap_or_else(|| "no cause was reported".to_owned());
         Told {

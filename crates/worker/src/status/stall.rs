@@ -1,17 +1,19 @@
-//! Whether the log takes what a task sends: a task that waits for it can say nothing itself.
+//! Detects that the log has stopped accepting a task's records. A task that is waiting for the log
+//! cannot report this itself.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use jiff::{SignedDuration, Timestamp};
 
-/// Shorter silence is an ordinary sync of a busy disk.
+/// Minimum wait that is reported. A shorter one may be an ordinary fsync on a busy disk.
 const SHORT: SignedDuration = SignedDuration::from_secs(5);
 
-/// No time: nothing waits.
+/// The timestamp value that means no record is waiting.
 const NOTHING: i64 = i64::MIN;
 
-/// Since when records wait of which the log has taken none, in milliseconds.
+/// The time since which records have waited without any acknowledgement, in milliseconds since the
+/// Unix epoch.
 #[derive(Clone, Debug)]
 pub(crate) struct StallDetector(Arc<AtomicI64>);
 
@@ -22,14 +24,14 @@ impl Default for StallDetector {
 }
 
 impl StallDetector {
-    /// Something was sent.
+    /// Notes that a record was sent.
     pub(crate) fn sent(&self) {
-        // One that waits longer stays the one that counts.
+        // Keep the earlier time if records are already waiting.
         let now = Timestamp::now().as_millisecond();
         let _ = self.0.compare_exchange(NOTHING, now, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// The log took something; whether more waits.
+    /// Notes an acknowledgement. `more` says whether other records are still waiting.
     pub(crate) fn taken(&self, more: bool) {
         let since = if more { Timestamp::now().as_millisecond() } else { NOTHING };
         self.0.store(since, Ordering::Relaxed);
@@ -40,7 +42,7 @@ impl StallDetector {
         Timestamp::from_millisecond(self.0.load(Ordering::Relaxed)).ok()
     }
 
-    /// In words, once it lasts.
+    /// Describes the stall, once it has lasted long enough to report.
     pub(crate) fn silence(&self, now: Timestamp) -> Option<String> {
         let since = self.since()?;
         (now.duration_since(since) >= SHORT).then(|| {

@@ -10,7 +10,7 @@ pub(crate) enum State {
     Paused,
     Failed,
     Restarting,
-    /// Of a connector only, never of a task.
+    /// Applies only to connectors, never to tasks.
     Stopped,
 }
 

@@ -1,15 +1,15 @@
-//! What the trace of a part says that another worker runs: the parts of an error, where that worker is
-//! one of ours, and the first line of what Kafka Connect's own worker has left.
+//! Parses the trace in another worker's status: the error fields if Highwater wrote it, or the
+//! first line if Kafka Connect did.
 
 use std::fmt::Write as _;
 
 use highwater_connector::text::ends_in_row_data;
 use serde_json::{Value, json};
 
-/// Characters of a text that is taken over from a trace, at most.
+/// Maximum number of characters in a text taken from a trace.
 const LONGEST: usize = 1_000;
 
-/// An error (rule U3) as a trace has it.
+/// An error (rule U3) parsed from a trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Told {
     pub(crate) code: String,
@@ -19,14 +19,15 @@ pub(crate) struct Told {
 }
 
 impl Told {
-    /// Its parts, as those of an error of this worker are shown.
+    /// Returns the error's fields in the JSON form of a local error.
     pub(crate) fn json(&self) -> Value {
         let Self { code, what, kept, remedy } = self;
         json!({ "code": code, "what": what, "kept": kept, "do": remedy })
     }
 }
 
-/// Reads `CODE: what. Kept: kept. Do: remedy.`, as an error is written; none where it is no trace of ours.
+/// Parses `CODE: what. Kept: kept. Do: remedy.`, the text form of an error. Returns `None` for any
+/// other trace.
 pub(crate) fn told(trace: &str) -> Option<Told> {
     let (code, rest) = trace.split_once(": ")?;
     let (rest, remedy) = rest.rsplit_once(". Do: ")?;
@@ -40,7 +41,7 @@ pub(crate) fn told(trace: &str) -> Option<Told> {
     is_code(code).then(|| Told { code: code.to_owned(), what, kept, remedy })
 }
 
-/// The first line of a trace, such as an exception and its message.
+/// Returns the first line of a trace, such as an exception and its message.
 pub(crate) fn headline(trace: &str) -> String {
     bounded(trace.lines().next().unwrap_or_default().trim())
 }
@@ -54,7 +55,7 @@ fn is_code(text: &str) -> bool {
 fn bounded(text: &str) -> String {
     let mut short: String = text.chars().take(LONGEST).collect();
     if short.len() < text.len() {
-        // A text takes whatever is written to it.
+        // Writing to a `String` cannot fail.
         let _ = write!(short, "… ({} bytes in total)", text.len());
     }
     short

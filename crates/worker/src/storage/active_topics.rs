@@ -1,6 +1,7 @@
-//! Topics that connectors have used since they were made or their list was reset (KIP-558), in the
-//! format of Kafka Connect's `status.storage.topic`: key `status-topic-TOPIC:connector-NAME`, value
-//! `{topic: {name, connector, task, discoverTimestamp}}`, tombstone = forgotten.
+//! Tracks the topics that each connector has used since its creation or the last reset (KIP-558).
+//! Uses the format of Kafka Connect's `status.storage.topic`: key
+//! `status-topic-TOPIC:connector-NAME`, value
+//! `{topic: {name, connector, task, discoverTimestamp}}`. A tombstone removes the entry.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -16,45 +17,45 @@ use super::record::{journal, record};
 use crate::config::{TopicTracking, WorkerConfig};
 
 const TOPIC: &str = "status-topic-";
-/// No topic's name has a colon in it.
+/// Separator between the topic and the connector in a key. Topic names cannot contain a colon.
 const CONNECTOR: &str = ":connector-";
 
-/// Topics of each connector.
+/// Active topics by connector name.
 type Known = BTreeMap<String, BTreeSet<String>>;
 
-/// See the module's text.
+/// The active topics of all connectors, backed by the status topic.
 pub(crate) struct ActiveTopics {
     status_topic: String,
-    /// Whether anything is noted.
+    /// The tracking mode. With `Off`, nothing is recorded.
     tracking: TopicTracking,
     journal: Journal,
     known: Mutex<Known>,
-    /// How often something was forgotten, so that tasks tell again what they use.
+    /// Counts removals, so that tasks know when to report their topics again.
     resets: AtomicU64,
 }
 
 impl ActiveTopics {
-    /// None yet: they come with [`Self::apply`].
+    /// Creates an empty tracker, which [`Self::apply`] fills.
     pub(crate) fn new(cluster: &Cluster, config: &WorkerConfig) -> Self {
         let (status_topic, tracking) = (config.status_topic.clone(), config.topic_tracking);
         let (journal, known) = (journal(cluster), Mutex::default());
         Self { status_topic, tracking, journal, known, resets: AtomicU64::new(0) }
     }
 
-    /// Takes in one record of the topic, whichever worker wrote it.
+    /// Applies one record of the status topic, from any worker.
     pub(crate) fn apply(&self, key: Option<&[u8]>, used: bool) {
         if apply(&mut self.known.lock(), key, used) == Applied::Forgotten {
             self.resets.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Topics of a connector; none of one that does not exist.
+    /// Returns a connector's active topics. Empty for an unknown connector.
     pub(crate) fn of(&self, connector: &str) -> BTreeSet<String> {
         self.known.lock().get(connector).cloned().unwrap_or_default()
     }
 
-    /// A task of a connector uses a topic. That it does is no reason to stop when the log does not
-    /// take it; the next start says it again.
+    /// Records that a task uses a topic. A failed write is only logged, and the task's next start
+    /// reports the topic again.
     pub(crate) async fn note(&self, connector: &str, task: u32, topic: &str) {
         if self.tracking == TopicTracking::Off {
             return;
@@ -73,7 +74,7 @@ impl ActiveTopics {
         }
     }
 
-    /// Those of a task.
+    /// Returns the handle with which one task reports its topics.
     pub(crate) fn of_task(self: &Arc<Self>, connector: &str, task: u32) -> UsedTopics {
         let (all, connector) = (Arc::clone(self), connector.to_owned());
         UsedTopics { all, connector, task, resets: 0, told: HashSet::new() }
@@ -84,10 +85,10 @@ impl ActiveTopics {
         self.journal.close().await;
     }
 
-    /// Forgets a connector's topics, until they are used again.
+    /// Clears a connector's active topics until they are used again.
     ///
     /// # Errors
-    /// When the log does not take it; nothing is forgotten then.
+    /// The write to the log failed. Nothing is cleared in that case.
     pub(crate) async fn reset(&self, connector: &str) -> Result<(), KafkaError> {
         let topics = self.of(connector);
         let gone = |topic| record(&self.status_topic, &key(connector, topic), None);
@@ -100,7 +101,7 @@ impl ActiveTopics {
         Ok(())
     }
 
-    /// As [`Self::reset`], of a connector that is gone.
+    /// Calls [`Self::reset`] for a deleted connector, and logs any error.
     pub(crate) async fn forget(&self, connector: &str) {
         if let Err(error) = self.reset(connector).await {
             tracing::warn!(%error, "the active topics of a deleted connector could not be removed from the log");
@@ -108,12 +109,12 @@ impl ActiveTopics {
     }
 }
 
-/// The topics of one task, which tells of each once.
+/// Reports each topic that one task uses, once.
 pub(crate) struct UsedTopics {
     all: Arc<ActiveTopics>,
     connector: String,
     task: u32,
-    /// Of which reset the told ones are.
+    /// The reset count for which `told` is valid.
     resets: u64,
     told: HashSet<Arc<str>>,
 }
@@ -124,7 +125,8 @@ impl UsedTopics {
         self.resets != self.all.resets.load(Ordering::Relaxed)
     }
 
-    /// The task uses a topic. Cheap when that is known. Returns true if the topics were reset since the last call.
+    /// Records that the task uses a topic. Cheap if the topic is already known. Returns true if the
+    /// topics were reset since the last call.
     pub(crate) async fn note(&mut self, topic: &Arc<str>) -> bool {
         let resets = self.all.resets.load(Ordering::Relaxed);
         let is_reset = std::mem::replace(&mut self.resets, resets) != resets;
@@ -158,15 +160,15 @@ fn seen(
     record(status_topic, &key(connector, topic), Some(&value))
 }
 
-/// What a record of the topic did.
+/// The effect of one status topic record on the active topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Applied {
     Kept,
-    /// A topic that was known is not any more.
+    /// A known topic was removed.
     Forgotten,
 }
 
-/// Takes in one record of the topic.
+/// Applies one record of the status topic.
 fn apply(known: &mut Known, key: Option<&[u8]>, used: bool) -> Applied {
     let key = key.and_then(|key| std::str::from_utf8(key).ok());
     let Some((topic, connector)) =

@@ -1,4 +1,4 @@
-//! The log as a worker sees it: one reader and one admin for all, a writer a task.
+//! The worker's Kafka clients: one shared reader and admin client, and a writer for each task.
 
 use std::sync::Arc;
 
@@ -17,12 +17,12 @@ use crate::config::{REQUEST_OVERHEAD, Sending, WorkerConfig, WriterFactory};
 pub(crate) struct Cluster {
     pub(crate) reader: Reader,
     pub(crate) admin: Admin,
-    /// What transactional ids begin with.
+    /// The prefix of transactional IDs.
     pub(crate) group_id: String,
-    /// The worker's own topics, which no record of a connector goes to.
+    /// The worker's state topics, to which connectors must not write.
     pub(crate) own_topics: [String; 3],
     writers: WriterFactory,
-    /// How long this worker may write, where it shares its work with others.
+    /// The lease that limits how long this worker may write, if it is in a group.
     lease: Arc<Mutex<Option<Lease>>>,
 }
 
@@ -40,14 +40,14 @@ impl Cluster {
         }
     }
 
-    /// Writers that are made from now on write as long as `lease` holds. Whether those of before write
-    /// no more.
+    /// Makes future writers write only while `lease` holds. Returns true if the previous lease has
+    /// expired, so that existing writers can no longer write.
     pub(crate) fn write_under(&self, lease: Lease) -> bool {
         let before = self.lease.lock().replace(lease);
         before.is_some_and(|lease| !lease.holds())
     }
 
-    /// A writer that sends so; with `transactions`, in these.
+    /// Creates a writer with these producer settings. It is transactional if `transactions` is set.
     pub(crate) fn writer(
         &self,
         sending: Sending,
@@ -80,7 +80,7 @@ impl SideTopics for Cluster {
     }
 }
 
-/// Refusals that stay as they are until a person has acted.
+/// Broker errors that persist until an operator acts.
 const LASTING: [ErrorCode; 10] = [
     ErrorCode::SASL_AUTHENTICATION_FAILED,
     ErrorCode::INVALID_TOPIC_EXCEPTION,
@@ -94,15 +94,16 @@ const LASTING: [ErrorCode; 10] = [
     ErrorCode::INVALID_RECORD,
 ];
 
-/// Code of a transaction that was open for too long.
+/// Error code of a transaction that exceeded its timeout.
 pub(crate) const TRANSACTION_TIMED_OUT: &str = "TRANSACTION_TIMED_OUT";
 
-/// A partition without a leader may be one that is damaged, which no attempt mends.
+/// The remedy for a partition without a leader. The partition may be damaged, which retries cannot
+/// fix.
 const OFFLINE: &str = "the task retries automatically; if the error persists, the partition is offline, and \
      the log of the server that hosts it names the file and the remedy";
 
-/// A failure of the log as a connector's error: tried again, since logs come back, unless the log
-/// refuses for a lasting reason.
+/// Converts a log error to a connector error. It is retriable unless the log's rejection is
+/// permanent.
 pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
     if let Some(stopped) = transaction_error(error) {
         return stopped;
@@ -124,9 +125,9 @@ pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
     ConnectorError::stop(code, ErrorKind::Log, error.to_string(), remedy(error))
 }
 
-/// What ends the transaction of an exactly-once task. Whoever tried again by itself once it is fenced
-/// would take the transactional id from the one who has it now; one that was open for too long is
-/// nobody's, and is begun again from the stored position.
+/// Converts the errors that end an exactly-once task's transaction. A fenced task must not retry,
+/// because it would take the transactional ID back from its current owner. After a transaction
+/// timeout there is no other owner, so the task retries from its stored position.
 fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
     let what = error.to_string();
     let ended = match error {
@@ -150,7 +151,7 @@ fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
     ))
 }
 
-/// What makes the log take what it refuses.
+/// Returns the remedy for a permanent rejection by the log.
 fn remedy(error: &KafkaError) -> &'static str {
     if error.is(ErrorCode::MESSAGE_TOO_LARGE) {
         "raise max.message.bytes of the topic, then restart the connector"

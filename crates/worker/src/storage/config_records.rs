@@ -1,4 +1,4 @@
-//! Records of the configuration topic that say what operators want: `config_store` reads them.
+//! Builds the records of the configuration topic. `config_store` reads them.
 
 use highwater_kafka::OutgoingRecord;
 use serde_json::{Value, json};
@@ -12,31 +12,32 @@ pub(crate) const CONNECTOR: &str = "connector-";
 pub(crate) const TASK: &str = "task-";
 pub(crate) const COMMIT: &str = "commit-";
 pub(crate) const TARGET: &str = "target-state-";
-/// Ours; Kafka Connect leaves keys alone that it does not know.
+/// Key prefix of the marks of connector files. Kafka Connect ignores keys that it does not know.
 pub(crate) const DECLARED: &str = "highwater-declared-";
 pub(crate) const RESTART: &str = "restart-connector-";
-/// How the keys begin of levels that all workers are told.
+/// Key prefix of cluster-wide log level changes.
 pub(crate) const LOGGER: &str = "logger-cluster-";
 
 /// Key prefix of the records that say how many tasks were fenced.
 pub(crate) const FENCING: &str = "tasks-fencing-";
 
-/// Most tasks that a record is believed: more would be asked for one by one.
+/// Upper limit on the task count read from a fencing record, because each task is fenced
+/// separately.
 const MOST_TASKS: u64 = 10_000;
 
-/// Which parts of a connector are started anew (KIP-745).
+/// The scope of a connector restart (KIP-745).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Restart {
     pub(crate) tasks: bool,
     pub(crate) only_failed: bool,
 }
 
-/// Whose a connector is.
+/// Marks a connector as managed by a connector file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Mark {
-    /// The file that wants it so.
+    /// The name of the file that defines the connector.
     pub(crate) file: String,
-    /// Whether it was not there before the file.
+    /// True if the connector was created from the file, and did not exist before.
     pub(crate) made: bool,
 }
 
@@ -51,7 +52,7 @@ impl Mark {
     }
 }
 
-/// Records that set a configuration, its target state, and its tasks.
+/// Returns the records that store a connector's configuration, target state and tasks.
 pub(crate) fn put_connector(
     topic: &str,
     name: &str,
@@ -60,13 +61,14 @@ pub(crate) fn put_connector(
     tasks: &[Properties],
 ) -> Vec<OutgoingRecord> {
     let value = json!({ "properties": properties });
-    // The state first: a reader that stops in between must not start what shall be stopped.
+    // The target state goes first, so that a reader that stops in between never starts a connector
+    // that should be stopped.
     let mut records = put_target(topic, name, target, tasks);
     records.insert(1, record(topic, &format!("{CONNECTOR}{name}"), Some(&value)));
     records
 }
 
-/// Records that set a target state, and the tasks that follow from it.
+/// Returns the records that store a target state and the tasks for that state.
 pub(crate) fn put_target(
     topic: &str,
     name: &str,
@@ -78,7 +80,8 @@ pub(crate) fn put_target(
     records
 }
 
-/// Records that set all tasks of a connector: their configurations count from the commit on.
+/// Returns the records that store all tasks of a connector. They take effect with the final commit
+/// record.
 pub(crate) fn put_tasks(topic: &str, name: &str, tasks: &[Properties]) -> Vec<OutgoingRecord> {
     let task = |(id, properties): (usize, &Properties)| {
         let value = json!({ "properties": properties });
@@ -90,19 +93,19 @@ pub(crate) fn put_tasks(topic: &str, name: &str, tasks: &[Properties]) -> Vec<Ou
     records
 }
 
-/// The record that says which file wants a connector, or that none does.
+/// Returns the record that stores a connector's mark, or a tombstone for `None`.
 pub(crate) fn put_mark(topic: &str, name: &str, mark: Option<&Mark>) -> OutgoingRecord {
     record(topic, &format!("{DECLARED}{name}"), mark.map(Mark::value).as_ref())
 }
 
-/// The record that has all workers start a connector anew.
+/// Returns the record that tells all workers to restart a connector.
 pub(crate) fn restart(topic: &str, name: &str, restart: Restart) -> OutgoingRecord {
     let Restart { tasks, only_failed } = restart;
     let value = json!({ "include-tasks": tasks, "only-failed": only_failed });
     record(topic, &format!("{RESTART}{name}"), Some(&value))
 }
 
-/// Records that delete a connector that has these tasks.
+/// Returns the tombstones that delete a connector and its tasks.
 pub(crate) fn delete(topic: &str, name: &str, tasks: &TaskConfigs) -> Vec<OutgoingRecord> {
     let tasks = tasks.known().map(|id| format!("{TASK}{name}-{id}"));
     [format!("{CONNECTOR}{name}"), format!("{TARGET}{name}")]
@@ -118,7 +121,7 @@ pub(crate) fn put_fencing(topic: &str, connector: &str, tasks: usize) -> Outgoin
     record(topic, &format!("{FENCING}{connector}"), Some(&json!({ "task-count": tasks })))
 }
 
-/// The number of tasks that a record of the topic says.
+/// Reads the task count from a fencing record's value.
 pub(crate) fn tasks_of(value: &Value) -> Option<u32> {
     let tasks = value.get("task-count")?.as_u64()?;
     u32::try_from(tasks.min(MOST_TASKS)).ok()

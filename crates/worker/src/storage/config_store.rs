@@ -1,11 +1,12 @@
 //! Connector configurations and target states, in the format of Kafka Connect's
 //! `config.storage.topic`.
 //!
-//! Keys `connector-NAME`, `task-NAME-N`, `commit-NAME` and `target-state-NAME`; values JSON
-//! without schema; a tombstone deletes. `restart-connector-NAME` and `logger-cluster-NAME` tell all workers
-//! to do something. `highwater-declared-NAME` is ours: the file that wants a connector. Keys of other
-//! kinds are Kafka Connect's own and are left alone. What the tasks' records mean is in `task_configs`;
-//! `config_records` makes those that are written.
+//! The keys are `connector-NAME`, `task-NAME-N`, `commit-NAME` and `target-state-NAME`. Values are
+//! JSON without a schema, and a tombstone deletes. `restart-connector-NAME` and
+//! `logger-cluster-NAME` are commands to all workers. `highwater-declared-NAME` is Highwater's own
+//! key, and names the file that manages a connector. Other keys belong to Kafka Connect and are
+//! ignored. `task_configs` interprets the task records, and `config_records` builds the records to
+//! write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,67 +22,68 @@ use crate::plugins::Properties;
 #[cfg(test)]
 use highwater_kafka::OutgoingRecord;
 
-/// What a worker does about a record besides keeping it.
+/// An action that a configuration record requires of a worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
-    /// A connector is as its operator wants it, its tasks with it, or is gone.
+    /// A change to the named connector and its tasks is complete, or the connector was deleted.
     Settled(String),
-    /// A connector shall be started anew.
+    /// The named connector must be restarted.
     Restart(String, Restart),
-    /// A logger has another level.
+    /// The named logger must be set to this level.
     Level(String, String),
 }
 
 impl Effect {
-    /// What it is about.
+    /// Returns the name of the connector or logger.
     pub(crate) fn name(&self) -> &str {
         let (Self::Settled(name) | Self::Restart(name, _) | Self::Level(name, _)) = self;
         name
     }
 }
 
-/// All configurations, as the topic says them up to its end.
+/// The contents of the configuration topic, as far as it has been read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ConfigState {
     properties: BTreeMap<String, Properties>,
-    /// Which of all that were given was each connector's last.
+    /// The revision of each connector's latest configuration.
     revisions: BTreeMap<String, u64>,
-    /// How many were given of all connectors. One that is made anew under a name has no revision that the
-    /// deleted one had.
+    /// The number of configurations read, across all connectors. A recreated connector therefore
+    /// never reuses a revision.
     given: u64,
     targets: BTreeMap<String, TargetState>,
     tasks: BTreeMap<String, TaskConfigs>,
-    /// How many tasks were fenced last.
+    /// The task count of each connector's last fencing.
     fenced: BTreeMap<String, u32>,
-    /// Connectors that files want.
+    /// The marks of the connectors that files manage.
     marks: BTreeMap<String, Mark>,
-    /// Connectors whose tasks were set since, so that those before them are still to be fenced.
+    /// Connectors whose tasks changed since the last fencing, so that their previous tasks must
+    /// still be fenced.
     unfenced: BTreeSet<String>,
 }
 
 impl ConfigState {
-    /// Names of all connectors, in order.
+    /// Returns the names of all connectors, sorted.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.properties.keys().map(String::as_str)
     }
 
-    /// A connector's properties; `None` when there is no such connector.
+    /// Returns a connector's properties, or `None` if it does not exist.
     pub(crate) fn properties(&self, name: &str) -> Option<&Properties> {
         self.properties.get(name)
     }
 
-    /// Says of a connector when it was given, by a count of this process which never comes to the same
-    /// number twice; 0 when there is no such connector.
+    /// Returns the revision of a connector's configuration, or 0 if it does not exist. Revisions
+    /// are local to this process and never repeat.
     pub(crate) fn revision(&self, name: &str) -> u64 {
         self.revisions.get(name).copied().unwrap_or(0)
     }
 
-    /// What is wanted of a connector.
+    /// Returns a connector's target state.
     pub(crate) fn target(&self, name: &str) -> TargetState {
         self.targets.get(name).copied().unwrap_or_default()
     }
 
-    /// What the topic says of a connector's tasks.
+    /// Returns a connector's stored task configurations.
     pub(crate) fn tasks(&self, name: &str) -> &TaskConfigs {
         const NONE: &TaskConfigs = &TaskConfigs::none();
         self.tasks.get(name).unwrap_or(NONE)
@@ -92,36 +94,36 @@ impl ConfigState {
         self.tasks(name).committed().map_or(0, |tasks| tasks.len())
     }
 
-    /// How many tasks each connector had when their producers were fenced last. It outlives the
-    /// connector: one that is made anew under its name has the same transactional ids.
+    /// Returns each connector's task count at its last fencing. The count outlives the connector,
+    /// because a new connector of the same name has the same transactional IDs.
     pub(crate) const fn fenced(&self) -> &BTreeMap<String, u32> {
         &self.fenced
     }
 
-    /// Which connectors files want.
+    /// Returns the marks of all connectors that files manage.
     pub(crate) const fn marks(&self) -> &BTreeMap<String, Mark> {
         &self.marks
     }
 
-    /// Which file wants a connector.
+    /// Returns a connector's mark, if a file manages it.
     pub(crate) fn mark(&self, name: &str) -> Option<&Mark> {
         self.marks.get(name)
     }
 
-    /// Whether the tasks before the present ones are still to be fenced.
+    /// Returns true if the connector's previous tasks must still be fenced.
     pub(crate) fn is_fence_due(&self, name: &str) -> bool {
         let tasks = self.task_count(name);
         let fenced = self.fenced.get(name).and_then(|fenced| usize::try_from(*fenced).ok());
         tasks > 0 && (self.unfenced.contains(name) || fenced != Some(tasks))
     }
 
-    /// Whether nothing is left of any connector; how many were given is not forgotten.
+    /// Returns true if no connector has any state left. Ignores the revision counter.
     #[cfg(any(test, feature = "fuzz"))]
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self { given: self.given, ..Self::default() }
     }
 
-    /// Takes in one record of the topic; what cannot be read is left alone.
+    /// Applies one record of the topic and returns its effect. Unreadable records are ignored.
     pub(crate) fn apply(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Effect> {
         let key = key.and_then(|key| std::str::from_utf8(key).ok())?;
         let read = if let Some(name) = key.strip_prefix(TARGET) {
@@ -187,7 +189,7 @@ impl ConfigState {
         }
     }
 
-    /// Takes in records as they are written.
+    /// Applies records that were built for writing.
     #[cfg(test)]
     pub(crate) fn apply_written(&mut self, records: &[OutgoingRecord]) {
         for record in records {
@@ -196,7 +198,8 @@ impl ConfigState {
     }
 }
 
-/// A connector's tasks are written last, so that nothing is done by halves.
+/// Returns a record's effect. A connector change takes effect only at its commit record, which is
+/// written last.
 fn change(key: &str, value: Option<&[u8]>) -> Option<Effect> {
     if let Some(name) = key.strip_prefix(COMMIT) {
         return Some(Effect::Settled(name.to_owned()));
@@ -211,7 +214,8 @@ fn change(key: &str, value: Option<&[u8]>) -> Option<Effect> {
     Some(Effect::Level(name.to_owned(), level.to_owned()))
 }
 
-/// Puts in what a record says; false when it cannot be read.
+/// Inserts a record's value into `map`, or removes the entry for a tombstone. Returns false if the
+/// value is unreadable.
 fn put<T>(
     map: &mut BTreeMap<String, T>,
     name: &str,
@@ -226,7 +230,7 @@ fn put<T>(
     true
 }
 
-/// A value that says nothing, which is not the same as a tombstone.
+/// The error for a value that cannot be parsed, as distinct from a tombstone.
 struct Unreadable;
 
 fn read<T>(

@@ -1,6 +1,6 @@
 //! Source offsets, in the format of Kafka Connect's `offset.storage.topic`: key
-//! `["NAME",{partition}]`, value `{offset}`, tombstone = reset. Headers `hw.tail` and
-//! `hw.generation` are ours and may be absent (a hand edit, Kafka Connect).
+//! `["NAME",{partition}]`, value `{offset}`. A tombstone resets the offset. The headers `hw.tail`
+//! and `hw.generation` are Highwater's, and are absent after a manual edit or from Kafka Connect.
 
 use std::collections::BTreeMap;
 
@@ -14,33 +14,33 @@ use tokio::sync::Mutex;
 use super::clients::Cluster;
 use super::replay::Replay;
 
-/// Header of an offset record that an operator wrote: why.
+/// Header that holds an operator's reason for changing an offset.
 const REASON_HEADER: &str = "hw.reason";
 
 /// The newest offset record of a source partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct StoredOffset {
     pub(crate) partition: SourcePartition,
-    /// `None` after a reset, and while only a generation is stored.
+    /// The offset. `None` after a reset, and while only a generation is stored.
     pub(crate) offset: Option<SourceOffset>,
     pub(crate) mark: Option<GenerationMark>,
     pub(crate) tail: Tail,
-    /// The last change that no task made, as far back as the topic goes.
+    /// The last change that was not made by a task, if the topic still contains it.
     pub(crate) last_change: Option<LastChange>,
-    /// What of the record cannot be read. It says nothing then, which is not the same as a reset.
+    /// The error if the record cannot be read. A damaged record must not be treated as a reset.
     pub(crate) damage: Option<String>,
 }
 
 /// A change of an offset by an operator, or by another program.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LastChange {
-    /// When the log took it, in milliseconds.
+    /// The record's timestamp, in milliseconds since the Unix epoch.
     pub(crate) at_ms: i64,
-    /// Why, if that was said.
+    /// The reason given for the change. Empty if there was none.
     pub(crate) reason: String,
 }
 
-/// The topic, and what it says up to where it was read.
+/// An offsets topic and its cached contents.
 pub(crate) struct OffsetStore {
     topic: String,
     book: Mutex<Book>,
@@ -51,7 +51,7 @@ struct Book {
     entries: Entries,
 }
 
-/// By connector, and by partition as text with sorted keys.
+/// Stored offsets by connector name and canonical partition text.
 pub(crate) type Entries = BTreeMap<(String, String), StoredOffset>;
 
 impl OffsetStore {
@@ -65,7 +65,7 @@ impl OffsetStore {
         &self.topic
     }
 
-    /// The newest record of one partition, as the log has it now.
+    /// Catches up with the topic, and returns the newest record of one source partition.
     pub(crate) async fn find(
         &self,
         connector: &str,
@@ -76,7 +76,8 @@ impl OffsetStore {
         Ok(book.entries.get(&(connector.to_owned(), canonical(partition))).cloned())
     }
 
-    /// The newest records of all partitions of a connector, as the log has them now.
+    /// Catches up with the topic, and returns the newest record of each of a connector's
+    /// partitions.
     pub(crate) async fn all(&self, connector: &str) -> Result<Vec<StoredOffset>, KafkaError> {
         let mut book = self.book.lock().await;
         book.catch_up().await?;
@@ -98,7 +99,7 @@ pub(crate) fn apply(entries: &mut Entries, record: &ReadRecord) {
     let partition: SourcePartition = partition;
     let header = |name| record.header(name).map(Bytes::as_ref);
     let place = (connector, canonical(&partition));
-    // A task's record always bears its generation.
+    // A task's record always has a generation, so a record without one is an external change.
     let last_change = match header(GENERATION_HEADER) {
         None => Some(LastChange {
             at_ms: record.timestamp,
@@ -121,24 +122,24 @@ pub(crate) fn apply(entries: &mut Entries, record: &ReadRecord) {
     entries.insert(place, stored);
 }
 
-/// What was read; an error is kept as the damage.
+/// Returns the parsed value. Stores a parse error in `damage`.
 fn kept<T, E: ToString>(read: Option<Result<T, E>>, damage: &mut Option<String>) -> Option<T> {
     read?.map_err(|error| *damage = Some(error.to_string())).ok()
 }
 
-/// A partition as text that does not depend on the order of its keys.
+/// Returns a partition as JSON text with sorted keys.
 fn canonical(partition: &SourcePartition) -> String {
     let sorted: BTreeMap<_, _> = partition.0.iter().collect();
     serde_json::to_string(&sorted).unwrap_or_default()
 }
 
-/// Key of the offset records of one partition.
+/// Returns the key of a source partition's offset records.
 pub(crate) fn key(connector: &str, partition: &SourcePartition) -> Bytes {
     serde_json::json!([connector, partition.0]).to_string().into_bytes().into()
 }
 
-/// An offset record of a running task. Before the first offset it holds an empty map: the
-/// generation must be stored before a record bears it (rule P4).
+/// Returns the offset record of a running task. Before the first offset, its value is an empty map,
+/// because the generation must be stored before any record carries it (rule P4).
 pub(crate) fn task_record(
     topic: &str,
     key: &Bytes,
@@ -158,8 +159,8 @@ pub(crate) fn task_record(
     }
 }
 
-/// An offset record that an operator asked for: without `hw.generation`, so that the next start
-/// mints one (rule P4), and without `hw.tail`.
+/// Returns the offset record for an operator's change. It has no `hw.tail`, and no `hw.generation`,
+/// so that the next start creates a new generation (rule P4).
 pub(crate) fn edited_record(
     topic: &str,
     key: &Bytes,

@@ -1,6 +1,7 @@
-//! The topics of offsets: the worker's own, and those that connectors name for theirs alone (KIP-618).
+//! The worker's offsets topic, and the separate offsets topics of individual connectors (KIP-618).
 //!
-//! A connector that names one goes on from the worker's own topic until the named one has its offset.
+//! A connector with a separate topic resumes from the worker's topic until the separate one has its
+//! offset.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use super::clients::Cluster;
 use super::offset_store::{OffsetStore, StoredOffset};
 use super::topics;
 
-/// See the module's text.
+/// Reads offsets from the worker's topic and from connectors' separate topics.
 pub(crate) struct OffsetTopics {
     cluster: Cluster,
     own: OffsetStore,
-    /// Opened when first needed; at most one a connector.
+    /// The separate topics by name, opened on first use. A connector has at most one.
     named: Mutex<BTreeMap<String, Arc<OffsetStore>>>,
     /// Held while a plan is applied, which stops and resumes its connector in several steps.
     pub(crate) moving: Mutex<()>,
@@ -34,13 +35,15 @@ impl OffsetTopics {
         })
     }
 
-    /// The topic that a connector's offsets are written to, where it names `named`.
+    /// Returns the topic to which a connector's offsets are written. `named` is its separate topic,
+    /// if any.
     pub(crate) fn written<'a>(&'a self, named: Option<&'a str>) -> &'a str {
         named.unwrap_or_else(|| self.own.topic())
     }
 
-    /// The topics that an operator's change of an offset goes to: what is removed is removed from all,
-    /// or the worker's own would have it again once the named one has forgotten the removal.
+    /// Returns the topics to which an operator's offset change is written. A reset goes to both, or
+    /// the worker's old offset would reappear once compaction removes the tombstone from the
+    /// separate topic.
     pub(crate) fn edited<'a>(
         &'a self,
         named: Option<&'a str>,
@@ -53,7 +56,8 @@ impl OffsetTopics {
         topics
     }
 
-    /// The newest record of one partition, as the log has it now.
+    /// Returns the newest record of one source partition, from the separate topic or else the
+    /// worker's.
     pub(crate) async fn find(
         &self,
         named: Option<&str>,
@@ -68,7 +72,8 @@ impl OffsetTopics {
         self.own.find(connector, partition).await
     }
 
-    /// The newest records of all partitions of a connector, as the log has them now.
+    /// Returns the newest record of each of a connector's partitions, from the separate topic or
+    /// else the worker's.
     pub(crate) async fn all(
         &self,
         named: Option<&str>,
@@ -85,7 +90,8 @@ impl OffsetTopics {
         Ok(found)
     }
 
-    /// The topic of this name, made where it is missing; `None` for the worker's own.
+    /// Opens a separate offsets topic, creating it if needed. Returns `None` for the worker's own
+    /// topic.
     async fn other(&self, named: Option<&str>) -> Result<Option<Arc<OffsetStore>>, KafkaError> {
         let Some(name) = named.filter(|name| *name != self.own.topic()) else { return Ok(None) };
         let mut open = self.named.lock().await;

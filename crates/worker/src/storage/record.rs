@@ -1,20 +1,20 @@
-//! Records of state: configurations, statuses and edited offsets.
+//! Builds and writes state records: configurations, statuses and edited offsets.
 
 use highwater_kafka::{Journal, OutgoingRecord};
 
 use super::clients::Cluster;
 use crate::config::Sending;
 
-/// Largest record of state: a configuration with a generous certificate in it.
+/// Maximum size of a state record. It allows for a configuration with a large certificate.
 const MAX_RECORD_BYTES: usize = 4 << 20;
 
-/// What writes them.
+/// Returns a journal for writing state records.
 pub(crate) fn journal(cluster: &Cluster) -> Journal {
     let cluster = cluster.clone();
     Journal::new(move || cluster.writer(Sending::up_to(MAX_RECORD_BYTES), None))
 }
 
-/// A record of a topic of state: text key, JSON value or tombstone.
+/// Returns a state record with a text key, and a JSON value or a tombstone.
 pub(crate) fn record(topic: &str, key: &str, value: Option<&serde_json::Value>) -> OutgoingRecord {
     OutgoingRecord {
         topic: topic.into(),

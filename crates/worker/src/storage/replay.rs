@@ -1,7 +1,7 @@
-//! Reads a compacted topic of state from its beginning, and later only what came since.
+//! Reads a compacted state topic from the beginning, and then incrementally.
 //!
-//! What stands behind an open transaction of anybody cannot be read yet, be it committed or not: it is
-//! waited for, or an older state would pass for the newest.
+//! Records after any open transaction cannot be read yet, even if they are committed. The reader
+//! waits for them, because it would otherwise mistake an older state for the newest.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use highwater_kafka::{Admin, ErrorCode, KafkaError, ReadRecord, Reader, Watermar
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Bytes asked for at once.
+/// Maximum bytes per fetch.
 const FETCH_BYTES: u32 = 1 << 20;
 
-/// How long the transactions of others may hold back what is read. They are open for a moment each, and
-/// after a crash for as long as they could be.
+/// Maximum time to wait for another producer's open transaction. Transactions are normally brief,
+/// but stay open until their timeout after a crash.
 const HELD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often what is held back is looked for.
+/// Delay between fetches while an open transaction blocks reading.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Where the reading of each partition stands.
+/// An incremental reader of a topic, with the next offset of each partition.
 #[derive(Debug)]
 pub(crate) struct Replay {
     reader: Reader,
@@ -29,8 +29,8 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// A replay of all partitions of `topic`, which must exist: Kafka Connect makes its offsets
-    /// topic with 25, this worker with one.
+    /// Opens a reader of all partitions of `topic`, which must exist. Kafka Connect creates its
+    /// offsets topic with 25 partitions, and this worker with one.
     pub(crate) async fn open(
         reader: &Reader,
         admin: &Admin,
@@ -45,7 +45,7 @@ impl Replay {
         Ok(Self { reader: reader.clone(), topic: topic.to_owned(), next })
     }
 
-    /// Tells of what comes from now on.
+    /// Subscribes to new records in any partition.
     pub(crate) async fn news(&self) -> Result<News, KafkaError> {
         let mut edges = Vec::with_capacity(self.next.len());
         for (partition, _) in (0..).zip(&self.next) {
@@ -54,7 +54,7 @@ impl Replay {
         Ok(News(edges))
     }
 
-    /// Calls `each` for every record that came since the last call, in order within a partition.
+    /// Calls `each` for every record since the last call, in order within each partition.
     pub(crate) async fn catch_up(
         &mut self,
         each: &mut (dyn FnMut(ReadRecord) + Send),
@@ -70,18 +70,18 @@ impl Replay {
     }
 }
 
-/// The edges of a topic's partitions.
+/// Watches of the watermarks of a topic's partitions.
 pub(crate) struct News(Vec<watch::Receiver<Watermarks>>);
 
 impl News {
-    /// Waits until there is something that was not there before; false once the topic is gone.
+    /// Waits until a watermark changes. Returns false if the topic no longer exists.
     pub(crate) async fn wait(&mut self) -> bool {
         let each = self.0.iter_mut().map(|edges| Box::pin(edges.changed()));
         select_all(each).await.0.is_ok()
     }
 }
 
-/// Reads to where the partition ended when it was asked first.
+/// Reads up to the high watermark of the first fetch, and returns the next offset.
 async fn follow(
     reader: &Reader,
     topic: &str,

@@ -1,6 +1,6 @@
-//! Statuses, in the format of Kafka Connect's `status.storage.topic`: keys
-//! `status-connector-NAME` and `status-task-NAME-N`, value
-//! `{state, trace, worker_id, generation, version}`, tombstone = gone.
+//! Statuses, in the format of Kafka Connect's `status.storage.topic`: keys `status-connector-NAME`
+//! and `status-task-NAME-N`, value `{state, trace, worker_id, generation, version}`. A tombstone
+//! deletes the status.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use crate::status::{State, Status, StoredStatus};
 const CONNECTOR: &str = "status-connector-";
 const TASK: &str = "status-task-";
 
-/// The statuses of all parts, as the topic says them up to its end.
+/// The statuses of all connectors and tasks, as far as the topic has been read.
 pub(crate) type Book = BTreeMap<Work, StoredStatus>;
 
-/// Who says something.
+/// The worker that reports a status, with its group generation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Speaker<'a> {
     pub(crate) worker_id: &'a str,
@@ -40,7 +40,7 @@ impl Work {
         Some(Self::Task(name.to_owned(), id.parse().ok()?))
     }
 
-    /// The record that says `status` of it.
+    /// Returns the record that stores `status` for this connector or task.
     pub(crate) fn status_record(
         &self,
         topic: &str,
@@ -58,13 +58,13 @@ impl Work {
         record(topic, &self.status_key(), Some(&value))
     }
 
-    /// The record that removes its status.
+    /// Returns the tombstone that deletes the status of this connector or task.
     pub(crate) fn status_tombstone(&self, topic: &str) -> OutgoingRecord {
         record(topic, &self.status_key(), None)
     }
 }
 
-/// Takes in one record of the topic; what cannot be read is left alone.
+/// Applies one record of the status topic. Unreadable records are ignored.
 pub(crate) fn apply(book: &mut Book, key: Option<&[u8]>, value: Option<&[u8]>) {
     let key = key.and_then(|key| std::str::from_utf8(key).ok());
     let Some(part) = key.and_then(Work::of_status_key) else { return };
@@ -87,7 +87,7 @@ fn stored(value: &[u8]) -> Option<StoredStatus> {
     })
 }
 
-/// The parts of a connector of which the book knows.
+/// Returns the stored statuses of a connector's tasks, by task ID.
 pub(crate) fn of_connector<'a>(
     book: &'a Book,
     name: &str,

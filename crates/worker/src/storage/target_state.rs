@@ -1,21 +1,21 @@
-//! What an operator wants of a connector, as records of the configuration topic say it.
+//! A connector's target state, and its encoding in the configuration topic.
 
 use serde_json::{Value, json};
 
-/// What an operator wants of a connector.
+/// The state that an operator has requested for a connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum TargetState {
-    /// Run it.
+    /// The connector runs.
     #[default]
     Started,
-    /// Keep its task, but do not read.
+    /// The tasks are kept, but read nothing.
     Paused,
-    /// End its task; its offsets may be changed.
+    /// The tasks are removed, and the offsets may be changed.
     Stopped,
 }
 
 impl TargetState {
-    /// Reads a name as the REST API takes it, in any case (KIP-980).
+    /// Parses the REST API's `initial_state`, ignoring case (KIP-980).
     pub(crate) fn from_initial(text: &str) -> Option<Self> {
         match text.to_ascii_uppercase().as_str() {
             "RUNNING" => Some(Self::Started),
@@ -25,7 +25,7 @@ impl TargetState {
         }
     }
 
-    /// The name that [`Self::from_initial`] reads.
+    /// Returns the name that [`Self::from_initial`] parses.
     pub(crate) const fn initial(self) -> &'static str {
         match self {
             Self::Started => "RUNNING",
@@ -46,7 +46,8 @@ impl TargetState {
         [Self::Started, Self::Paused, Self::Stopped].into_iter().find(|state| state.name() == text)
     }
 
-    /// Workers before KIP-875 know no STOPPED, so `state` says PAUSED for them.
+    /// Returns the record value. Workers from before KIP-875 do not know STOPPED, so the field
+    /// `state` says PAUSED instead.
     pub(crate) fn value(self) -> Value {
         let old = if self == Self::Stopped { Self::Paused } else { self };
         json!({ "state": old.name(), "state.v2": self.name() })

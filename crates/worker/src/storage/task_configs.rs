@@ -1,27 +1,27 @@
-//! The tasks of one connector, as `config.storage.topic` says them.
+//! The task configurations of one connector in `config.storage.topic`.
 //!
-//! A task's configuration counts from the commit record behind it on. Compaction, or a writer that
-//! died in between, can leave a commit without all of its tasks: Kafka Connect then calls the
-//! connector inconsistent and runs none of its tasks until they are written anew.
+//! A task's configuration takes effect with the commit record that follows it. Compaction, or a
+//! writer that crashed in between, can leave a commit without all of its tasks. Kafka Connect then
+//! considers the connector inconsistent, and runs none of its tasks until they are rewritten.
 
 use std::collections::BTreeMap;
 
 use crate::plugins::Properties;
 
-/// See the module's text.
+/// One connector's committed and pending task configurations.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TaskConfigs {
     committed: BTreeMap<u32, Properties>,
-    /// Written behind the last commit.
+    /// Configurations written after the last commit.
     deferred: BTreeMap<u32, Properties>,
-    /// Number of tasks that the last commit names.
+    /// The number of tasks in the last commit.
     count: Option<u32>,
-    /// Whether that commit had tasks missing.
+    /// Whether tasks were missing at the last commit.
     incomplete: bool,
 }
 
 impl TaskConfigs {
-    /// Nothing is said.
+    /// Returns the state of a connector that has no task records.
     pub(crate) const fn none() -> Self {
         Self {
             committed: BTreeMap::new(),
@@ -31,7 +31,7 @@ impl TaskConfigs {
         }
     }
 
-    /// A task's configuration was written, or its tombstone.
+    /// Applies a task's configuration record, or its tombstone.
     pub(crate) fn task(&mut self, id: u32, properties: Option<Properties>) {
         match properties {
             Some(properties) => drop(self.deferred.insert(id, properties)),
@@ -42,18 +42,18 @@ impl TaskConfigs {
         }
     }
 
-    /// A commit of `count` tasks was written, or its tombstone.
+    /// Applies a commit record of `count` tasks, or its tombstone.
     pub(crate) fn commit(&mut self, count: Option<u32>) {
         self.count = count;
         let deferred = std::mem::take(&mut self.deferred);
-        // More than these may be there: tasks of an earlier commit, which compaction has kept.
+        // Extra IDs are allowed: compaction may have kept tasks of an earlier commit.
         self.incomplete = (0..count.unwrap_or(0)).any(|id| !deferred.contains_key(&id));
         if !self.incomplete {
             self.committed.extend(deferred);
         }
     }
 
-    /// The configurations that count, in the order of the tasks' ids; `None` when some are missing.
+    /// Returns the committed configurations in order of task ID, or `None` if any is missing.
     pub(crate) fn committed(&self) -> Option<Vec<&Properties>> {
         if self.incomplete {
             return None;
@@ -61,7 +61,7 @@ impl TaskConfigs {
         (0..self.count.unwrap_or(0)).map(|id| self.committed.get(&id)).collect()
     }
 
-    /// Ids of all tasks of which there is a record.
+    /// Returns the IDs of all tasks that have a record.
     pub(crate) fn known(&self) -> impl Iterator<Item = u32> {
         let ids: std::collections::BTreeSet<_> =
             self.committed.keys().chain(self.deferred.keys()).copied().collect();

@@ -1,5 +1,5 @@
-//! Makes the topics that a worker needs, and refuses existing ones that would break a promise
-//! (rules L1 and R2).
+//! Creates the topics that a worker needs, and rejects existing topics whose settings would break a
+//! guarantee (rules L1 and R2).
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,27 @@ use super::clients::log_error;
 use crate::config::{REQUEST_OVERHEAD, TopicSettings};
 use crate::plan::SourcePipeline;
 
-/// Topic configuration of the embedded log that says when a write is safe (rule L1).
+/// The embedded log's topic setting that determines when a write is durable (rule L1).
 const FLUSH: &str = "highwater.flush";
 const DURABLE: &str = "durable";
-/// The same, that says who alone writes a topic (rule R2).
+/// The embedded log's topic setting that names the topic's only writer (rule R2).
 const OWNER: &str = "highwater.owner";
 
-/// Topics of state are compacted, and read whole at start: small segments have compaction keep them small.
+/// Configuration of state topics. They are read in full at startup, and small segments let
+/// compaction keep them small.
 const STATE: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.bytes", "16777216"), ("segment.ms", "86400000")];
 
-/// Makes a compacted topic of one partition for the worker's own state, unless it exists; whether it did.
+/// Creates a compacted, single-partition state topic unless it exists. Returns true if it was
+/// created.
 pub(crate) async fn ensure_internal(admin: &Admin, name: &str) -> Result<bool, KafkaError> {
     create(admin, name, &STATE).await
 }
 
-/// Makes the topics of a connector, or checks them when they exist.
+/// Creates a source's trail, schema topic and side topics, or validates them if they exist.
 ///
 /// # Errors
-/// `TOPIC_UNFIT` by name when an existing topic would break a promise; what the log says when it
-/// cannot be asked.
+/// `TOPIC_UNFIT` if an existing topic's settings would break a guarantee, or the log's error.
 pub(crate) async fn ensure_connector(
     admin: &Admin,
     pipeline: &SourcePipeline,
@@ -47,7 +48,8 @@ pub(crate) async fn ensure_connector(
     Ok(())
 }
 
-/// A topic beside the records of a connector; to one with an `owner` nobody else may write.
+/// Creates or validates a schema topic or side topic. If it has an `owner`, no one else may write
+/// to it.
 async fn ensure_beside(
     admin: &Admin,
     name: &str,
@@ -81,7 +83,8 @@ async fn ensure_trail(
         pipeline.settings.sending.max_record_bytes.saturating_add(REQUEST_OVERHEAD).to_string();
     let configs = [
         ("cleanup.policy", "delete"),
-        // Age counts from the append: a snapshot of ten-year-old rows must survive (rule L5).
+        // Retention counts from the append time, so that a snapshot of ten-year-old rows survives
+        // (rule L5).
         ("message.timestamp.type", "LogAppendTime"),
         ("retention.ms", &pipeline.settings.retention_ms),
         ("retention.bytes", &pipeline.settings.retention_bytes),
@@ -92,10 +95,11 @@ async fn ensure_trail(
     check(admin, trail, Use::Trail).await
 }
 
-/// Makes the topic of a table, or checks it when it exists; without `settings` it has to.
+/// Creates a per-table topic, or validates it if it exists. Without `settings`, the topic must
+/// exist.
 ///
 /// # Errors
-/// As [`ensure_connector`]; `TOPIC_MISSING` when it had to exist.
+/// As [`ensure_connector`], or `TOPIC_MISSING` if the topic had to exist.
 pub(crate) async fn ensure_table(
     admin: &Admin,
     topic: &str,
@@ -118,10 +122,11 @@ async fn make(admin: &Admin, topic: &str, settings: &TopicSettings) -> Result<()
     make_as_said(admin, &new, &settings.replication_key).await
 }
 
-/// Makes a topic, unless it exists, whose replication factor `key` of a connector says.
+/// Creates a topic unless it exists. `key` is the connector key that set its replication factor,
+/// for use in the error.
 ///
 /// # Errors
-/// What the log says.
+/// The log's error.
 pub(crate) async fn make_as_said(
     admin: &Admin,
     topic: &NewTopic,
@@ -131,8 +136,9 @@ pub(crate) async fn make_as_said(
     made.map(drop).map_err(|error| not_made(&error, topic.replication, key))
 }
 
-/// More replicas than there are brokers are a mistake of the configuration, at which Kafka Connect's task
-/// fails, too. What the cluster itself asks for may be met once all its brokers are up.
+/// Converts a failed topic creation to a connector error. A configured replication factor above the
+/// number of brokers stops the task, as in Kafka Connect. The cluster's default is retried, because
+/// it may be met once all brokers are up.
 fn not_made(error: &KafkaError, replication: i16, key: &str) -> ConnectorError {
     if replication < 0 || !error.is(ErrorCode::INVALID_REPLICATION_FACTOR) {
         return log_error(error);
@@ -155,7 +161,8 @@ async fn exists(admin: &Admin, topic: &str) -> Result<(), ConnectorError> {
     })
 }
 
-/// A record of a connector among the worker's own would be read as one of them.
+/// Returns the error for a record addressed to a worker state topic, where it would be misread as
+/// state.
 pub(crate) fn own(topic: &str) -> ConnectorError {
     ConnectorError::stop(
         "TOPIC_UNFIT",
@@ -165,7 +172,7 @@ pub(crate) fn own(topic: &str) -> ConnectorError {
     )
 }
 
-/// Makes a topic of one partition.
+/// Creates a single-partition topic. Returns true if it did not exist.
 async fn create(admin: &Admin, name: &str, configs: &[(&str, &str)]) -> Result<bool, KafkaError> {
     let topic = NewTopic {
         configs: configs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
@@ -174,13 +181,13 @@ async fn create(admin: &Admin, name: &str, configs: &[(&str, &str)]) -> Result<b
     admin.create_durable_topic(&topic).await
 }
 
-/// What a topic is for.
+/// The purpose of a topic, which determines the settings that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Use {
     Trail,
     Table,
     State,
-    /// Others write to it, and the connector reads it.
+    /// A topic that others write and the connector reads.
     Inbox,
 }
 
@@ -199,14 +206,14 @@ async fn check(admin: &Admin, name: &str, purpose: Use) -> Result<(), ConnectorE
     }
 }
 
-/// Why a topic cannot be used as it is, and what to do.
+/// Returns the reason why a topic's settings are unsuitable, and the remedy.
 fn unfit(
     purpose: Use,
     partitions: i32,
     config: &BTreeMap<String, String>,
 ) -> Option<(String, &'static str)> {
     let value = |key| config.get(key).map(String::as_str);
-    // Apache Kafka has no such key: its replicas make an acknowledged write safe.
+    // Apache Kafka has no such setting, because replication makes its acknowledged writes durable.
     if let Some(flush) = value(FLUSH).filter(|flush| *flush != DURABLE) {
         let what = format!("has {FLUSH}={flush}: an acknowledged record could be lost");
         return Some((what, "set highwater.flush=durable on the topic, or use another topic"));

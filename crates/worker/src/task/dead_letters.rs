@@ -15,26 +15,28 @@ use crate::storage::{Cluster, log_error, topics};
 /// Bytes that a dead letter's headers may add to its record.
 pub(crate) const LETTER_HEADERS: usize = 64 << 10;
 
-/// Why a record is bad, and whose it is.
+/// The cause of a dead letter, and the task that produced it.
 pub(crate) struct Cause<'a> {
     pub(crate) connector: &'a str,
     pub(crate) task: u32,
     pub(crate) stage: Stage,
-    /// What was at work: the class of a sink, a converter or a transform.
+    /// The class of the sink, converter or transform that failed.
     pub(crate) class: &'a str,
     pub(crate) error: &'a ConnectorError,
 }
 
-/// Writes dead letters, and knows which are not acknowledged.
+/// Writes dead letters and tracks their acknowledgements.
 pub(crate) struct DeadLetters {
     settings: DeadLetterSettings,
     writer: Box<dyn Writer>,
-    /// In the order of sending.
+    /// Unacknowledged letters in send order: the sequence number, and the original partition and
+    /// offset.
     under_way: VecDeque<(u64, TopicPartition, i64)>,
 }
 
 impl DeadLetters {
-    /// Makes the topic, with one partition, where it is missing.
+    /// Opens a writer for the dead-letter topic. Creates the topic with one partition if it does
+    /// not exist.
     pub(crate) async fn open(
         settings: DeadLetterSettings,
         cluster: &Cluster,
@@ -48,7 +50,7 @@ impl DeadLetters {
         Ok(Self { settings, writer, under_way: VecDeque::new() })
     }
 
-    /// Sends a letter, waiting while too many are under way.
+    /// Sends a dead letter. Waits only while too many are in flight.
     pub(crate) async fn send(
         &mut self,
         record: &LogRecord,
@@ -78,7 +80,7 @@ impl DeadLetters {
         self.settle().await.map(drop)
     }
 
-    /// The records whose letters were acknowledged since.
+    /// Returns the original partitions and offsets of the letters acknowledged since the last call.
     pub(crate) fn collect(&mut self) -> Result<Vec<(TopicPartition, i64)>, ConnectorError> {
         let acknowledged = self.writer.acknowledged().map_err(|error| log_error(&error))?;
         let Some(last) = acknowledged.last().map(|last| last.sequence) else {
@@ -88,14 +90,14 @@ impl DeadLetters {
         Ok(self.under_way.drain(..safe).map(|(_, partition, offset)| (partition, offset)).collect())
     }
 
-    /// Waits until all are acknowledged.
+    /// Waits until all letters are acknowledged, and returns their original partitions and offsets.
     pub(crate) async fn settle(&mut self) -> Result<Vec<(TopicPartition, i64)>, ConnectorError> {
         self.writer.commit().await.map_err(|error| log_error(&error))?;
         self.collect()
     }
 }
 
-/// How the names of the headers begin.
+/// Prefix of the context header names.
 const PREFIX: &str = "__connect.errors.";
 
 fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) -> OutgoingRecord {
@@ -118,7 +120,7 @@ fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) 
     }
 }
 
-/// Text all of them, numbers too.
+/// Returns the context headers. All values are text, including numbers.
 fn context(
     origin: Vec<(&'static str, String)>,
     cause: &Cause<'_>,

@@ -1,8 +1,8 @@
-//! Fencing before a new generation of tasks starts (KIP-618): whoever runs tasks of the connector still,
-//! on a server that was cut off or is slow to die, gets nothing more into the log.
+//! Fences a connector's previous tasks before new ones start (KIP-618). A zombie task, on a server
+//! that is cut off or slow to stop, can then no longer write to the log.
 //!
-//! How many tasks there were is kept in the configuration topic, under `tasks-fencing-NAME`, in Kafka
-//! Connect's format.
+//! The previous task count is stored in the configuration topic under `tasks-fencing-NAME`, in
+//! Kafka Connect's format.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -18,19 +18,19 @@ use crate::config::transactional_id;
 use crate::distributed::{LocalAssignment, Work};
 use crate::storage::{ConfigState, log_error, put_fencing};
 
-/// How long a task waits for the worker that has the connector to fence those before it.
+/// Maximum time that a task waits for the connector's worker to fence the previous tasks.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Turn = tokio::sync::Mutex<()>;
 
-/// Fences the tasks before a set of tasks: once for all of them, by the worker that has the connector.
-/// Who came later would else cut off tasks that run already.
+/// Fences a connector's previous tasks once for each new set of tasks, on the worker that owns the
+/// connector instance. A later fencing would cut off new tasks that already run.
 pub(crate) struct Fences {
     topic: String,
     group: String,
     configs: watch::Receiver<ConfigState>,
     assignment: watch::Receiver<LocalAssignment>,
-    /// One at a time of each connector, as long as anybody has it or waits for it.
+    /// One lock per connector, which exists while it is held or awaited.
     turns: Mutex<BTreeMap<String, Weak<Turn>>>,
 }
 
@@ -45,11 +45,11 @@ impl Fences {
         Self { topic, group, configs, assignment, turns: Mutex::default() }
     }
 
-    /// Returns once the tasks before the present ones are fenced.
+    /// Waits until the connector's previous tasks are fenced, and fences them if this worker owns
+    /// the connector instance.
     ///
     /// # Errors
-    /// When the log cannot be asked, or the worker that has the connector has not done it in time; no
-    /// task may start then.
+    /// The log fails, or the owning worker did not fence in time. No task may start in that case.
     pub(crate) async fn pass(
         &self,
         connector: &str,
@@ -61,15 +61,16 @@ impl Fences {
             return Ok(());
         }
         let own = Work::Connector(connector.to_owned());
-        // Kept until what was said is read back: who came next would else fence once more, and with it
-        // tasks of other workers, which have read it already.
+        // Hold the lock until the fencing record is read back. Otherwise the next caller would
+        // fence again, and cut off tasks that other workers have already started.
         let _turn = if self.assignment.borrow().has(&own) {
             self.fence_and_say(connector, admin, journal)
                 .await
                 .map_err(|error| log_error(&error))?;
             Some(turn)
         } else {
-            // Another worker's fence may need a turn that waits for one of ours.
+            // Release the lock: the other worker's fencing may depend on a lock that waits for this
+            // one.
             drop(turn);
             None
         };
@@ -103,10 +104,10 @@ impl Fences {
         journal.write(vec![put_fencing(&self.topic, connector, tasks)]).await
     }
 
-    /// Fences all tasks that a connector had.
+    /// Fences the producers of all tasks in the connector's last fencing record.
     ///
     /// # Errors
-    /// When the log cannot be asked.
+    /// The log fails.
     pub(crate) async fn fence(&self, connector: &str, admin: &Admin) -> Result<(), KafkaError> {
         let tasks = self.configs.borrow().fenced().get(connector).copied().unwrap_or(0);
         let id = |task| transactional_id(&self.group, connector, task);
@@ -114,7 +115,7 @@ impl Fences {
     }
 }
 
-/// The fence was not passed in time.
+/// Returns the error for a fencing that did not finish in time.
 pub(crate) fn not_fenced(connector: &str) -> ConnectorError {
     let waited = FENCE_TIMEOUT.as_secs();
     let what = format!(

@@ -5,13 +5,15 @@ use highwater_connector::{ConnectorError, Retry, SourceOffset};
 use crate::config::{Boundary, Delivery, Transactions};
 use crate::storage::TRANSACTION_TIMED_OUT;
 
-/// Where an exactly-once task stood when a transaction of the log was open for too long.
+/// The stored offset of an exactly-once task at its last Kafka transaction timeout, if there was
+/// one.
 #[derive(Debug, Default)]
 pub(crate) struct Overlong(Option<Option<SourceOffset>>);
 
 impl Overlong {
-    /// The error of a run that began behind `position`. A second transaction in a row that is too long at one place
-    /// is one of the source that always will be, where the source alone says what is whole.
+    /// Classifies the error of a run that started from `position`. With
+    /// `transaction.boundary=connector`, a second transaction timeout at the same position is
+    /// permanent, because that source transaction can never fit.
     pub(crate) fn judged(
         &mut self,
         error: ConnectorError,

@@ -1,4 +1,4 @@
-//! Looks now and then at what a source keeps for a connector that does not run.
+//! Periodically asks a source how much data it retains for a connector that is not running.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::plan::SourcePipeline;
 use crate::plugins::silent;
 use crate::status::{Held, Status};
 
-/// How often, and how long an answer may take.
+/// Polls a source's retention, with the worker's interval and timeout.
 #[derive(Clone, Debug)]
 pub(crate) struct RetentionProbe {
     worker: WorkerConfig,
@@ -22,8 +22,8 @@ impl RetentionProbe {
         Self { worker: worker.clone() }
     }
 
-    /// Looks at once and then again and again, until it is dropped. A configuration that cannot be
-    /// run leads to no source.
+    /// Queries the source immediately and then periodically, and stores each result in `status`.
+    /// Runs until dropped. Without a pipeline, does nothing.
     pub(crate) async fn on(
         self,
         pipeline: Option<Arc<SourcePipeline>>,

@@ -1,4 +1,4 @@
-//! Runs one task as it is wanted: restarts it with backoff, drains it, and says what it is doing.
+//! Runs one task in its desired state: restarts it with backoff, drains it, and reports its status.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,18 +25,19 @@ use crate::plugins::isolated;
 use crate::status::{Restarts, State, Status};
 use crate::telemetry::{TaskMetrics, counters};
 
-/// What a runner is told. Sending the same again restarts.
+/// The desired state of a task. Sending the same value again restarts the task.
 #[derive(Clone)]
 pub(crate) enum TaskWish {
     /// Run the task.
     Run(TaskPlan),
-    /// Read nothing: a source's task is drained and waits, a sink's stays in its group.
+    /// Stop reading. A source task is drained and waits, and a sink task stays in its consumer
+    /// group.
     Pause(TaskPlan),
-    /// Drain, and end the runner.
+    /// Drain the task and exit the runner.
     Leave,
 }
 
-/// How long a task may take, beyond its drain, before it is dropped.
+/// Time beyond the drain timeout after which a stopping task is aborted.
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A source that fails with the same error code sooner than this after a restart has not recovered,
@@ -46,7 +47,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// The longest time between two probes of a sink's lag.
 const MAX_PROBE_PAUSE: Duration = Duration::from_secs(30);
 
-/// What a task's runner is told and says. Cheap to clone.
+/// A handle for controlling a task's runner and reading its status. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Line {
     wish: watch::Sender<TaskWish>,
@@ -54,17 +55,17 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// Says what is wanted from now on.
+    /// Sets the task's desired state.
     pub(crate) fn send(&self, wish: TaskWish) {
         self.wish.send_replace(wish);
     }
 
-    /// Says once more what is wanted, which restarts the task.
+    /// Resends the current desired state, which restarts the task.
     pub(crate) fn repeat(&self) {
         self.wish.send_modify(|_| {});
     }
 
-    /// What it is doing.
+    /// Returns the task's current status.
     pub(crate) fn status(&self) -> Status {
         self.status.borrow().clone()
     }
@@ -92,7 +93,7 @@ pub(crate) fn spawn(
         paused: false,
     };
     tokio::spawn(probe_lag(runner.wishes.clone(), Arc::clone(shared), Arc::clone(&runner.meter)));
-    // Of the least level that can be left out, so that no line goes without the name.
+    // Use the error level, so that every log line has the connector's name at any log level.
     let span = tracing::error_span!(parent: None, "connector", connector = name, task);
     let ended = tokio::spawn(runner.run().instrument(span));
     (Line { wish, status: seen }, ended)
@@ -143,7 +144,7 @@ struct Runner {
     trouble: Option<Trouble>,
     overlong: Overlong,
     meter: Arc<TaskMetrics>,
-    /// Whether it was told last to pause.
+    /// Whether the last desired state was `Pause`.
     paused: bool,
 }
 
@@ -178,7 +179,7 @@ impl Runner {
         }
     }
 
-    /// Waits for another wish; a worker that is gone counts as one to leave.
+    /// Waits until the desired state changes. A dropped sender counts as `Leave`.
     async fn changed(&mut self) {
         if self.wishes.changed().await.is_err() {
             let (sender, wishes) = watch::channel(TaskWish::Leave);
@@ -187,7 +188,7 @@ impl Runner {
         }
     }
 
-    /// Waits for another wish; meanwhile what the source keeps is looked at.
+    /// Waits until the desired state changes, and polls the source's retention meanwhile.
     async fn idle(&mut self, pipeline: Option<Arc<SourcePipeline>>) {
         let retention_probe = self.shared.retention_probe.clone().on(pipeline, self.status.clone());
         tokio::select! {
@@ -196,7 +197,7 @@ impl Runner {
         }
     }
 
-    /// One run of the task, and the wait that its end asks for.
+    /// Runs the task once. After a failure, waits for the backoff or for an operator.
     async fn run_once(&mut self, plan: &TaskPlan) {
         self.version = Some(plan.version());
         self.meter.is_sink.store(plan.source().is_none(), Ordering::Relaxed);
@@ -217,7 +218,8 @@ impl Runner {
         }
     }
 
-    /// How far the task got. In transactions what is acknowledged may be aborted: what is stored counts.
+    /// Returns the task's progress. With exactly-once, only the stored offset counts, because
+    /// acknowledged records can still be aborted.
     fn reached(&self, plan: &TaskPlan) -> (Option<Timestamp>, Option<SourceOffset>) {
         let status = self.status.borrow();
         let has_position = plan.partitions().len() == 1;
@@ -227,7 +229,8 @@ impl Runner {
         }
     }
 
-    /// RUNNING is said only of a task that reads; one that failed is RESTARTING until it does.
+    /// Reports that the task is opening. It is RESTARTING after a failure and UNASSIGNED otherwise,
+    /// because RUNNING means that it reads.
     async fn enter_opening(&self, plan: &TaskPlan) {
         let error = self.status.borrow().error.clone().filter(|_| self.trouble.is_some());
         let state = if error.is_some() { State::Restarting } else { State::Unassigned };
@@ -244,7 +247,7 @@ impl Runner {
         self.enter_with(state, enter).await;
     }
 
-    /// Runs the task until it ends by itself, with its error, or because something else is wanted.
+    /// Runs the task until it exits, fails, or is stopped for a new desired state.
     async fn until_ended(&mut self, plan: &TaskPlan) -> Result<(), ConnectorError> {
         let (stop, stopped) = watch::channel(None);
         let (pause, is_paused) = watch::channel(self.paused);
@@ -287,8 +290,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Whether a sink's task that goes on shall be paused from now on; none where another run is
-    /// wanted.
+    /// Returns the new pause flag if the change only pauses or resumes a sink task. Returns `None`
+    /// if the task must be stopped.
     fn is_steered(&self, plan: &TaskPlan) -> Option<bool> {
         if plan.source().is_some() {
             return None;
@@ -302,7 +305,7 @@ impl Runner {
         }
     }
 
-    /// Whether nothing but a pause is new. The same once more is a restart, of one that is paused too.
+    /// Returns true if the only change is a pause. A repeated pause means a restart.
     fn is_just_paused(&self, plan: &TaskPlan) -> bool {
         let wish = self.wishes.borrow();
         !self.paused && matches!(&*wish, TaskWish::Pause(wanted) if wanted.is(plan))
@@ -325,7 +328,8 @@ impl Runner {
         }
     }
 
-    /// A task that fails while it drains has ended all the same: what is wanted next counts.
+    /// Logs a failure during a drain. The task has stopped anyway, so the next desired state
+    /// applies.
     fn note_end(&self, ended: Result<(), ConnectorError>) {
         if let Err(error) = ended {
             tracing::warn!(%error, "the task failed while stopping");
@@ -349,8 +353,8 @@ impl Runner {
         }
     }
 
-    /// Waits until the task shall be tried again. As with Kafka Connect, a pause leaves a failed task as
-    /// it is, with what stopped it in sight.
+    /// Waits until a failed task is to be run again. As in Kafka Connect, a pause leaves it FAILED
+    /// with its error visible.
     async fn stay_failed(&mut self, plan: &TaskPlan) {
         loop {
             self.idle(plan.source().cloned()).await;
@@ -388,7 +392,7 @@ impl Runner {
         }
     }
 
-    /// Moves to a state, here and in the status topic.
+    /// Sets the task's state, and writes it to the status topic.
     async fn enter(
         &self,
         state: State,
@@ -410,7 +414,7 @@ impl Runner {
 /// A task's first activity and facts.
 type Opened = (String, Vec<Fact>);
 
-/// What a running task is told, and tells.
+/// The channels between a runner and its running task.
 struct Signals {
     opened: oneshot::Sender<Opened>,
     stopped: StopSignal,
@@ -418,7 +422,7 @@ struct Signals {
     shown: (watch::Sender<Status>, Arc<TaskMetrics>),
 }
 
-/// A task from the look at its secrets to its end.
+/// Resolves the task's secrets and runs it, catching panics and redacting its error.
 async fn live(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {
     let plan = isolated(plan.fresh(&shared.worker)).await?;
     let redactor = plan.redactor().clone();
@@ -429,7 +433,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
     let Shared { cluster, offsets, active_topics, .. } = shared.as_ref();
     let Signals { opened, stopped, is_paused, shown } = signals;
     shown.0.send_modify(|status| status.transforms = plan.transforms());
-    // Nobody listens any more when the task shall stop already.
+    // Sending on `opened` fails if the task is already being stopped, which is harmless.
     match plan {
         TaskPlan::Source(pipeline) => {
             if let Delivery::ExactlyOnce(_) = pipeline.settings.delivery {
@@ -456,12 +460,12 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
     }
 }
 
-/// What a part says that has failed.
+/// Returns the activity text of a failed connector or task.
 pub(crate) fn failed(error: &ConnectorError) -> String {
     format!("Failed: {}", error.what)
 }
 
-/// A task that was cut has no more to say.
+/// Returns a task's result. An aborted task counts as a clean exit.
 fn joined(
     ended: Result<Result<(), ConnectorError>, tokio::task::JoinError>,
 ) -> Result<(), ConnectorError> {

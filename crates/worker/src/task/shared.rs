@@ -18,13 +18,14 @@ use crate::status::{State, Status};
 use crate::storage::{ActiveTopics, Book, Cluster, OffsetTopics, Speaker};
 use crate::telemetry::MeterRegistry;
 
-/// How long a status may take to be written; it can be read from the worker all the same.
+/// Timeout for writing a status. This worker still serves the status if the write fails.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `Some` once the task shall stop: at the end of a transaction, or at this time.
+/// The stop signal of a task. Once it is `Some`, the task stops at the end of a transaction, or at
+/// that deadline.
 pub(crate) type StopSignal = watch::Receiver<Option<Instant>>;
 
-/// What all runners of a worker share.
+/// The clients and state that all runners of a worker share.
 pub(crate) struct Shared {
     pub(crate) cluster: Cluster,
     pub(crate) offsets: OffsetTopics,
@@ -36,13 +37,13 @@ pub(crate) struct Shared {
     pub(crate) fences: Fences,
     /// The groups in which [`Self::remove_dead_members`] has run.
     pub(crate) cleared_groups: tokio::sync::Mutex<BTreeSet<String>>,
-    /// The topic of offsets was made anew at this start, beside connectors that were there.
+    /// True if the offsets topic was recreated at this start although connectors existed.
     pub(crate) lost_offsets: bool,
     pub(crate) meters: MeterRegistry,
 
-    /// What of the work is this worker's.
+    /// This worker's current assignment.
     pub(crate) assignment: watch::Sender<LocalAssignment>,
-    /// How all parts stand, as the log says.
+    /// The statuses of all connectors and tasks, from the status topic.
     pub(crate) statuses: watch::Sender<Book>,
 }
 
@@ -59,11 +60,11 @@ impl Shared {
         }
     }
 
-    /// Fences who ran the tasks of a source before.
+    /// Waits until a source's previous tasks are fenced.
     pub(crate) async fn pass_fence(self: &Arc<Self>, name: &str) -> Result<(), ConnectorError> {
         let (shared, connector) = (Arc::clone(self), name.to_owned());
-        // Seen to its end though nobody waits for it any more: what is said of one fence while the next is
-        // begun lets tasks start that the next cuts off.
+        // Spawned so that it completes even if the caller is cancelled. Otherwise one fencing's
+        // record could let tasks start that an overlapping fencing then cuts off.
         let passing = async move {
             shared.fences.pass(&connector, &shared.cluster.admin, &shared.journal).await
         };
@@ -71,8 +72,8 @@ impl Shared {
         passed.unwrap_or_else(|_| Err(fencing::not_fenced(name)))
     }
 
-    /// Says in the log how a part stands. That nobody runs it is not said over the word of another
-    /// worker that has it since.
+    /// Writes the status of a connector or task to the log. UNASSIGNED does not overwrite a later
+    /// generation's status from another worker.
     pub(crate) async fn say(&self, part: Work, status: &Status, version: Option<&str>) {
         let WorkerConfig { worker_id, status_topic, .. } = &self.worker;
         let generation = self.assignment.borrow().generation();
@@ -87,7 +88,7 @@ impl Shared {
         self.write_statuses(vec![record]).await;
     }
 
-    /// Writes records of the status topic, within a bound.
+    /// Writes status records with a timeout, and only logs a failure.
     pub(crate) async fn write_statuses(&self, records: Vec<OutgoingRecord>) {
         let written = tokio::time::timeout(STATUS_TIMEOUT, self.journal.write(records)).await;
         if !matches!(written, Ok(Ok(()))) {

@@ -1,4 +1,4 @@
-//! The topics that a task writes, each made or checked before its first record.
+//! The topics that a task writes, each created or validated before its first record.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,37 +9,38 @@ use highwater_kafka::Admin;
 use crate::config::{TopicCreation, ownership};
 use crate::storage::{UsedTopics, log_error, topics};
 
-/// What is to be known of a topic before it is written to.
+/// The topic settings that determine whether it accepts a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TopicFacts {
-    /// Its `max.message.bytes`, when the broker says it.
+    /// The topic's `max.message.bytes`, if the broker reports it.
     pub(crate) max_message_bytes: Option<usize>,
-    /// Whether it is compacted, and so takes no record without a key.
+    /// Whether the topic is compacted, and so rejects records without a key.
     pub(crate) compacted: bool,
 }
 
-/// See the module's text.
+/// Prepares a task's topics for writing, and caches their settings.
 pub(crate) struct TaskTopics {
     known: HashMap<Arc<str>, TopicFacts>,
-    /// The topics that need no further preparation, and the one of them that was used last.
+    /// The topics that need no further preparation. `last` caches the most recently used one.
     prepared: HashMap<Arc<str>, TopicFacts>,
     last: Option<(Arc<str>, TopicFacts)>,
-    /// Who is told of the topics that are written to, and of which it was not yet.
+    /// The tracker to which written topics are reported.
     used: Option<UsedTopics>,
-    /// How topics of tables are made; without it none is.
+    /// The client and settings for creating per-table topics. With `None`, no topic is created.
     tables: Option<(Admin, TopicCreation)>,
-    /// Topics of the worker itself.
+    /// The worker's state topics, which must not be written.
     forbidden: Vec<String>,
 }
 
 impl TaskTopics {
-    /// These topics and no others.
+    /// Creates a fixed set of topics.
     pub(crate) fn fixed(known: impl IntoIterator<Item = (Arc<str>, TopicFacts)>) -> Self {
         let (prepared, last, used, tables, forbidden) = Default::default();
         Self { known: known.into_iter().collect(), prepared, last, used, tables, forbidden }
     }
 
-    /// These topics, and those of tables as they come, but for these of the worker itself.
+    /// Allows further topics, which are created on first use, except the worker's own in
+    /// `forbidden`.
     pub(crate) fn with_tables(
         mut self,
         admin: Admin,
@@ -51,7 +52,7 @@ impl TaskTopics {
         self
     }
 
-    /// Tells of each topic that is written to.
+    /// Sets the tracker to which each written topic is reported.
     pub(crate) fn telling(mut self, used: UsedTopics) -> Self {
         self.used = Some(used);
         self
@@ -68,10 +69,10 @@ impl TaskTopics {
         self.last.as_ref().map(|(_, facts)| *facts)
     }
 
-    /// The topic, ready to be written to.
+    /// Prepares a topic for writing, and returns its settings.
     ///
     /// # Errors
-    /// When it cannot be made, or an existing one would break a promise.
+    /// The topic cannot be created, or its settings would break a guarantee.
     pub(crate) async fn ready(&mut self, topic: &Arc<str>) -> Result<TopicFacts, ConnectorError> {
         if let Some(facts) = self.prepared(topic) {
             return Ok(facts);
@@ -101,10 +102,10 @@ impl TaskTopics {
     }
 }
 
-/// What the log says of a topic.
+/// Reads a topic's settings from the log.
 ///
 /// # Errors
-/// When it cannot be asked.
+/// The log cannot be queried.
 pub(crate) async fn facts(admin: &Admin, topic: &str) -> Result<TopicFacts, ConnectorError> {
     let config = admin.topic_config(topic).await.map_err(|error| log_error(&error))?;
     let value = |key| config.get(key).map(String::as_str);

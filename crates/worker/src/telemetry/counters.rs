@@ -1,10 +1,11 @@
-//! What the worker shows through the `metrics` facade; the numbers of tasks are in `registry`.
+//! The gauges that the worker publishes through the `metrics` facade. Per-task metrics are in
+//! `registry`.
 
 use metrics::describe_gauge;
 
 use super::registry;
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the worker's metrics with the recorder.
 pub fn describe_metrics() {
     registry::describe();
     describe_gauge!(
@@ -20,24 +21,25 @@ pub fn describe_metrics() {
 const RUNNING: &str = "highwater_connector_running";
 const WANTED: &str = "highwater_connector_wanted";
 
-/// The task is gone: NaN, which the server leaves out of what it shows, and which is not 0
-/// either, so that no alert goes on about it.
+/// Marks a task as removed by setting its gauge to NaN. The server omits NaN from its output,
+/// whereas 0 would keep alerts firing.
 pub(crate) fn gone(connector: &str, task: u32) {
     running_gauge(connector, task).set(f64::NAN);
 }
 
-/// The connector shall run, or shall not.
+/// Sets whether the connector should be running.
 pub(crate) fn wanted(connector: &str, wanted: bool) {
     wanted_gauge(connector).set(if wanted { 1.0 } else { 0.0 });
 }
 
-/// The connector is gone from here, as a task is that is [`gone`].
+/// Marks a connector as removed from this worker, as [`gone`] does for a task.
 pub(crate) fn connector_gone(connector: &str) {
     gone(connector, 0);
     wanted_gauge(connector).set(f64::NAN);
 }
 
-/// The exporter takes a backslash before a quote or another backslash for an escape, and drops it.
+/// Doubles backslashes in a label, because the exporter drops one that precedes a quote or another
+/// backslash.
 fn label(connector: &str) -> String {
     connector.replace('\\', r"\\")
 }
@@ -46,7 +48,7 @@ fn wanted_gauge(connector: &str) -> metrics::Gauge {
     metrics::gauge!(WANTED, "connector" => label(connector))
 }
 
-/// A task runs, or does not.
+/// Sets whether a task is running.
 pub(crate) fn running(connector: &str, task: u32, running: bool) {
     running_gauge(connector, task).set(if running { 1.0 } else { 0.0 });
 }

@@ -1,33 +1,33 @@
-//! Levels of log lines, changed at run time by whoever may change the worker.
+//! Log levels, which users who may change the worker can set at run time.
 
 use std::collections::BTreeMap;
 
-/// Name of the logger above all others.
+/// Name of the root logger.
 pub const ROOT: &str = "root";
 
-/// How much is logged, in Kafka Connect's words.
+/// A log level, with Kafka Connect's names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LogLevel {
-    /// Nothing.
+    /// Logs nothing.
     Off,
-    /// What fails.
+    /// Logs errors only.
     Error,
-    /// And what is odd.
+    /// Logs warnings and errors.
     Warn,
-    /// And what happens.
+    /// Logs normal events, warnings and errors.
     Info,
-    /// And how.
+    /// Also logs details for debugging.
     Debug,
-    /// Everything.
+    /// Logs everything.
     Trace,
 }
 
 impl LogLevel {
-    /// All of them, the quietest first.
+    /// All levels, from the least to the most verbose.
     pub const ALL: [Self; 6] =
         [Self::Off, Self::Error, Self::Warn, Self::Info, Self::Debug, Self::Trace];
 
-    /// Its name.
+    /// Returns the level's name in upper case.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "OFF",
@@ -39,7 +39,8 @@ impl LogLevel {
         }
     }
 
-    /// Reads a name in any case. `FATAL` and `ALL` are Kafka Connect's, for its nearest of ours.
+    /// Parses a level name, ignoring case. Kafka Connect's `FATAL` and `ALL` map to `Error` and
+    /// `Trace`.
     pub fn from_name(text: &str) -> Option<Self> {
         match text.to_ascii_uppercase().as_str() {
             "FATAL" => Some(Self::Error),
@@ -49,26 +50,27 @@ impl LogLevel {
     }
 }
 
-/// A logger as it is set.
+/// The current setting of a logger.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Logger {
-    /// What it lets through.
+    /// The most verbose level that is logged.
     pub level: LogLevel,
-    /// When it was changed last, in milliseconds since 1970; `None` since the start.
+    /// The time of the last change, in milliseconds since the Unix epoch. `None` if unchanged since
+    /// startup.
     pub last_modified: Option<i64>,
 }
 
 /// The loggers of the program that the worker runs in.
 pub trait Loggers: Send + Sync {
-    /// All loggers by name, [`ROOT`] among them.
+    /// Returns all loggers by name, including [`ROOT`].
     fn all(&self) -> BTreeMap<String, Logger>;
 
-    /// Sets the level of a logger and of all below it; the names of those that have another level
-    /// now. None, where there is no such logger.
+    /// Sets the level of a logger and its descendants. Returns the names of the loggers whose level
+    /// changed.
     fn set(&self, name: &str, level: LogLevel) -> Vec<String>;
 }
 
-/// Of a program that has none.
+/// The implementation for a program without adjustable loggers.
 #[derive(Debug)]
 pub struct NoLoggers;
 

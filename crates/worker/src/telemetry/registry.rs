@@ -1,5 +1,6 @@
-//! The meters of all tasks, and their text for Prometheus. The series of a task end with it, which
-//! no recorder of the `metrics` facade offers; their number is bounded by that of the tasks.
+//! The metrics of all tasks, and their Prometheus text. A task's series are removed with the task,
+//! which no recorder of the `metrics` facade supports. The number of series is therefore bounded by
+//! the number of tasks.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::task_metrics::{COMMIT_BOUNDS, TaskMetrics};
 
-/// A task: its connector's name and its id.
+/// A connector name and task ID.
 type TaskName = (String, u32);
 
 /// The metrics of every task on this worker.
@@ -19,19 +20,19 @@ type TaskName = (String, u32);
 pub(crate) struct MeterRegistry(Mutex<BTreeMap<TaskName, Arc<TaskMetrics>>>);
 
 impl MeterRegistry {
-    /// The meter of a task, which is shown until [`Self::end`].
+    /// Registers a task's metrics, which are exported until [`Self::end`].
     pub(crate) fn begin(&self, connector: &str, task: u32) -> Arc<TaskMetrics> {
         let meter = Arc::default();
         self.0.lock().insert((connector.to_owned(), task), Arc::clone(&meter));
         meter
     }
 
-    /// The meter of a task that is kept.
+    /// Returns the metrics of a task on this worker.
     pub(crate) fn of(&self, connector: &str, task: u32) -> Option<Arc<TaskMetrics>> {
         self.0.lock().get(&(connector.to_owned(), task)).cloned()
     }
 
-    /// The task is gone. One that took its place keeps its own meter.
+    /// Removes a task's metrics, unless a successor has already registered its own.
     pub(crate) fn end(&self, connector: &str, task: u32, meter: &Arc<TaskMetrics>) {
         let name = (connector.to_owned(), task);
         let mut kept = self.0.lock();
@@ -40,7 +41,7 @@ impl MeterRegistry {
         }
     }
 
-    /// All series, in Prometheus' text format.
+    /// Returns all series in Prometheus' text format.
     pub(crate) fn text(&self) -> String {
         let kept: Vec<_> = self
             .0
@@ -61,16 +62,16 @@ fn labels(connector: &str, task: u32) -> String {
     format!("connector=\"{connector}\",task=\"{task}\"")
 }
 
-/// What a series shows of a task.
+/// The type of a metric, with the function that reads its value.
 enum Shows {
     Counter(fn(&TaskMetrics) -> u64),
-    /// Of sources alone.
+    /// A counter that only source tasks export.
     SourceCounter(fn(&TaskMetrics) -> u64),
-    /// Of sinks alone.
+    /// A counter that only sink tasks export.
     SinkCounter(fn(&TaskMetrics) -> u64),
-    /// Left out while it is not known.
+    /// A gauge, which is omitted while its value is unknown.
     Gauge(fn(&TaskMetrics) -> Option<f64>),
-    /// The times of commits.
+    /// The histogram of commit durations.
     Commits,
 }
 
@@ -98,7 +99,7 @@ impl Shows {
             }
         };
         if let Some(value) = value {
-            // Writing to a text does not fail.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(text, "{name}{{{labels}}} {value}");
         }
     }
@@ -114,7 +115,7 @@ fn write_commits(name: &str, labels: &str, meter: &TaskMetrics, text: &mut Strin
     let _ = writeln!(text, "{name}_count{{{labels}}} {}", up_to_each[COMMIT_BOUNDS.len()]);
 }
 
-/// A name, what it shows, and what that means.
+/// A metric's name, value and help text.
 struct Family(&'static str, Shows, &'static str);
 
 impl Family {
@@ -256,7 +257,7 @@ const FAMILIES: [Family; 21] = [
     ),
 ];
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the task metrics with the recorder.
 pub(crate) fn describe() {
     for Family(name, shows, meaning) in &FAMILIES {
         match shows {

@@ -1,4 +1,4 @@
-//! What is counted of one task, for as long as it is kept.
+//! The metrics of one task, kept while the task is on this worker.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -8,10 +8,10 @@ use highwater_connector::TopicPartition;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
-/// Upper bounds of the buckets of a commit's time, in milliseconds.
+/// Upper bounds of the commit duration buckets, in milliseconds.
 pub(crate) const COMMIT_BOUNDS: [u64; 8] = [1, 5, 25, 100, 500, 1_000, 5_000, 30_000];
 
-/// A number that grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(crate) struct Count(AtomicU64);
 
@@ -29,7 +29,7 @@ impl Count {
     }
 }
 
-/// A number that is not always known.
+/// A gauge whose value may be unknown.
 #[derive(Debug)]
 pub(crate) struct Level(AtomicI64);
 
@@ -51,7 +51,7 @@ impl Default for Level {
     }
 }
 
-/// How long commits took: how many by bucket, those above all bounds last, and all together.
+/// A histogram of commit durations. The last bucket counts those above all bounds.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     buckets: [Count; COMMIT_BOUNDS.len() + 1],
@@ -66,7 +66,7 @@ impl Commits {
         self.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// How many took no longer than each bound, and how many there were.
+    /// Returns the cumulative count for each bound, followed by the total count.
     pub(crate) fn up_to_each(&self) -> [u64; COMMIT_BOUNDS.len() + 1] {
         let mut sum = 0;
         self.buckets.each_ref().map(|bucket| {
@@ -80,7 +80,7 @@ impl Commits {
     }
 }
 
-/// A partition that a sink reads on elsewhere, since the log lacks the offset.
+/// A reset of a sink's offset in one partition, because the offset was out of range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Move {
     pub(crate) from: i64,
@@ -126,7 +126,7 @@ impl TargetWait {
 /// One task's metrics. Counters continue across restarts; a source's gauges are unknown between runs.
 #[derive(Debug, Default)]
 pub(crate) struct TaskMetrics {
-    /// Whether the task writes to a sink, and does not read a source.
+    /// True for a sink task, false for a source task.
     pub(crate) is_sink: AtomicBool,
     /// Records that the log has acknowledged, or the sink's target confirmed.
     pub(crate) records: Count,
@@ -134,23 +134,23 @@ pub(crate) struct TaskMetrics {
     pub(crate) bytes: Count,
     /// Polls that brought records, or puts whose records were confirmed.
     pub(crate) batches: Count,
-    /// When a record was acknowledged or confirmed last, in milliseconds since 1970.
+    /// The time of the last acknowledged or confirmed record, in Unix milliseconds.
     pub(crate) last_record: Level,
     /// Records of a sink's partitions that its target has not confirmed.
     pub(crate) lag_records: Level,
     /// The time at which a sink's poll loop last measured the lag, in Unix milliseconds.
     pub(crate) measured: Level,
-    /// Milliseconds that the task is behind.
+    /// The task's lag, in milliseconds.
     pub(crate) lag: Level,
     pub(crate) commits: Commits,
     pub(crate) commit_failures: Count,
-    /// Times that the task ended with an error.
+    /// Runs of the task that ended with an error.
     pub(crate) failures: Count,
-    /// Operations on records that were tried again.
+    /// Record operations that were retried.
     pub(crate) retries: Count,
-    /// Records that could not be handled.
+    /// Records that could not be processed.
     pub(crate) record_failures: Count,
-    /// Those of them that were gone on without.
+    /// Failed records that were skipped.
     pub(crate) skipped: Count,
     /// The Unix time in milliseconds at which a sink last skipped a record.
     pub(crate) last_skipped: Level,
@@ -158,13 +158,13 @@ pub(crate) struct TaskMetrics {
     pub(crate) last_written: Level,
     pub(crate) dead_letters: Count,
     pub(crate) dead_letter_failures: Count,
-    /// Times that a sink reads on elsewhere, since the log lacks the offset.
+    /// Resets of a sink's offset because it was out of range.
     pub(crate) moves: Count,
-    /// The last such move of each partition.
+    /// The last offset reset of each partition.
     pub(crate) moved: Mutex<BTreeMap<TopicPartition, Move>>,
-    /// When the task's loop came round last, in milliseconds since 1970.
+    /// The time of the task loop's last iteration, in milliseconds since the Unix epoch.
     pub(crate) turned: Level,
-    /// How often it did.
+    /// The number of loop iterations.
     #[cfg(test)]
     pub(crate) rounds: Count,
     pub(crate) target_wait: TargetWait,
@@ -179,20 +179,20 @@ impl TaskMetrics {
         }
     }
 
-    /// A sink reads a partition on elsewhere.
+    /// Records an out-of-range offset reset of a sink.
     pub(crate) fn moved(&self, partition: &TopicPartition, from: i64, to: i64) {
         self.moves.one();
         self.moved.lock().insert(partition.clone(), Move { from, to, at: Timestamp::now() });
     }
 
-    /// The task's loop comes round.
+    /// Records an iteration of the task's loop.
     pub(crate) fn turns(&self) {
         self.turned.set(Some(Timestamp::now().as_millisecond()));
         #[cfg(test)]
         self.rounds.one();
     }
 
-    /// A commit ended after this long.
+    /// Records a commit's duration, or its failure.
     pub(crate) fn committed<T, E>(&self, time: Duration, result: &Result<T, E>) {
         match result {
             Ok(_) => self.commits.took(time),

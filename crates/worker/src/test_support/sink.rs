@@ -1,4 +1,4 @@
-//! Doubles for the tests of sink tasks: a sink whose store outlives it, and a log to read from.
+//! Test doubles for sink tasks: a sink whose store outlives its tasks, and a log to read from.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,33 +25,33 @@ use crate::telemetry::TaskMetrics;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) const TOPIC: &str = "orders";
-/// The value of a record that the sink reports.
+/// The record value that the sink reports as bad.
 pub(crate) const BAD: &str = "bad";
 
-/// What the next call of `put` does.
+/// The scripted result of one call of `put`.
 #[derive(Clone, Debug)]
 pub(crate) enum Put {
-    /// Takes at most so many.
+    /// Accepts at most this many records.
     Take(usize),
     Fail(ConnectorError),
 }
 
-/// What a sink's system holds, and how it behaves.
+/// The contents and scripted behaviour of the fake sink's external system.
 #[derive(Default)]
 pub(crate) struct Shelf {
-    /// Offsets that are durable, as often as they were made so.
+    /// The durable offsets, including duplicates.
     pub(crate) durable: BTreeMap<TopicPartition, Vec<i64>>,
-    /// Calls of `put` to come; then it takes everything.
+    /// The results of the next calls of `put`. Afterwards, `put` accepts everything.
     pub(crate) script: VecDeque<Put>,
-    /// Nothing becomes durable while it is set.
+    /// While true, nothing becomes durable.
     pub(crate) soft: bool,
-    /// A rewind to ask for in the next `open`.
+    /// A rewind to request in the next `open`.
     pub(crate) rewind: Option<(TopicPartition, i64)>,
-    /// Offsets that `put` was given, whatever became of them.
+    /// The offsets of all records passed to `put`, whether accepted or not.
     pub(crate) given: Vec<i64>,
-    /// The topics of the same, as transforms call them.
+    /// The topics of the records in `given`, after transforms.
     pub(crate) topics: Vec<String>,
-    /// How often it was asked what is durable.
+    /// The number of calls of `pre_commit`.
     pub(crate) asked: usize,
     pub(crate) closed: usize,
     pub(crate) stopped: usize,
@@ -65,7 +65,7 @@ impl Shelves {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many records are durable, counting each once.
+    /// Returns the number of distinct durable records.
     pub(crate) fn kept(&self) -> usize {
         self.shelf()
             .durable
@@ -99,7 +99,7 @@ impl SinkConnector for ShelfConnector {
     }
 }
 
-/// What is staged is lost with it.
+/// The fake sink's task. Its staged records are lost when it is dropped.
 struct ShelfTask {
     shelves: Shelves,
     context: Option<Arc<dyn SinkContext>>,
@@ -183,7 +183,7 @@ impl Rig {
         Self::start_with(partitions, 500).await
     }
 
-    /// With a broker that takes no session time-out below so many milliseconds.
+    /// Starts a rig whose broker has the given minimum session timeout.
     pub(crate) async fn start_with(partitions: i32, min_session_timeout_ms: i32) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let groups = GroupSettings { min_session_timeout_ms, ..GroupSettings::default() };
@@ -214,7 +214,7 @@ impl Rig {
         writer.commit().await.unwrap();
     }
 
-    /// Runs task `task` with these properties beside those that make tests quick.
+    /// Runs task `task` with these properties, on top of defaults with short intervals.
     pub(crate) async fn run(&self, task: u32, properties: &[(&str, &str)]) -> Running {
         let quick = [
             ("connector.class", "example.Shelf"),
@@ -270,7 +270,7 @@ impl Drop for Rig {
     }
 }
 
-/// A sink task that runs.
+/// A running sink task.
 pub(crate) struct Running {
     pub(crate) task: JoinHandle<Result<(), ConnectorError>>,
     pub(crate) stop: watch::Sender<Option<tokio::time::Instant>>,
@@ -285,14 +285,14 @@ impl Running {
         tokio::time::timeout(PATIENCE, self.task).await.unwrap().unwrap().unwrap();
     }
 
-    /// Waits until the status says this.
+    /// Waits until the status has this activity text.
     pub(crate) async fn until_says(&mut self, activity: &str) {
         let says = |status: &Status| status.activity == activity;
         let said = tokio::time::timeout(PATIENCE, self.status.wait_for(says)).await.is_ok();
         assert!(said, "{activity}: {}", self.status.borrow().activity);
     }
 
-    /// Ends it as a crash does: nothing more is said to anybody.
+    /// Aborts the task without any cleanup, as a crash would.
     pub(crate) async fn kill(self) {
         self.task.abort();
         drop(self.task.await);

@@ -1,29 +1,29 @@
-//! Doubles for the tests of this crate: a log in memory behind the writer's contract.
+//! Test doubles for source tasks: an in-memory log that implements `Writer`.
 
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use highwater_kafka::{Acknowledgement, KafkaError, OutgoingRecord, Writer};
 
-/// What the log in memory holds, and how it behaves.
+/// The contents and behaviour of the in-memory log.
 #[derive(Default)]
 pub(crate) struct Memory {
     /// Records in the order of their arrival.
     pub(crate) records: Vec<OutgoingRecord>,
-    /// Number of `records` at each offset record, and the offset record.
+    /// The offset records, each with the number of records acknowledged before it.
     pub(crate) offsets: Vec<(usize, OutgoingRecord)>,
-    /// Records that have arrived and may be acknowledged.
+    /// The number of records that may be acknowledged.
     acknowledgeable: usize,
     acknowledged: usize,
-    /// Acknowledge by itself what arrives.
+    /// While true, records are acknowledged only after `release`.
     pub(crate) held: bool,
-    /// Offset records fail from now on.
+    /// While true, writes of offset records fail.
     pub(crate) offsets_fail: bool,
     /// Number of `records` and of `offsets` at each commit.
     pub(crate) commits: Vec<(usize, usize)>,
-    /// Nobody answers commits from now on.
+    /// While true, commits fail with an unknown outcome.
     pub(crate) commits_fail: bool,
-    /// Transactions that were given up.
+    /// The number of aborted transactions.
     pub(crate) aborts: usize,
 }
 

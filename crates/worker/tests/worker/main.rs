@@ -1,5 +1,5 @@
-//! The worker over the embedded log: broker, log and worker in one process, with a source that
-//! remembers what it was told.
+//! Integration tests with the broker, the embedded log and the worker in one process, and a fake
+//! source that records its calls.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail so")]
 

@@ -27,7 +27,7 @@ fn look(files: &[(&str, Found)]) -> Look {
     Look { files: files.iter().map(entry).collect() }
 }
 
-/// Does what is to be done, as a worker does.
+/// Applies the changes to `state`, as a worker would.
 fn apply(state: &mut ConfigState, changes: Vec<Change>) {
     for change in changes {
         match change {
@@ -66,7 +66,7 @@ fn made_by_hand(name: &str) -> ConfigState {
     state
 }
 
-/// Looks one after the other, with what each leads to.
+/// Applies the changes that follow from each scan, in order.
 fn follow(state: &mut ConfigState, looks: &[Look]) {
     let mut before = None;
     for look in looks {
@@ -133,7 +133,7 @@ fn a_file_that_is_bad_now_keeps_its_connector() {
     let bad = look(&[("a", Found::Read(Err("odd".to_owned()))), ("b", Found::Unsettled)]);
     follow(&mut state, &[bad.clone(), bad.clone(), bad]);
     assert_eq!(versions(&state), [("a", "1"), ("b", "1")]);
-    // Two that want one are both wrong, and it stays.
+    // Two files that define the same connector are both invalid, so the connector is unchanged.
     let twice = look(&[("a", wants("a", 2)), ("b", wants("a", 3))]);
     follow(&mut state, &[twice.clone(), twice]);
     assert_eq!(versions(&state), [("a", "1")], "b is wanted by no file any more");
@@ -151,7 +151,7 @@ fn a_file_under_another_name_takes_its_connector_along() {
 
 #[test]
 fn a_start_that_died_in_between_goes_on() {
-    // The mark was written, and the connector was not.
+    // The mark was written, but the connector was not.
     let mut state = ConfigState::default();
     let mark = Mark { file: "a".to_owned(), made: true };
     state.apply_written(&[config_records::put_mark("c", "a", Some(&mark))]);
@@ -176,8 +176,8 @@ fn any_look() -> impl Strategy<Value = Look> {
 proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
-    /// Whatever the folder went through: once it rests, the connectors are what its files say, and what
-    /// others made is there still.
+    /// After any history, once the folder is stable, the connectors match its files and connectors
+    /// created elsewhere still exist.
     #[test]
     fn connectors_end_as_the_files_say(looks in prop::collection::vec(any_look(), 0..12)) {
         let mut state = made_by_hand("c0");

@@ -16,7 +16,7 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
     dir
 }
 
-/// A file that has not changed for long.
+/// Writes a file with an old modification time.
 fn put(dir: &TempDir, name: &str, text: &str) {
     let path = dir.path().join(name);
     fs::write(&path, text).unwrap();
@@ -66,7 +66,7 @@ fn what_stands_there_and_is_no_file_is_wrong_and_neither_gone_nor_in_the_way_of_
 fn a_file_that_is_being_written_is_taken_when_it_rests() {
     let dir = folder(&[]);
     let path = dir.path().join("a.properties");
-    // Half of a file of this form reads as a whole one.
+    // A half-written properties file parses as a complete one.
     fs::write(&path, "connector.class=Fake\n").unwrap();
     let first = look(&dir);
     assert_eq!(found(&first, "a.properties"), Found::Unsettled);
@@ -76,7 +76,7 @@ fn a_file_that_is_being_written_is_taken_when_it_rests() {
     let third = Look::at(dir.path(), &second).unwrap();
     let Found::Read(Ok(read)) = found(&third, "a.properties") else { panic!("{third:?}") };
     assert_eq!(read.properties["tasks.max"], "2");
-    // One that has rested for long is taken at once, one from the future when two looks agree.
+    // An old file is read immediately. A file dated in the future is read when two scans agree.
     age(&path, 60);
     assert_eq!(found(&look(&dir), "a.properties"), Found::Read(Ok(read.clone())));
     let then = SystemTime::now() + Duration::from_secs(3600);

@@ -121,7 +121,8 @@ impl Herder {
         Ok(json!({ "moves": moves.iter().map(entry).collect::<Vec<_>>() }))
     }
 
-    /// Returns the history record of a move, or none if nothing moves. The caller holds the turn.
+    /// Returns the history record of a move, or none if nothing moves. The caller holds the `turn`
+    /// lock.
     pub(super) async fn history_record(
         &self,
         name: &str,

@@ -151,7 +151,8 @@ impl Proposal {
         }
     }
 
-    /// Leaves out the stored position, which a running connector advances without any record.
+    /// Returns the plan's hash, or `None` for a refused move. The hash omits the stored position,
+    /// which a running connector can advance without any record.
     pub(super) fn hash(&self) -> Option<String> {
         let Consequences { changes, again, skipped, refused, .. } = &self.consequences;
         let partitions: Vec<_> = changes.iter().map(|it| json!(it.partition).to_string()).collect();

@@ -19,7 +19,7 @@ use crate::storage::{Move, PartitionMove};
 
 /// Limits how much of the log must be read to count repeats.
 struct Written {
-    /// See [`unfinished_rewind`].
+    /// The time of the oldest rewind that has not caught up. See [`unfinished_rewind`].
     rewound_at_ms: Option<i64>,
     /// The last records that the stored offset covers. Only a rewind repeats them or earlier ones.
     tail: Tail,
@@ -156,7 +156,8 @@ impl Herder {
 const NEW_GENERATION: &str = "The records that follow have a new generation, so data streams, sinks \
     and Kafka clients receive repeated changes as new records.";
 
-/// `is_used` covers the topics that a transform routes records to.
+/// Returns true if the topic holds the source's change records. `is_used` covers the topics that a
+/// transform routes records to.
 fn holds_changes(pipeline: &SourcePipeline, topic: &str, is_used: bool) -> bool {
     let topics = &pipeline.topics;
     let is_side = topics.schema.as_deref() == Some(topic)

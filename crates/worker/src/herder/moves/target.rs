@@ -32,7 +32,7 @@ pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// A target that is not yet related to a partition.
+/// A parsed move target, before it is resolved for a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Target {
     Previous,
@@ -85,7 +85,8 @@ impl Target {
     }
 }
 
-/// A word without `=` continues the value before it, as in `timestamp=2026-01-05 08:00:00`.
+/// Parses `FIELD=VALUE` pairs. A word without `=` continues the previous value, as in
+/// `timestamp=2026-01-05 08:00:00`.
 fn fields(text: &str) -> Result<Vec<(String, String)>, Refusal> {
     let mut fields: Vec<(String, String)> = Vec::new();
     for word in text.split_whitespace() {

@@ -15,7 +15,7 @@ fn environment(name: &str) -> Option<OsString> {
     }
 }
 
-/// Providers below a folder, with the variables PGPASSWORD and NONE.
+/// Returns providers that allow a temporary folder and the variables PGPASSWORD and NONE.
 fn providers() -> (TempDir, SecretProviders) {
     let dir = tempfile::tempdir().unwrap();
     let paths = AllowedPaths::new("the.paths", [dir.path().to_owned()]);
@@ -64,7 +64,7 @@ fn each_provider_says_what_it_knows() {
     ] {
         assert_eq!(resolve(&providers, &value).unwrap(), expected, "{value}");
     }
-    // As with Kafka Connect nothing of a file of a folder is cut off.
+    // As in Kafka Connect, the `dir` provider does not trim the file.
     let dir = format!("${{dir:{}:whole}}", dir.path().display());
     assert_eq!(resolve(&providers, &dir).unwrap(), format!("{SECRET}\r\n"));
 }

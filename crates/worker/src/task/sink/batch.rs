@@ -1,4 +1,4 @@
-//! Records on their way to a sink, and when to try again those that it has not accepted.
+//! The records that are waiting for a sink, and the retry state of those that it has not accepted.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use highwater_connector::{LogRecord, SinkRecord, TopicPartition};
 use tokio::time::Instant;
 
-/// See the module's text. Empty when the sink has accepted all that was read.
+/// Records that were read but not yet accepted by the sink.
 #[derive(Default)]
 pub(crate) struct SinkBatch {
-    /// Ready for the sink.
+    /// Converted records that are ready for the sink.
     records: Vec<SinkRecord>,
-    /// Behind them, as they lie in the log.
+    /// Unconverted records, which follow `records`.
     raw: VecDeque<LogRecord>,
-    /// Since when nothing goes on, and how often it was tried.
+    /// The time of the first failed attempt since the last progress, and the number of attempts.
     refused: Option<(Instant, u32)>,
     not_before: Option<Instant>,
 }
@@ -27,27 +27,27 @@ impl SinkBatch {
         self.records.is_empty() && self.raw.is_empty()
     }
 
-    /// All of them, as they lie in the log.
+    /// Returns all waiting records in their original form.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &LogRecord> {
         self.records.iter().map(|record| &record.original).chain(&self.raw)
     }
 
-    /// Those that are not made ready yet.
+    /// Returns the records that are not converted yet.
     pub(crate) const fn raw(&self) -> &VecDeque<LogRecord> {
         &self.raw
     }
 
-    /// Takes the first of [`Self::raw`], of which something becomes.
+    /// Removes the first record of [`Self::raw`], to be converted or skipped.
     pub(crate) fn take(&mut self) -> Option<LogRecord> {
         self.raw.pop_front()
     }
 
-    /// The record that was taken is ready.
+    /// Appends a converted record.
     pub(crate) fn ready(&mut self, record: SinkRecord) {
         self.records.push(record);
     }
 
-    /// What was refused goes on after all.
+    /// Resets the retry state after progress.
     pub(crate) const fn goes_on(&mut self) {
         self.refused = None;
     }
@@ -56,17 +56,17 @@ impl SinkBatch {
         &self.records
     }
 
-    /// Whether it is to be given to the sink now.
+    /// Returns true if records are waiting and any backoff has elapsed.
     pub(crate) fn is_due(&self) -> bool {
         !self.is_empty() && self.not_before.is_none_or(|at| at <= Instant::now())
     }
 
-    /// When it is to be given again; nothing is where nothing waits.
+    /// Returns the time of the next attempt. `None` if the batch is empty or has no backoff.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.not_before.filter(|_| !self.is_empty())
     }
 
-    /// The sink accepted the first so many.
+    /// Removes the first `count` records, which the sink accepted.
     pub(crate) fn accepted(&mut self, count: usize) {
         if count > 0 {
             self.records.drain(..count.min(self.records.len()));
@@ -75,25 +75,25 @@ impl SinkBatch {
         self.not_before = None;
     }
 
-    /// Nothing went on: which attempt that was, and how long it has gone on.
+    /// Counts a failed attempt. Returns its number and the time since the first.
     pub(crate) fn refused(&mut self) -> (u32, Duration) {
         let (since, attempts) = self.refused.get_or_insert((Instant::now(), 0));
         *attempts = attempts.saturating_add(1);
         (*attempts, since.elapsed())
     }
 
-    /// Gives the rest again after a pause.
+    /// Delays the next attempt by `pause`.
     pub(crate) fn wait(&mut self, pause: Duration) {
         self.not_before = Some(Instant::now() + pause);
     }
 
-    /// Drops what comes from this partition: it is read elsewhere.
+    /// Drops the records of a partition, which is read again from another offset.
     pub(crate) fn forget(&mut self, partition: &TopicPartition) {
         self.records.retain(|record| record.original.from != *partition);
         self.raw.retain(|record| record.from != *partition);
     }
 
-    /// Drops everything.
+    /// Drops all records and the retry state.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }

@@ -1,4 +1,4 @@
-//! What a sink asks of its task, from wherever it asks: rewinds, an early commit, and the fate of
+//! The services that a sink can call from any thread: rewinds, early commits, and reports of
 //! records that it cannot deliver.
 
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::telemetry::TaskMetrics;
 pub(crate) struct WorkerSinkContext {
     pub(crate) connector: String,
     pub(crate) task: u32,
-    /// Class of the sink.
+    /// The sink's class name.
     pub(crate) class: &'static str,
     pub(crate) tolerance: ErrorTolerance,
     pub(crate) dead_letters: Option<tokio::sync::Mutex<DeadLetters>>,
@@ -40,20 +40,20 @@ impl WorkerSinkContext {
         self.tracker.lock()
     }
 
-    /// The rewinds asked for since.
+    /// Takes the rewinds requested since the last call.
     pub(crate) fn take_rewinds(&self) -> SinkOffsets {
         std::mem::take(&mut *self.rewinds.lock())
     }
 
-    /// Whether an early commit was asked for since.
+    /// Returns true if an early commit was requested since the last call.
     pub(crate) fn take_commit(&self) -> bool {
         self.commit_asked.swap(false, Ordering::AcqRel)
     }
 
-    /// Goes on without a record: it is logged and put elsewhere as the configuration says.
+    /// Skips a record. Logs it and sends it to the dead-letter topic, if so configured.
     ///
     /// # Errors
-    /// When it cannot be put elsewhere; its offset is then never passed.
+    /// The dead letter cannot be sent. The committed offset then never passes the record.
     pub(crate) async fn skip(
         &self,
         record: &LogRecord,
@@ -94,7 +94,7 @@ impl WorkerSinkContext {
         }
     }
 
-    /// Takes in which dead letters are acknowledged.
+    /// Passes new dead-letter acknowledgements to the offset tracker.
     pub(crate) async fn collect(&self) -> Result<(), ConnectorError> {
         let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
         self.mark_dead_lettered(dead_letters.lock().await.collect())

@@ -1,4 +1,4 @@
-//! What a sink's task has read, on its way into the sink: received, prepared, put, and put again.
+//! Delivers consumed records to a sink: converts them, puts them, and retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,8 +40,8 @@ impl RunningSink {
         }
     }
 
-    /// Where nothing waits for the sink, what has been read is behind it: markers and aborted records
-    /// are no records for it.
+    /// Advances the accepted offsets to the consumer's positions if no record is waiting. This
+    /// moves past transaction markers and aborted records, which the sink never sees.
     pub(crate) fn pass(&self) {
         if !self.batch.is_empty() {
             return;
@@ -54,7 +54,8 @@ impl RunningSink {
         }
     }
 
-    /// [`Self::prepare`], which the end of the task cuts short: a schema registry can be slow.
+    /// Runs [`Self::prepare`] until the task is told to stop, because a schema registry can be
+    /// slow.
     pub(crate) async fn prepare_or_stop(&mut self) -> Result<(), ConnectorError> {
         let mut stop = self.stop.clone();
         tokio::select! {
@@ -64,8 +65,9 @@ impl RunningSink {
         }
     }
 
-    /// Reads and transforms what waits, where the sink has taken all before it. What is left out
-    /// is passed with the rest of the batch, and so never before what lies in front of it.
+    /// Converts and transforms the raw records, once the sink has accepted all earlier ones.
+    /// Offsets move past dropped records only with the whole batch, so never before an earlier
+    /// record.
     async fn prepare(&mut self) -> Result<(), ConnectorError> {
         if !self.batch.records().is_empty() {
             return Ok(());
@@ -92,7 +94,8 @@ impl RunningSink {
         Ok(())
     }
 
-    /// Whether the batch goes on, as after [`Self::unread`].
+    /// Transforms the first raw record. Returns true if the batch can continue, as [`Self::unread`]
+    /// does.
     async fn transform(&mut self, read: Record) -> Result<bool, ConnectorError> {
         match self.conversion.transform(read) {
             Ok(transformed) => {
@@ -107,9 +110,10 @@ impl RunningSink {
         }
     }
 
-    /// Whether the batch goes on without the first record of it that is not ready.
+    /// Handles a conversion or transform failure of the first raw record. Returns true if the
+    /// record was skipped and the batch can continue.
     async fn unread(&mut self, failure: Box<Failure>) -> Result<bool, ConnectorError> {
-        // Those in front go first: it is looked at again behind them.
+        // Deliver the earlier records first, and then retry this one.
         let is_first = self.batch.records().is_empty();
         if failure.error.retry == Retry::Backoff && !is_first {
             return Ok(false);
@@ -117,7 +121,8 @@ impl RunningSink {
         let (attempt, failing_for) = self.batch.refused();
         let Failure { stage, class, error } = *failure;
         match self.context.tolerance.judge(stage, &error, attempt, failing_for, rand::random()) {
-            // The offset that is kept is then that of the record which stops the task.
+            // Deliver the earlier records first, so that the committed offset points at the failing
+            // record.
             Verdict::Stop if !is_first => Ok(false),
             Verdict::Again(pause) => {
                 self.context.meter.retries.one();
@@ -142,7 +147,7 @@ impl RunningSink {
         }
     }
 
-    /// Gives the sink what is ready.
+    /// Passes the converted records to the sink.
     pub(crate) async fn put(&mut self) -> Result<(), ConnectorError> {
         let waiting = self.batch.records().len();
         match self.task.put(self.batch.records()).await {
@@ -179,7 +184,7 @@ impl RunningSink {
         self.batch.accepted(count);
     }
 
-    /// The sink has taken less than it was given.
+    /// Backs off after the sink accepted only `count` of the offered records.
     fn full(&mut self, count: usize) {
         let attempt = if count == 0 { self.batch.refused().0 } else { 1 };
         self.batch.wait(FULL_BACKOFF.delay_at(attempt));

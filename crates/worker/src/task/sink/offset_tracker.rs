@@ -1,23 +1,24 @@
-//! What a sink has accepted and what it has made durable, and so up to where offsets may move. Knows
-//! no sink and no log.
+//! Tracks which records a sink has accepted and made durable, and so which offsets can be
+//! committed. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::{SinkOffsets, TopicPartition};
 
-/// Where a task stands in a partition.
+/// A task's progress in one partition.
 #[derive(Debug)]
 struct Account {
-    /// The next offset that is not accepted. All below is the sink's, or has no record for it.
+    /// The next offset that is not accepted. Each lower offset was accepted by the sink or has no
+    /// record for it.
     accepted: i64,
-    /// One past the last record that the sink accepted; what lies from there to `accepted` holds
-    /// nothing for it.
+    /// One past the last record that the sink accepted. Offsets from here to `accepted` have no
+    /// record for the sink.
     given: i64,
-    /// Up to where the sink called it durable.
+    /// The offset below which the sink has reported its records as durable.
     durable: i64,
-    /// Bad records that are not acknowledged elsewhere yet.
+    /// Offsets of skipped records whose dead letters are not acknowledged yet.
     dying: BTreeSet<i64>,
-    /// What the group has stored.
+    /// The offset last committed to the group.
     committed: Option<i64>,
 }
 
@@ -27,8 +28,8 @@ impl Account {
         Self { accepted: offset, given: offset, durable: offset, dying, committed: None }
     }
 
-    /// Up to where the offset may move: what is durable, and behind it what holds nothing for the
-    /// sink, but never past a bad record whose fate is open.
+    /// Returns the offset that is safe to commit. It covers the durable records and any following
+    /// offsets without a record, but never an unacknowledged dead letter.
     fn safe(&self) -> i64 {
         let durable = if self.durable >= self.given { self.accepted } else { self.durable };
         self.dying.first().map_or(durable, |dying| durable.min(*dying))
@@ -42,19 +43,19 @@ pub(crate) struct SinkOffsetTracker {
 }
 
 impl SinkOffsetTracker {
-    /// These partitions are read from these offsets on.
+    /// Starts tracking these partitions at these offsets.
     pub(crate) fn open(&mut self, offsets: &SinkOffsets) {
         let account = |(at, offset): (&TopicPartition, &i64)| (at.clone(), Account::at(*offset));
         self.accounts.extend(offsets.iter().map(account));
     }
 
-    /// These partitions are others' from now on.
+    /// Stops tracking these partitions.
     pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
         self.accounts.retain(|partition, _| !partitions.contains(partition));
     }
 
-    /// The partition is read on from another offset. What was accepted below it and is not durable
-    /// stays so, and what went wrong below it still has to be safe elsewhere; all behind comes again.
+    /// Moves a partition to another offset. Earlier records still have to become durable, and their
+    /// dead letters acknowledged. All later records are read again.
     pub(crate) fn rewind(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.accepted = offset;
@@ -64,7 +65,7 @@ impl SinkOffsetTracker {
         }
     }
 
-    /// The sink accepted the record at `offset`.
+    /// Notes that the sink accepted the record at `offset`.
     pub(crate) fn accept(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.given = account.given.max(offset + 1);
@@ -72,29 +73,29 @@ impl SinkOffsetTracker {
         }
     }
 
-    /// All below `offset` that the sink has not accepted holds nothing for it.
+    /// Notes that no further record below `offset` is meant for the sink.
     pub(crate) fn pass(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.accepted = account.accepted.max(offset);
         }
     }
 
-    /// The record at `offset` is bad, and is being put elsewhere.
+    /// Notes that a dead letter was sent for the record at `offset`.
     pub(crate) fn dead_letter_sent(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.dying.insert(offset);
         }
     }
 
-    /// The bad record at `offset` is safe elsewhere.
+    /// Notes that the dead letter for the record at `offset` was acknowledged.
     pub(crate) fn dead_letter_acknowledged(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.dying.remove(&offset);
         }
     }
 
-    /// What the sink is asked about: where each partition would be read on if all that it accepted
-    /// were durable.
+    /// Returns the offsets that could be committed if everything that the sink accepted were
+    /// durable.
     pub(crate) fn accepted(&self) -> SinkOffsets {
         self.accounts.iter().map(|(at, account)| (at.clone(), account.accepted)).collect()
     }
@@ -104,8 +105,8 @@ impl SinkOffsetTracker {
         self.accounts.iter().map(|(at, account)| (at.clone(), account.durable)).collect()
     }
 
-    /// Takes in what the sink calls durable, and gives back what it cannot know: partitions that are
-    /// not open, and more than it accepted.
+    /// Applies the offsets that the sink reports as durable. Returns the invalid ones: those of
+    /// closed partitions, and those beyond what it accepted.
     pub(crate) fn settle(&mut self, durable: SinkOffsets) -> SinkOffsets {
         let mut refused = SinkOffsets::new();
         for (partition, offset) in durable {
@@ -119,7 +120,7 @@ impl SinkOffsetTracker {
         refused
     }
 
-    /// What is to be stored now.
+    /// Returns the safe offsets that differ from the committed ones.
     pub(crate) fn due(&self) -> SinkOffsets {
         let due = self.accounts.iter().filter_map(|(partition, account)| {
             let safe = account.safe();
@@ -128,7 +129,7 @@ impl SinkOffsetTracker {
         due.collect()
     }
 
-    /// These are stored.
+    /// Notes that these offsets were committed.
     pub(crate) fn committed(&mut self, offsets: &SinkOffsets) {
         for (partition, offset) in offsets {
             if let Some(account) = self.accounts.get_mut(partition) {
@@ -137,12 +138,12 @@ impl SinkOffsetTracker {
         }
     }
 
-    /// Whether no partition is read.
+    /// Returns true if no partition is open.
     pub(crate) fn is_empty(&self) -> bool {
         self.accounts.is_empty()
     }
 
-    /// Whether everything accepted is durable and stored.
+    /// Returns true if every accepted offset is committed.
     pub(crate) fn is_settled(&self) -> bool {
         self.accounts.values().all(|account| account.committed == Some(account.accepted))
     }

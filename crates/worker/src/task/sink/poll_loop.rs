@@ -1,4 +1,5 @@
-//! The loop of a running sink task: read, give, ask what is durable, move the group's offsets.
+//! The loop of a running sink task: consume, deliver, ask what is durable, and commit the group's
+//! offsets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,38 +23,38 @@ use crate::status::Status;
 use crate::storage::{UsedTopics, log_error};
 use crate::task::shared::StopSignal;
 
-/// How long a poll may wait: so soon a stop, a pause or what the sink asks for is seen.
+/// Poll timeout. It bounds the delay before a stop, a pause or a request of the sink is noticed.
 const POLL: Duration = Duration::from_millis(100);
 
-/// How long a failed task may take to store what is durable.
+/// Timeout of a failed task's final offset commit.
 const LAST_STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A status tells of progress no more often than this: what a person can follow.
+/// Minimum time between status updates. A person cannot follow faster ones.
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
-/// See the module's text.
+/// A running sink task, with its consumer and its delivery state.
 pub(crate) struct RunningSink {
     pub(crate) task: Box<dyn SinkTask>,
     pub(crate) consumer: Consumer,
     pub(crate) context: Arc<WorkerSinkContext>,
-    /// What lies between the log and the sink.
+    /// The converters and transforms between the log and the sink.
     pub(crate) conversion: Arc<ConversionChain>,
     pub(crate) group: String,
     pub(crate) flush_interval: Duration,
-    /// How long the sink may take to say what is durable.
+    /// Timeout for the sink to report its durable offsets.
     pub(crate) flush_timeout: Duration,
     pub(crate) stop: StopSignal,
-    /// Whether its operator wants it paused: it then keeps its partitions and reads nothing.
+    /// Whether the task is paused. A paused task keeps its partitions but reads nothing.
     pub(crate) paused: watch::Receiver<bool>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) batch: SinkBatch,
     pub(crate) flushed: Instant,
     pub(crate) reported: Instant,
-    /// Why nothing goes on, while it does not.
+    /// The reason why delivery is currently held up, if it is.
     pub(crate) trouble: Option<String>,
-    /// Since when the sink says that it is stalled.
+    /// The time since which the sink has reported a stall.
     pub(crate) stalled_since: Option<Instant>,
-    /// Where the topics are noted that it reads.
+    /// The tracker of the topics that the task reads.
     pub(crate) used: Option<UsedTopics>,
     pub(super) unconfirmed: Unconfirmed,
     /// The sink's last `SinkProgress::steps`.
@@ -64,13 +65,13 @@ pub(crate) struct RunningSink {
 }
 
 impl RunningSink {
-    /// Notes the topics of what it reads there.
+    /// Sets the tracker to which the task reports the topics that it reads.
     pub(crate) fn telling(mut self, used: UsedTopics) -> Self {
         self.used = Some(used);
         self
     }
 
-    /// What it is doing, in one sentence.
+    /// Returns one sentence on what the task is doing.
     pub(crate) fn activity(&self) -> String {
         if *self.paused.borrow() {
             return format!("Paused by an operator; the task stays in group {}", self.group);
@@ -90,10 +91,10 @@ impl RunningSink {
         }
     }
 
-    /// Runs until it shall stop; the sink is closed and the group left on return, whatever happened.
+    /// Runs until told to stop. Always stops the sink and leaves the group before returning.
     ///
     /// # Errors
-    /// What the sink or the log says. What was accepted and not durable is then delivered again.
+    /// The sink or the log failed. Records that were accepted but not durable are delivered again.
     pub(crate) async fn run(mut self) -> Result<(), ConnectorError> {
         let ended = match self.until_stopped().await {
             Ok(()) => self.finish().await,
@@ -123,7 +124,8 @@ impl RunningSink {
         Ok(())
     }
 
-    /// The sink's own trouble, once it ends the task.
+    /// Returns the error that ends the task, if the sink has failed or has stalled beyond the retry
+    /// timeout.
     fn failure(&mut self) -> Option<ConnectorError> {
         let since = self.stalled_since.take();
         let error = match self.task.trouble()? {
@@ -159,7 +161,7 @@ impl RunningSink {
         } else {
             self.consumer.pause();
         }
-        // A paused batch is due when the task goes on.
+        // A paused batch is not due until the task resumes.
         let due = self.batch.due().filter(|_| !paused);
         let left = due.map_or(POLL, |due| due.saturating_duration_since(Instant::now()));
         let polled = self
@@ -189,7 +191,7 @@ impl RunningSink {
                 self.rewind();
             }
             Polled::Revoking(partitions) => {
-                // What the sink has not accepted is read by whoever gets the partition.
+                // The partition's next owner reads the records that the sink has not accepted.
                 self.batch.clear();
                 self.task.drain(&partitions).await;
                 if timeout(self.flush_timeout, self.context.settle()).await.is_err() {
@@ -220,8 +222,8 @@ impl RunningSink {
         self.context.tracker().close(&partitions);
     }
 
-    /// The log has lost where a partition was read. Going forward skips what retention took, which
-    /// nobody can deliver any more; going back delivers again.
+    /// Handles a reset after an out-of-range offset. A move forward skips records that retention
+    /// deleted, and a move back delivers records again.
     fn moved(&mut self, partition: &TopicPartition, from: i64, to: i64) {
         tracing::error!(%partition, from, to, "the offset is out of range; reading resumes at another offset");
         self.context.meter.moved(partition, from, to);
@@ -229,7 +231,7 @@ impl RunningSink {
         self.unconfirmed.rewind(partition, to);
     }
 
-    /// Reads on where the sink wants to.
+    /// Seeks to the offsets that the sink requested.
     fn rewind(&mut self) {
         for (partition, offset) in self.context.take_rewinds() {
             if !self.consumer.seek(&partition, offset) {
@@ -239,12 +241,13 @@ impl RunningSink {
             self.batch.forget(&partition);
             self.context.tracker().rewind(&partition, offset);
             self.unconfirmed.rewind(&partition, offset);
-            // Stored before the sink is given more: a crash would else begin behind what it has lost.
+            // Commit before delivering more, or a crash would resume after the records that the
+            // sink has lost.
             self.context.request_commit();
         }
     }
 
-    /// Asks the sink what is durable, and stores that.
+    /// Asks the sink for its durable offsets, and commits them.
     async fn flush(&mut self) -> Result<(), ConnectorError> {
         self.flushed = Instant::now();
         self.context.collect().await?;
@@ -268,7 +271,7 @@ impl RunningSink {
                          not received");
                 }
             }
-            // The same is asked again later; what was durable before is stored all the same.
+            // The next flush asks again. Offsets that were durable before are still committed.
             Err(error) if error.retry == Retry::Backoff && error.code != SLOW => {
                 tracing::warn!(%error, "the sink did not report its durable offsets");
             }
@@ -286,7 +289,7 @@ impl RunningSink {
         Ok(())
     }
 
-    /// Stores what is durable before it ends.
+    /// Drains the sink, commits its durable offsets and closes its partitions.
     async fn finish(&mut self) -> Result<(), ConnectorError> {
         self.batch.clear();
         let open: Vec<_> = self.context.tracker().accepted().into_keys().collect();
@@ -297,7 +300,8 @@ impl RunningSink {
         Ok(())
     }
 
-    /// A sink that failed is asked nothing more: what it called durable before is stored.
+    /// Commits the offsets that a failed sink reported as durable earlier, without calling it
+    /// again.
     async fn keep_what_is_durable(&mut self, error: &ConnectorError) {
         if !matches!(timeout(LAST_STORE_TIMEOUT, self.commit()).await, Ok(Ok(()))) {
             tracing::warn!(code = error.code, "a failed task could not store its last offsets");
@@ -319,7 +323,7 @@ impl RunningSink {
     }
 }
 
-/// What a group refuses until a person has acted.
+/// Consumer group errors that persist until an operator acts.
 const LASTING: [ErrorCode; 6] = [
     ErrorCode::GROUP_AUTHORIZATION_FAILED,
     ErrorCode::INVALID_GROUP_ID,
@@ -350,7 +354,7 @@ fn group_error(error: &KafkaError) -> ConnectorError {
     ConnectorError::stop(code, kind, error.to_string(), remedy)
 }
 
-/// Code of [`slow`].
+/// Error code of [`slow`].
 const SLOW: &str = "SINK_SLOW";
 
 fn slow(limit: Duration) -> ConnectorError {
@@ -360,7 +364,7 @@ fn slow(limit: Duration) -> ConnectorError {
         .keeping("the stored offsets; records that are not durable are delivered again")
 }
 
-/// Topics that are named at most.
+/// Maximum number of missing topics listed in a status.
 const NAMED: usize = 3;
 
 fn waits_for(awaited: &Awaited) -> String {

@@ -1,4 +1,4 @@
-//! Writes what a sink tells others of its records.
+//! Writes the receipts that a sink publishes about its records.
 
 use highwater_connector::{ConnectorError, Receipt};
 use highwater_kafka::{Journal, OutgoingRecord};
@@ -22,7 +22,7 @@ impl Reporter {
         Self { journal: Journal::new(move || cluster.writer(sending, None)), topics: topics.into() }
     }
 
-    /// Returns once the log holds all of them.
+    /// Writes the receipts, and waits until all are acknowledged.
     pub(crate) async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {
         let mut records = Vec::new();
         for receipt in receipts {

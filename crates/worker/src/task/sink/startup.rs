@@ -23,10 +23,10 @@ use crate::task::dead_letters::DeadLetters;
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
 
-/// Opens a sink task, which joins its group at once. Must be [`RunningSink::run`] to read.
+/// Opens a sink task, which joins its group immediately. It reads only in [`RunningSink::run`].
 ///
 /// # Errors
-/// When the sink cannot be made, or the topic of its dead letters.
+/// The sink or its dead-letter topic cannot be created.
 pub(crate) async fn open(
     pipeline: &SinkPipeline,
     cluster: &Cluster,
@@ -82,7 +82,8 @@ pub(crate) async fn open(
     })
 }
 
-/// Others wait as long for partitions to be let go, and no longer.
+/// Returns half the poll interval, which is the longest that a rebalance waits for partitions to be
+/// released.
 fn flush_timeout(max_poll_interval: Duration) -> Duration {
     max_poll_interval / 2
 }

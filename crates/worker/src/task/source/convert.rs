@@ -1,4 +1,4 @@
-//! The values of a source on their way to the log: transformed, converted, or left out.
+//! Transforms and converts a source's Connect values, and skips or retries those that fail.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use crate::config::{ErrorTolerance, Verdict, or_tolerated};
 use crate::plan::{ConversionChain, Failure};
 use crate::telemetry::TaskMetrics;
 
-/// What becomes of a record.
+/// The result of converting a record.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// It goes to the log.
+    /// Send the record to the log.
     Send(OutgoingRecord),
-    /// It does not: its position counts as if it had.
+    /// Skip the record. Its position advances as if it had been sent.
     LeaveOut,
-    /// It is tried again after this long, for this reason.
+    /// Retry after this delay. The text is the reason.
     Again(Duration, String),
 }
 
-/// Since when a record is tried, and how often it was.
+/// The time of a record's first failure, and the number of failed attempts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attempts {
     since: Option<Instant>,
@@ -39,10 +39,10 @@ pub(crate) struct SourceConverter {
 }
 
 impl SourceConverter {
-    /// What transforms make of a record; none when it is left out.
+    /// Applies the transforms. Returns `None` if the record is dropped or skipped.
     ///
     /// # Errors
-    /// They cannot work on it, and that is not tolerated.
+    /// A transform failed, and errors are not tolerated.
     pub(crate) fn transform(&self, record: Record) -> Result<Option<Record>, ConnectorError> {
         let topic = Arc::clone(&record.topic);
         match self.conversion.transform(record) {
@@ -51,17 +51,17 @@ impl SourceConverter {
                 let again = failure.error.clone();
                 match self.judge(failure, &topic, &mut Attempts::default())? {
                     Outcome::LeaveOut => Ok(None),
-                    // Of a transform the same comes out whenever it is tried.
+                    // Transforms are deterministic, so a retry would fail too.
                     Outcome::Send(_) | Outcome::Again(..) => Err(again),
                 }
             }
         }
     }
 
-    /// The bytes of a record.
+    /// Serializes a record.
     ///
     /// # Errors
-    /// It cannot be converted, and that is not tolerated.
+    /// The conversion failed, and errors are not tolerated.
     pub(crate) async fn convert(
         &self,
         record: &Record,

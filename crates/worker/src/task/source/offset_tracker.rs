@@ -1,12 +1,14 @@
-//! What was sent, what is acknowledged, what may be stored and what the source may be told.
+//! Tracks sent and acknowledged records, and decides which offset may be stored and which position
+//! the source may be told.
 //!
-//! A pure state machine for rules P1 and P2. It keeps three promises whatever order its inputs
-//! come in: an offset to store never lies beyond the acknowledged prefix of what was sent; a
-//! position is given out for `committed` only after its offset record was acknowledged; after a
-//! failure nothing is given out any more, since the outcome of what was in flight is unknown.
+//! This is a pure state machine for rules P1 and P2. For any order of inputs, it guarantees:
+//! - An offset to store is never beyond the acknowledged prefix of the sent records.
+//! - A position is returned for `committed` only after its offset record was acknowledged.
+//! - After a failure nothing more is returned, because the outcome of the records in flight is
+//!   unknown.
 //!
-//! Where records and offset share a transaction, the offset covers all of it: none is given out
-//! while a record of it is in flight, and `stored` is said once the transaction is committed.
+//! If records and offset share a transaction, the offset covers all its records. No offset is
+//! returned while one of them is in flight, and `stored` is called after the commit.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -15,13 +17,13 @@ use std::time::{Duration, Instant};
 use highwater_connector::{Hw, Position, RecordId, SourceOffset, Tail, TailEntry};
 use highwater_kafka::Acknowledgement;
 
-/// Offset-only writes are at most one a second (rule P1).
+/// Minimum time between offset-only writes (rule P1).
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The size limit of `hw.tail`, which keeps an offset record under 4 kB (rule P9).
 const TAIL_BYTES: usize = 3_000;
 
-/// One record on its way.
+/// A record that was sent and is not acknowledged yet.
 #[derive(Debug)]
 struct InFlight {
     sequence: u64,
@@ -30,7 +32,7 @@ struct InFlight {
     position: Arc<dyn Position>,
 }
 
-/// The last record that a partition was given since the offset record before.
+/// The last record written to a partition since the previous offset record.
 #[derive(Debug)]
 struct Touched {
     sequence: u64,
@@ -43,13 +45,13 @@ struct Touched {
 /// An offset record to write.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// Its value.
+    /// The record's value.
     pub(crate) offset: SourceOffset,
-    /// Its header `hw.tail`.
+    /// The record's `hw.tail` header.
     pub(crate) tail: Tail,
 }
 
-/// The log acknowledged something that was not next in line.
+/// The error for an acknowledgement that is not for the oldest record in flight.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the log acknowledged record {acknowledged}, but the next one sent is {expected:?}")]
 pub(crate) struct OutOfOrder {
@@ -59,20 +61,20 @@ pub(crate) struct OutOfOrder {
 
 #[derive(Debug)]
 enum Phase {
-    /// Nothing is being written.
+    /// No offset record is being written.
     Open,
-    /// An offset record is on its way; its position is told to the source once it is safe.
+    /// An offset record is in flight. The source is told its position once it is stored.
     Storing(Option<Arc<dyn Position>>),
-    /// An outcome is unknown.
+    /// The outcome of a write is unknown.
     Failed,
 }
 
-/// What an offset record has to cover.
+/// The records that an offset record must cover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cover {
-    /// What is acknowledged: what is not is delivered again after a crash.
+    /// The acknowledged records. The others are delivered again after a crash.
     Acknowledged,
-    /// All that was sent, since it becomes visible with the offset.
+    /// All sent records, because they become visible together with the offset.
     All,
 }
 
@@ -84,7 +86,7 @@ pub(crate) struct OffsetTracker {
     in_flight: VecDeque<InFlight>,
     /// Newest acknowledged position that no offset record covers.
     safe: Option<Arc<dyn Position>>,
-    /// Newest position that came without a record, behind everything sent.
+    /// Newest position that came without a record, after all sent records.
     idle: Option<Arc<dyn Position>>,
     /// The partition of the newest acknowledged record. Most records repeat it and need no lookup.
     newest: Option<Touched>,
@@ -92,7 +94,7 @@ pub(crate) struct OffsetTracker {
     touched: HashMap<(Arc<str>, i32), Touched>,
     /// The topic whose entry is never dropped from the tail.
     pinned: Option<String>,
-    /// Header of the newest offset record, repeated by offset-only writes.
+    /// The `hw.tail` of the newest offset record, repeated by offset-only writes.
     tail: Tail,
     stored_at: Instant,
     /// See [`Self::commit_time_us`].
@@ -100,7 +102,7 @@ pub(crate) struct OffsetTracker {
 }
 
 impl OffsetTracker {
-    /// A tracker for a run that begins at an offset record with this `tail`.
+    /// Creates a tracker for a run that starts from an offset record with this `tail`.
     pub(crate) fn new(cover: Cover, tail: Tail, now: Instant) -> Self {
         Self {
             cover,
@@ -122,7 +124,7 @@ impl OffsetTracker {
         self.pinned = Some(topic.to_owned());
     }
 
-    /// A record was given to the writer as number `sequence`.
+    /// Notes that a record was passed to the writer as number `sequence`.
     pub(crate) fn sent(&mut self, sequence: u64, hw: Option<Hw>, position: Arc<dyn Position>) {
         self.idle = None;
         let commit_time_us = hw.as_ref().and_then(|hw| hw.commit_time_us);
@@ -135,13 +137,13 @@ impl OffsetTracker {
         self.in_flight.push_back(InFlight { sequence, id, commit_time_us, position });
     }
 
-    /// The source moved on to `position` without a record.
+    /// Notes that the source advanced to `position` without a record.
     pub(crate) fn idle(&mut self, position: Arc<dyn Position>) {
         self.idle = Some(position);
     }
 
-    /// A record was left out: it counts as acknowledged once all before it is. So its position is that
-    /// of the last record before it.
+    /// Notes a skipped record. It counts as acknowledged once all earlier records are, so the last
+    /// record in flight takes over its position.
     pub(crate) fn left_out(&mut self, position: Arc<dyn Position>) {
         self.idle = None;
         match self.in_flight.back_mut() {
@@ -150,10 +152,10 @@ impl OffsetTracker {
         }
     }
 
-    /// The log holds a record, and all that were sent before it.
+    /// Notes that the log has acknowledged a record, and so all records before it.
     ///
     /// # Errors
-    /// When it is not the next one; the offset tracker has then failed.
+    /// The record is not the oldest in flight. The tracker has then failed.
     pub(crate) fn acknowledged(&mut self, ack: &Acknowledgement) -> Result<(), OutOfOrder> {
         match self.in_flight.pop_front() {
             Some(next) if next.sequence == ack.sequence => {
@@ -183,18 +185,19 @@ impl OffsetTracker {
         }
     }
 
-    /// When the newest acknowledged record was committed at the source, as far as records say it.
+    /// Returns the source commit time of the newest acknowledged record that has one, in
+    /// microseconds.
     pub(crate) const fn commit_time_us(&self) -> Option<i64> {
         self.commit_time_us
     }
 
-    /// Number of records whose acknowledgement is outstanding.
+    /// Returns the number of unacknowledged records.
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// Whether an offset record is due: something acknowledged waits since `interval`, or an idle
-    /// position does while nothing is in flight.
+    /// Returns true if an offset record is due: `interval` has elapsed, and there is an
+    /// acknowledged position, or an idle position with nothing in flight.
     pub(crate) fn is_due(&self, now: Instant, interval: Duration) -> bool {
         let waited = now.saturating_duration_since(self.stored_at);
         (self.safe.is_some() && waited >= interval)
@@ -205,7 +208,7 @@ impl OffsetTracker {
         self.idle.is_some() && self.in_flight.is_empty()
     }
 
-    /// Whether acknowledged records wait for an offset record.
+    /// Returns true if acknowledged records are waiting for an offset record.
     pub(crate) fn is_waiting(&self) -> bool {
         self.safe.is_some()
     }
@@ -224,8 +227,9 @@ impl OffsetTracker {
         Some(self.begin(offset, Some(position)))
     }
 
-    /// An offset of the connector's own, without a record (an intent, a new slot). Nothing may be
-    /// in flight; it replaces what waits to be stored.
+    /// Begins storing an offset that the connector supplies without a record, such as an intent or
+    /// a new slot. Returns `None` if anything is in flight. The offset replaces any that waits to
+    /// be stored.
     pub(crate) fn store_explicit(&mut self, offset: SourceOffset) -> Option<Pending> {
         if !matches!(self.phase, Phase::Open) || !self.in_flight.is_empty() {
             return None;
@@ -247,7 +251,7 @@ impl OffsetTracker {
         Pending { offset, tail: self.tail.clone() }
     }
 
-    /// The offset record is safe: returns the position that the source may be told.
+    /// Notes that the offset record is durable. Returns the position that the source may be told.
     pub(crate) fn stored(&mut self, now: Instant) -> Option<Arc<dyn Position>> {
         let Phase::Storing(position) = &mut self.phase else { return None };
         let position = position.take();
@@ -256,12 +260,13 @@ impl OffsetTracker {
         position
     }
 
-    /// Whether an outcome is unknown.
+    /// Returns true if the outcome of a write is unknown.
     pub(crate) const fn has_failed(&self) -> bool {
         matches!(self.phase, Phase::Failed)
     }
 
-    /// An outcome is unknown: nothing of this offset tracker may be reported as safe any more.
+    /// Notes that the outcome of a write is unknown. The tracker reports nothing as safe from then
+    /// on.
     pub(crate) fn failed(&mut self) {
         self.phase = Phase::Failed;
     }

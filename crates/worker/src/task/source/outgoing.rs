@@ -1,4 +1,5 @@
-//! A source's record as it goes to the log, and why one may not.
+//! Converts a source's record into a log record, and builds the errors for records that cannot be
+//! written.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use highwater_kafka::OutgoingRecord;
 
 use crate::config::keys;
 
-/// Bytes of a record beside its key, value and headers: lengths, deltas and the batch around it.
+/// Bytes that a record needs in addition to its key, value and headers: lengths, deltas and the
+/// batch header.
 const RECORD_OVERHEAD: usize = 128;
 
 const USUAL_HW_BYTES: usize = 256;
@@ -21,12 +23,12 @@ const USUAL_HW_BYTES: usize = 256;
 /// The code of a record that a compacted topic rejects.
 pub(crate) const WITHOUT_KEY: &str = "RECORD_WITHOUT_KEY";
 
-/// How large a record may be, and which settings say so.
+/// The size limits of a record, from the connector and from the topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordLimit {
-    /// The connector's own bound, in bytes.
+    /// The connector's limit, in bytes.
     pub(crate) connector: usize,
-    /// The topic's `max.message.bytes`, when the broker says it.
+    /// The topic's `max.message.bytes`, if the broker reports it.
     pub(crate) topic: Option<usize>,
 }
 
@@ -36,10 +38,10 @@ impl RecordLimit {
     }
 }
 
-/// A record as the log gets it, with what the offset tracker needs.
+/// A log record, with the `hw` header and position that the offset tracker needs.
 pub(crate) type Prepared = (OutgoingRecord, Option<Hw>, Arc<dyn Position>);
 
-/// Memory for the headers of one record after another.
+/// Buffers that are reused for the headers of successive records.
 #[derive(Default)]
 pub(crate) struct HeaderBuffers {
     list: Vec<(Cow<'static, str>, Bytes)>,
@@ -47,7 +49,7 @@ pub(crate) struct HeaderBuffers {
 }
 
 impl HeaderBuffers {
-    /// Turns a source's record into the log's.
+    /// Converts a source's record into a log record.
     #[inline]
     pub(crate) fn prepare(&mut self, record: SourceRecord) -> Prepared {
         let SourceRecord { topic, partition, key, value, other_key, hw, states, position, .. } =
@@ -68,7 +70,7 @@ impl HeaderBuffers {
         (OutgoingRecord { topic, partition, key, value, headers }, hw, position)
     }
 
-    /// Takes back the memory of a record that was sent.
+    /// Reclaims the header buffer of a record that was sent.
     pub(crate) fn recycle(&mut self, mut sent: OutgoingRecord) {
         sent.headers.clear();
         self.list = sent.headers;
@@ -81,7 +83,8 @@ pub(crate) fn size_of(record: &OutgoingRecord) -> usize {
     bytes(&record.key) + bytes(&record.value) + headers
 }
 
-/// Rule R5: table or place, key, size and both settings.
+/// Returns the error for an oversized record. It names the table or position, the key, the size and
+/// both limits (rule R5).
 pub(crate) fn too_large(
     record: &OutgoingRecord,
     size: usize,
@@ -115,7 +118,7 @@ pub(crate) fn too_large(
     )
 }
 
-/// Rule R2: compaction keeps the newest record of each key, and so takes none without.
+/// Returns the error for a keyless record, which a compacted topic rejects (rule R2).
 pub(crate) fn without_key(record: &OutgoingRecord, position: &dyn Position) -> ConnectorError {
     let topic = &record.topic;
     ConnectorError::stop(
@@ -132,7 +135,8 @@ pub(crate) fn without_key(record: &OutgoingRecord, position: &dyn Position) -> C
     )
 }
 
-/// A row by its table, which the envelope names (rule R1); what is no row by its place in the source.
+/// Describes a record for an error: by the table in its envelope (rule R1), or else by its source
+/// offset.
 fn subject(record: &OutgoingRecord, position: &dyn Position) -> String {
     match table_of(record) {
         Some(table) => format!("a row of table {table}"),

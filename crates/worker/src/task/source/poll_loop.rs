@@ -1,4 +1,5 @@
-//! The loop of a running task: poll, send, take acknowledgements, store, tell the source.
+//! The loop of a running source task: poll, send, collect acknowledgements, store the offset, and
+//! confirm it to the source.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,35 +23,35 @@ use crate::status::{Held, Status};
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
 
-/// How long a failed task may take to store what is acknowledged.
+/// Timeout of a failed task's final offset write.
 const LAST_STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A status tells of progress no more often than this: what a person can follow.
+/// Minimum time between status updates. A person cannot follow faster ones.
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The record writer, while records are put into it.
+/// The lock on the record writer, held while records are sent.
 type LockedWriter = OwnedMutexGuard<RecordWriter>;
 
-/// See the module's text.
+/// A running source task, with its record writer and its progress.
 pub(crate) struct Running {
     pub(crate) task: Box<dyn SourceTask>,
     pub(crate) writer: Arc<Mutex<RecordWriter>>,
-    /// What becomes of records that are values.
+    /// The converter for records that are Connect values, if the source yields any.
     pub(crate) values: Option<SourceConverter>,
-    /// Why a record waits, while one does.
+    /// The reason why a record is being retried, if one is.
     pub(crate) trouble: Option<String>,
     pub(crate) flush_interval: Duration,
-    /// Whether the last record sent leaves a transaction open.
+    /// Whether the last sent record left a source transaction open.
     pub(crate) in_transaction: bool,
     pub(crate) stop: StopSignal,
     pub(crate) status: watch::Sender<Status>,
-    /// The connector, as what its source keeps names it.
+    /// The connector's name, which replaces the placeholder in the source's reports.
     pub(crate) name: String,
     pub(crate) meter: Arc<TaskMetrics>,
     pub(crate) unreported: Unreported,
 }
 
-/// What the status does not say yet.
+/// Progress that is not in the status yet, and the time of the last status update.
 #[derive(Default)]
 pub(crate) struct Unreported {
     acknowledged: u64,
@@ -64,7 +65,7 @@ impl Unreported {
 }
 
 impl Running {
-    /// What the source says it is doing.
+    /// Returns the reason for a current retry, or else the source's activity.
     pub(crate) fn activity(&self) -> String {
         self.trouble.clone().unwrap_or_else(|| self.task.activity())
     }
@@ -78,11 +79,11 @@ impl Running {
         facts
     }
 
-    /// Runs until it shall stop; the source is closed on return, whatever happened.
+    /// Runs until told to stop. Always stops the source before returning.
     ///
     /// # Errors
-    /// What the source or the log says. What was acknowledged but not stored is then delivered
-    /// again at the next start.
+    /// The source or the log failed. Acknowledged records that no stored offset covers are
+    /// delivered again at the next start.
     pub(crate) async fn run(mut self) -> Result<(), ConnectorError> {
         let stall = self.writer.lock().await.stall();
         self.status.send_modify(|status| status.stall = stall);
@@ -100,7 +101,7 @@ impl Running {
     async fn keep_what_is_safe(&mut self, error: &ConnectorError) {
         let keep = async {
             let kept = self.writer.lock().await.keep_what_is_safe().await;
-            // Whether it got on is for its runner to see.
+            // The runner reads the status to see whether this run made progress.
             self.report().await;
             kept
         };
@@ -119,15 +120,16 @@ impl Running {
         Ok(())
     }
 
-    /// A stop waits for the end of a transaction, within its bound.
+    /// Returns true if a stop was requested, and the source transaction has ended or the deadline
+    /// has passed.
     fn must_stop(&self) -> bool {
         self.stop
             .borrow()
             .is_some_and(|deadline| !self.in_transaction || Instant::now() >= deadline)
     }
 
-    /// Sends what a poll yielded. What is left over when the task must stop is read again at the
-    /// next start, since no offset covers it.
+    /// Sends the items of one poll. Items left over at a stop are read again at the next start,
+    /// because no offset covers them.
     async fn send(&mut self, items: Vec<SourceItem>) -> Result<(), ConnectorError> {
         if items.iter().any(|item| !matches!(item, SourceItem::Idle(_))) {
             self.meter.batches.one();
@@ -172,8 +174,8 @@ impl Running {
         Ok(())
     }
 
-    /// Sends a record once it is transformed and converted, or leaves it out. The record writer comes back,
-    /// unless the task must stop before that.
+    /// Transforms, converts and sends a record, or skips it. Returns the writer's lock, or `None`
+    /// if the task must stop first.
     async fn send_values(
         &mut self,
         record: ValueRecord,
@@ -198,7 +200,8 @@ impl Running {
         Ok(Some(writer))
     }
 
-    /// The same for a database source's record, which keeps its own headers and may be skipped as a row.
+    /// Transforms, converts and sends a database source's record, which keeps its own headers and
+    /// may be skipped as a row. Returns the writer's lock, or `None` if the task must stop first.
     async fn send_change(
         &mut self,
         mut record: SourceRecord,
@@ -250,8 +253,9 @@ impl Running {
         }
     }
 
-    /// The bytes of a record, none where it is left out, and the record writer; while it has to be tried
-    /// again, what is before it goes its way. None when the task must stop before that.
+    /// Transforms and serializes a record. Returns the record (`None` if skipped) and the writer's
+    /// lock, or `None` if the task must stop first. Between retries, the offsets of earlier records
+    /// are still stored.
     async fn converted(
         &mut self,
         record: Record,
@@ -264,7 +268,8 @@ impl Running {
         loop {
             let converted = {
                 let mut converting = pin!(self.values()?.convert(record, &mut attempts));
-                // Nearly all are done at once, and none of those pays for the wait.
+                // Nearly all conversions complete immediately, so avoid the cost of `select!` for
+                // them.
                 match converting.as_mut().now_or_never() {
                     Some(outcome) => Some(outcome?),
                     None => tokio::select! {
@@ -293,7 +298,7 @@ impl Running {
         }
     }
 
-    /// Only a source that says so yields values.
+    /// Returns the converter, or an error if the source did not declare that it yields values.
     fn values(&self) -> Result<&SourceConverter, ConnectorError> {
         self.values.as_ref().ok_or_else(|| {
             let what = "the source produced structured values without declaring that it does";
@@ -325,7 +330,8 @@ impl Running {
         Ok(())
     }
 
-    /// Waits for what is in flight and stores it, so that a drained stop delivers nothing twice.
+    /// Waits for the records in flight and stores their offset, so that a drained stop delivers
+    /// nothing twice.
     async fn finish(&mut self) -> Result<(), ConnectorError> {
         let position = {
             let mut writer = self.writer.lock().await;
@@ -371,7 +377,7 @@ impl Running {
     }
 }
 
-/// A record apart from what the offset tracker keeps of it.
+/// Splits a value record into the record, its `hw` header, its position and its boundary flag.
 fn divided(record: ValueRecord) -> (Record, Option<Hw>, Arc<dyn Position>, bool) {
     let ValueRecord { topic, partition, key, value, headers, timestamp, hw, position, boundary } =
         record;
@@ -379,13 +385,14 @@ fn divided(record: ValueRecord) -> (Record, Option<Hw>, Arc<dyn Position>, bool)
     (record, hw, position, boundary)
 }
 
-/// Waits until a task must stop that cannot go on: what it holds is then let go.
+/// Waits until a blocked task must stop: immediately at the stop signal, or at its deadline inside
+/// a source transaction.
 async fn cut(mut stop: StopSignal, in_transaction: bool) {
     let deadline = stop.wait_for(Option::is_some).await.map(|deadline| *deadline);
     match deadline {
         Ok(Some(deadline)) if in_transaction => tokio::time::sleep_until(deadline).await,
         Ok(_) => {}
-        // Nobody is left to stop it.
+        // The sender is gone, so no stop can arrive.
         Err(_) => std::future::pending().await,
     }
 }

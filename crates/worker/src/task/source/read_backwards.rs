@@ -8,13 +8,13 @@ use highwater_kafka::{OffsetSpec, ReadRecord, Reader};
 
 use crate::storage::log_error;
 
-/// Offsets in the first window.
+/// Number of offsets in the first window.
 const FIRST_WINDOW: i64 = 16;
 
-/// Bytes of one fetch.
+/// Maximum bytes per fetch.
 const FETCH_BYTES: u32 = 1 << 20;
 
-/// Fetches that are held in memory at once.
+/// Maximum number of fetches held in memory at once.
 const HELD_FETCHES: usize = 8;
 
 /// Passes a partition's committed records to `take`, newest first, until it breaks.

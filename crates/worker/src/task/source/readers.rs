@@ -18,17 +18,17 @@ use crate::status::Status;
 use crate::task::shared::{Shared, StopSignal};
 use crate::telemetry::TaskMetrics;
 
-/// How often the statuses are put together.
+/// Time between merges of the readers' statuses.
 const REPORT_PAUSE: Duration = Duration::from_millis(200);
 
-/// See the module's text.
+/// The poll loops of a task that reads several source partitions, and their shared stop signal.
 pub(crate) struct Readers {
     running: Vec<Running>,
     stop: watch::Sender<Option<Instant>>,
 }
 
 impl Readers {
-    /// Opens all, or none.
+    /// Opens all readers. If one fails, stops the others and returns its error.
     pub(crate) async fn open(
         task: &SourcePipeline,
         shared: &Shared,
@@ -52,10 +52,11 @@ impl Readers {
         Ok(Self { running: opened.into_iter().collect::<Result<_, _>>()?, stop })
     }
 
-    /// Runs until they shall stop or one fails: the others then store what they have sent.
+    /// Runs until told to stop or until one reader fails. The other readers then store what they
+    /// have sent.
     ///
     /// # Errors
-    /// Of several, one that a person has to act on.
+    /// A reader's error. One that needs operator action takes precedence.
     pub(crate) async fn run(
         self,
         mut stopped: StopSignal,
@@ -85,7 +86,8 @@ impl Readers {
     }
 }
 
-/// Sentences follow each other, and so do the values of each fact. No one position stands for all.
+/// Merges the readers' statuses by joining their sentences and the values of each fact. The task
+/// has no single position.
 fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
     let (mut sentences, mut facts) = (Vec::new(), Vec::<Fact>::new());
     for reader in readers {

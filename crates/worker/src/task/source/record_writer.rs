@@ -1,4 +1,4 @@
-//! Sends records and stores the offsets behind them: the I/O around the offset tracker.
+//! Sends records and stores the offsets that cover them: the I/O around the offset tracker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use crate::storage::{log_error, offset_store};
 use crate::task::topics::{TaskTopics, TopicFacts};
 use crate::telemetry::TaskMetrics;
 
-/// How much longer than the writer's own time-out the log may take to acknowledge what is in flight:
-/// that one says more about the cause.
+/// Time to wait for acknowledgements beyond the writer's delivery timeout. The writer should time
+/// out first, because its error names the cause.
 const SETTLE_GRACE: Duration = Duration::from_secs(60);
 
-/// Where and how offset records of a task are written.
+/// The topic, key and generation of a task's offset records.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetSlot {
     pub(crate) topic: String,
@@ -34,10 +34,10 @@ pub(crate) struct OffsetSlot {
     pub(crate) mark: GenerationMark,
 }
 
-/// Under what contract records and offsets are sent.
+/// The delivery guarantee under which records and offsets are written.
 pub(crate) enum Contract {
     AtLeastOnce,
-    /// In one transaction, which ends where these say.
+    /// Records and offsets share a transaction, which ends at these boundaries.
     ExactlyOnce(Boundaries),
 }
 
@@ -50,12 +50,12 @@ pub(crate) struct RecordWriter {
     sending: Sending,
     topics: TaskTopics,
     pub(super) headers: HeaderBuffers,
-    /// Records acknowledged that nobody has asked for yet.
+    /// Records acknowledged since the last `take_acknowledged`.
     acknowledged: u64,
     stored: Option<SourceOffset>,
     stall: StallDetector,
     meter: Arc<TaskMetrics>,
-    /// Decides about rejected rows. Without it they stop the task.
+    /// Decides whether rejected rows are skipped. Without it, they stop the task.
     skipper: Option<Arc<RowSkipper>>,
 }
 
@@ -90,7 +90,7 @@ impl RecordWriter {
         }
     }
 
-    /// Counts there from now on.
+    /// Sets the metrics that the writer updates.
     pub(crate) fn metered(mut self, meter: &Arc<TaskMetrics>) -> Self {
         self.meter = Arc::clone(meter);
         self
@@ -108,12 +108,12 @@ impl RecordWriter {
         self
     }
 
-    /// Sends a record. A table description is acknowledged on return, so that nothing behind it
-    /// can be sooner in the log (rule R4).
+    /// Sends a record. For a table description, waits for its acknowledgement, so that no later
+    /// record can reach the log first (rule R4).
     ///
     /// # Errors
-    /// `RECORD_TOO_LARGE` and `RECORD_WITHOUT_KEY` by name (rules R5, R2); a topic that cannot be
-    /// used; what the log says when it fails.
+    /// `RECORD_TOO_LARGE` (rule R5), `RECORD_WITHOUT_KEY` (rule R2), an unusable topic, or the
+    /// log's error.
     pub(crate) async fn accept(&mut self, record: SourceRecord) -> Result<(), ConnectorError> {
         let kind = record.kind;
         let (outgoing, hw, position) = self.headers.prepare(record);
@@ -191,7 +191,7 @@ impl RecordWriter {
         }
     }
 
-    /// Sends a record whose `position` holds once it is acknowledged.
+    /// Sends a record. Its `position` can be stored once it is acknowledged.
     ///
     /// # Errors
     /// As [`Self::accept`].
@@ -270,17 +270,17 @@ impl RecordWriter {
         }
     }
 
-    /// A record is left out; `position` holds once all before it is acknowledged.
+    /// Skips a record. Its `position` can be stored once all earlier records are acknowledged.
     pub(crate) fn leave_out(&mut self, position: Arc<dyn Position>) {
         self.tracker.left_out(position);
     }
 
-    /// Takes note that the source moved on without a record.
+    /// Notes that the source advanced without a record.
     pub(crate) fn idle(&mut self, position: Arc<dyn Position>) {
         self.tracker.idle(position);
     }
 
-    /// Takes in what the log has acknowledged since; does not wait.
+    /// Processes new acknowledgements without waiting.
     pub(crate) fn collect(&mut self) -> Result<(), ConnectorError> {
         let acks = self.writer.acknowledged().map_err(|error| self.fail(&error))?;
         for ack in &acks {
@@ -298,7 +298,7 @@ impl RecordWriter {
         Ok(())
     }
 
-    /// How many records were acknowledged since this was asked before.
+    /// Returns the number of records acknowledged since the last call.
     pub(crate) const fn take_acknowledged(&mut self) -> u64 {
         std::mem::replace(&mut self.acknowledged, 0)
     }
@@ -327,8 +327,8 @@ impl RecordWriter {
         Ok(())
     }
 
-    /// Stores an offset behind what a poll has brought, if one is due, and returns the position that
-    /// the source may then be told. `in_transaction` says that the source is inside one of its own.
+    /// Stores an offset after a poll, if one is due, and returns the position that the source may
+    /// be told. `in_transaction` is true inside a source transaction.
     pub(crate) async fn store_due(
         &mut self,
         interval: Duration,
@@ -338,14 +338,14 @@ impl RecordWriter {
         let is_due = match &self.contract {
             Contract::AtLeastOnce => self.tracker.is_due(now, interval),
             Contract::ExactlyOnce(open) if open.is_open() => open.ends_at_poll(now, in_transaction),
-            // Nothing was sent, but records may have been left out.
+            // Nothing was sent, but skipped records may have advanced the position.
             Contract::ExactlyOnce(_) => self.tracker.is_due(now, interval),
         };
         if is_due { self.store().await } else { Ok(None) }
     }
 
-    /// Whether an offset is stored behind the record that was sent last, `is_last` of a transaction
-    /// of the source.
+    /// Returns true if the Kafka transaction must be committed after the last sent record.
+    /// `is_last` is true if that record ends a source transaction.
     pub(crate) fn ends_at_record(&self, is_last: bool) -> bool {
         match &self.contract {
             Contract::AtLeastOnce => false,
@@ -353,7 +353,8 @@ impl RecordWriter {
         }
     }
 
-    /// Stores what is left when the task stops; `in_transaction` as for [`Self::store_due`].
+    /// Stores the remaining offset when the task stops, or aborts a transaction that must not be
+    /// committed in part. `in_transaction` is as for [`Self::store_due`].
     pub(crate) async fn close(
         &mut self,
         in_transaction: bool,
@@ -368,9 +369,9 @@ impl RecordWriter {
         if self.tracker.is_waiting() { self.store().await } else { Ok(None) }
     }
 
-    /// After an error of the source the log is as good as before: what it acknowledges is stored, so
-    /// that less is delivered again, or what is open in a transaction is aborted, so that its readers
-    /// need not wait. After an error of the log nothing is done: its outcome is unknown.
+    /// Cleans up after a failure. After a source error, stores the acknowledged offset so that less
+    /// is redelivered, or aborts the open transaction so that consumers need not wait. After a log
+    /// error, does nothing, because the outcome is unknown.
     pub(crate) async fn keep_what_is_safe(&mut self) -> Result<(), ConnectorError> {
         match self.contract {
             _ if self.tracker.has_failed() => Ok(()),
@@ -379,13 +380,15 @@ impl RecordWriter {
         }
     }
 
-    /// Aborts the transaction. What the offset tracker has of it is no more: the record writer is at its end.
+    /// Aborts the transaction. The tracker's state is then invalid, so the writer cannot be used
+    /// again.
     async fn give_up(&mut self) -> Result<(), ConnectorError> {
         self.tracker.failed();
         self.writer.abort().await.map_err(|error| log_error(&error))
     }
 
-    /// Stores the offset of what is acknowledged; in a transaction, of all that was sent.
+    /// Stores the offset of the acknowledged records. With exactly-once, first waits for all sent
+    /// records.
     pub(crate) async fn store(&mut self) -> Result<Option<Arc<dyn Position>>, ConnectorError> {
         if matches!(self.contract, Contract::ExactlyOnce(_)) {
             self.settle().await?;
@@ -396,7 +399,7 @@ impl RecordWriter {
         }
     }
 
-    /// Stores an offset without records; waits for what is in flight first.
+    /// Waits for the records in flight, then stores an offset that has no record.
     pub(crate) async fn store_explicit(
         &mut self,
         offset: SourceOffset,
@@ -440,7 +443,7 @@ impl RecordWriter {
         Ok(self.tracker.stored(Instant::now().into_std()))
     }
 
-    /// Sends an offset record and waits until it counts.
+    /// Writes an offset record, and commits the transaction if there is one.
     async fn finish(&mut self, record: OutgoingRecord) -> Result<(), KafkaError> {
         self.writer.offsets(vec![record]).await?;
         if let Contract::ExactlyOnce(boundaries) = &mut self.contract {
@@ -450,12 +453,12 @@ impl RecordWriter {
         Ok(())
     }
 
-    /// Tells whether the log takes what is sent, whoever waits for it meanwhile.
+    /// Returns the stall detector, which can be read while the writer is blocked.
     pub(crate) fn stall(&self) -> StallDetector {
         self.stall.clone()
     }
 
-    /// The newest offset that this run stored.
+    /// Returns the newest offset that this run has stored.
     pub(crate) const fn stored(&self) -> Option<&SourceOffset> {
         self.stored.as_ref()
     }
@@ -466,7 +469,8 @@ impl RecordWriter {
     }
 }
 
-/// Clocks that differ may put a commit into the future.
+/// Returns the milliseconds since `time_us`. Never negative, although clock skew can put a commit
+/// in the future.
 fn millis_since(time_us: i64) -> i64 {
     (jiff::Timestamp::now().as_millisecond() - time_us / 1_000).max(0)
 }

@@ -1,39 +1,39 @@
-//! Where a run begins and under which generation (rule P4). Pure.
+//! Decides the offset and generation with which a run starts (rule P4). Performs no I/O.
 
 use highwater_connector::{Generation, GenerationMark, SourceOffset};
 
-/// What is known when a task starts.
+/// The stored state from which a task's start position is decided.
 #[derive(Debug)]
 pub(crate) struct Known {
     /// The stored offset; `None` before the first start and after a reset.
     pub(crate) offset: Option<SourceOffset>,
-    /// Header `hw.generation` of the newest offset record.
+    /// The `hw.generation` header of the newest offset record.
     pub(crate) mark: Option<GenerationMark>,
-    /// The offset before the transaction that the stored one stands in; `None` at a
-    /// transaction's end.
+    /// The offset before the source transaction that contains the stored offset. `None` if the
+    /// stored offset is at the end of a transaction.
     pub(crate) before_open_transaction: Option<SourceOffset>,
-    /// Whether the log may hold records behind the stored offset.
+    /// Whether the log may hold records after the stored offset.
     pub(crate) may_hold_more: bool,
 }
 
-/// Where a run begins.
+/// The offset and generation with which a run starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct StartPosition {
     /// The offset to start at.
     pub(crate) offset: Option<SourceOffset>,
-    /// What every record and offset record of the run bears.
+    /// The generation that every record and offset record of the run carries.
     pub(crate) mark: GenerationMark,
-    /// Whether `mark` must be stored before the first record bears it.
+    /// Whether `mark` must be stored before the first record carries it.
     pub(crate) must_store: bool,
 }
 
-/// Decides the generation of a run; `minted` is used when a new one begins.
+/// Decides the start offset and generation of a run. `minted` is used if a new generation begins.
 ///
-/// A generation goes on only when its event indices go on being counted alike. Under another
-/// fingerprint they are not: a transaction that was delivered in part is delivered again whole,
-/// under a new generation. That part may lie in the log without being covered by the stored
-/// offset, so a changed fingerprint keeps its generation only where the log provably holds
-/// nothing behind the stored offset; else a reader would take new events for old ones.
+/// A generation continues only if events are numbered as before. A different fingerprint changes
+/// the numbering, so a partly delivered transaction is delivered again in full under a new
+/// generation. Such a part may be in the log without being covered by the stored offset. A changed
+/// fingerprint therefore keeps its generation only if the log provably has nothing after the stored
+/// offset. Otherwise a consumer would mistake new events for duplicates.
 pub(crate) fn decide(known: Known, fingerprint: &str, minted: Generation) -> StartPosition {
     let Known { offset, mark, before_open_transaction, may_hold_more } = known;
     let mark_of = |generation| GenerationMark { generation, fingerprint: fingerprint.to_owned() };

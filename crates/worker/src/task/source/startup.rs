@@ -1,5 +1,5 @@
-//! What happens before a task reads: the stored offset is read and checked against the log, the
-//! generation is decided and stored, the topics stand, the source opens.
+//! Starts a source task: reads the stored offset and checks it against the log, creates the topics,
+//! decides and stores the generation, and opens the source.
 
 use std::sync::Arc;
 
@@ -31,10 +31,11 @@ use crate::task::topics as task_topics;
 use crate::task::topics::TaskTopics;
 use crate::telemetry::TaskMetrics;
 
-/// Opens the source of `pipeline` where its stored offset says.
+/// Opens the source of `pipeline` at its stored offset.
 ///
 /// # Errors
-/// When the log lost what the offset relies on, a topic is unfit, or the source cannot be opened.
+/// The log has lost records that the offset covers, a topic is unsuitable, or the source cannot be
+/// opened.
 pub(crate) async fn open(
     pipeline: &SourcePipeline,
     cluster: &Cluster,
@@ -44,8 +45,8 @@ pub(crate) async fn open(
     shown: (watch::Sender<Status>, Arc<TaskMetrics>),
 ) -> Result<Running, ConnectorError> {
     let (status, meter) = shown;
-    // First of all, since it fences whoever runs the task still: what that one was committing is then
-    // in the log, and the rest never will be.
+    // Create the writer first, because that fences any zombie task. Its last commit is then either
+    // in the log or never will be.
     let writer = writer(pipeline, cluster).await?;
     let named = pipeline.settings.offsets_topic.as_deref();
     let stored = offsets
@@ -89,7 +90,7 @@ fn nothing_stored(pipeline: &SourcePipeline) -> StoredOffset {
     }
 }
 
-/// A record that cannot be read hides a position: taking it for none would begin anew.
+/// Rejects an unreadable offset record. Treating it as absent would make the source start over.
 fn undamaged(
     pipeline: &SourcePipeline,
     stored: StoredOffset,
@@ -125,7 +126,7 @@ fn decide(pipeline: &SourcePipeline, stored: StoredOffset, may_hold_more: bool) 
     start_at
 }
 
-/// A writer that is ready to write.
+/// Creates the task's writer and initializes it.
 async fn writer(
     pipeline: &SourcePipeline,
     cluster: &Cluster,

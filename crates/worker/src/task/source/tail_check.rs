@@ -1,45 +1,45 @@
-//! Whether the log still holds what the stored offset relies on (rule P2).
+//! Checks that the log still holds the records that the stored offset relies on (rule P2).
 
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{ConnectorError, ErrorKind, Routing, Tail, TailEntry, start_over_remedy};
 use highwater_kafka::{ErrorCode, KafkaError, OffsetSpec, ReadRecord, Reader};
 
-/// Bytes fetched to see one record.
+/// Bytes to fetch when reading one record.
 const FETCH_BYTES: u32 = 64 << 10;
 
-/// What the log holds at an entry of a tail.
+/// The log's contents at the offset of a tail entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
-    /// The topic or partition is not there.
+    /// The topic or partition does not exist.
     NoPartition,
-    /// The record is not there, and the log goes from `start` to `end` (exclusive).
+    /// The record does not exist. The partition spans `start..end`.
     NoRecord {
-        /// First offset that is kept.
+        /// The log start offset.
         start: i64,
-        /// One past the last record.
+        /// The high watermark.
         end: i64,
     },
-    /// A record, and whether the log goes on behind it.
+    /// A record exists at the offset.
     Record {
-        /// Text of its identity; empty without `hw` header.
+        /// The record's identity as text. Empty without an `hw` header.
         id: String,
-        /// One past the last record.
+        /// The high watermark.
         end: i64,
     },
 }
 
-/// What an entry of a tail proves.
+/// The result of checking one tail entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// The record is there and is the last one: nothing lies behind the stored offset.
+    /// The record exists and is the last in its partition.
     Last,
-    /// Nothing contradicts the entry, but records may lie behind it.
+    /// Nothing contradicts the entry, but later records may exist.
     Passes,
-    /// The log lost what the offset relies on, for this reason.
+    /// The log has lost records that the offset relies on. The text is the reason.
     Behind(String),
 }
 
-/// Decides on one entry. A record gone by retention or compaction passes.
+/// Checks one entry. A record that retention or compaction removed passes.
 pub(crate) fn judge(entry: &TailEntry, found: &Found) -> Verdict {
     let TailEntry { topic, partition, offset, id } = entry;
     match found {
@@ -62,12 +62,12 @@ pub(crate) fn judge(entry: &TailEntry, found: &Found) -> Verdict {
     }
 }
 
-/// Checks every entry against the log. `Ok(true)` when the log may hold records behind the stored
-/// offset: only a trail's own last record proves that it does not. A tail names the partitions
-/// that were written last, so of topics of tables it proves nothing.
+/// Checks every tail entry against the log. Returns true if the log may hold records after the
+/// stored offset. Only a trail's last record proves that it does not, because a tail lists only the
+/// per-table partitions that were written last.
 ///
 /// # Errors
-/// `LOG_BEHIND_OFFSETS` with the numbers; what the log says when it cannot be read.
+/// `LOG_BEHIND_OFFSETS` with the offsets, or the log's error.
 pub(crate) async fn check(
     reader: &Reader,
     connector: &str,
@@ -113,7 +113,8 @@ async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<Found, KafkaError
     let TailEntry { topic, partition, offset, .. } = entry;
     let start = reader.list_offset(topic, *partition, OffsetSpec::Earliest).await?;
     let start = start.map_or(0, |listed| listed.offset);
-    // Not the last stable offset: what an open transaction holds back is not lost.
+    // Use the high watermark, not the last stable offset: records that an open transaction holds
+    // back are not lost.
     let end = reader.fetch(topic, *partition, start, 1).await?.watermarks.high_watermark;
     if *offset < start || *offset >= end {
         return Ok(Found::NoRecord { start, end });
@@ -123,7 +124,7 @@ async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<Found, KafkaError
             Found::NoRecord { start, end },
             |first| Found::Record { id: identity(first), end },
         )),
-        // Retention took it between the questions.
+        // Retention deleted the record between the two requests.
         Err(error) if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) => {
             Ok(Found::NoRecord { start: *offset + 1, end })
         }
@@ -131,7 +132,7 @@ async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<Found, KafkaError
     }
 }
 
-/// Text of a record's identity; empty for a record without a readable `hw` header.
+/// Returns a record's identity as text. Empty if it has no readable `hw` header.
 fn identity(record: &ReadRecord) -> String {
     hw_header(&record.headers).map(|hw| hw.record_id().to_string()).unwrap_or_default()
 }

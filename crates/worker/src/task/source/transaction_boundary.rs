@@ -1,17 +1,17 @@
-//! Where the log transactions of an exactly-once task end. Pure.
+//! Decides where the Kafka transactions of an exactly-once task end. Performs no I/O.
 //!
-//! A transaction of the source is not torn over several of the log: one that a poll leaves open is
-//! waited for, unless it takes so long that the log's own would time out.
+//! A source transaction is not split across Kafka transactions. If a poll leaves one open, the
+//! commit waits for its end, unless the Kafka transaction would time out.
 
 use std::time::{Duration, Instant};
 
 use crate::config::Boundary;
 
-/// The transaction that is open, if one is, and when it ends.
+/// Tracks the open Kafka transaction, and decides when to commit it.
 #[derive(Debug)]
 pub(crate) struct Boundaries {
     boundary: Boundary,
-    /// How long the log lets a transaction be open.
+    /// The Kafka transaction timeout.
     timeout: Duration,
     began: Option<Instant>,
 }
@@ -21,12 +21,12 @@ impl Boundaries {
         Self { boundary, timeout, began: None }
     }
 
-    /// A record is about to be sent.
+    /// Notes that a record is about to be sent, which begins a transaction if none is open.
     pub(crate) fn sends(&mut self, now: Instant) {
         self.began.get_or_insert(now);
     }
 
-    /// The transaction has ended.
+    /// Notes that the transaction has ended.
     pub(crate) const fn ended(&mut self) {
         self.began = None;
     }
@@ -35,12 +35,13 @@ impl Boundaries {
         self.began.is_some()
     }
 
-    /// Whether the transaction ends at a record, which may be the last of the source's own.
+    /// Returns true if the transaction ends after a record. `is_last` is true if the record ends a
+    /// source transaction.
     pub(crate) fn ends_at_record(&self, is_last: bool) -> bool {
         is_last && self.is_open() && self.boundary == Boundary::Connector
     }
 
-    /// Whether the transaction ends with what a poll has brought.
+    /// Returns true if the transaction ends after the current poll.
     pub(crate) fn ends_at_poll(&self, now: Instant, in_transaction: bool) -> bool {
         let Some(began) = self.began else { return false };
         let open = now.saturating_duration_since(began);
@@ -49,12 +50,12 @@ impl Boundaries {
             Boundary::Interval(interval) => open >= interval,
             Boundary::Connector => return false,
         };
-        // Half of it is left for the commit itself.
+        // Leave half of the timeout for the commit itself.
         open >= self.timeout / 2 || (due && !in_transaction)
     }
 
-    /// Whether what is open when the task stops is committed. Where the source alone says what is
-    /// whole, the part of a transaction is not.
+    /// Returns true if the open transaction is committed when the task stops. With the `Connector`
+    /// boundary, a partial source transaction is not.
     pub(crate) fn ends_at_stop(&self, in_transaction: bool) -> bool {
         self.boundary != Boundary::Connector || !in_transaction
     }

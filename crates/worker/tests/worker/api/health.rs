@@ -1,4 +1,4 @@
-//! `GET /health` says whether the worker makes progress, not only that it lives.
+//! `GET /health` reports whether the worker makes progress, not only that it is alive.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::support::bench::{Bench, PATIENCE, config};
 use crate::support::gate::Gate;
 use crate::support::source::{Server, lasting};
 
-/// Kafka Connect's two sentences.
+/// Kafka Connect's health messages.
 const HEALTHY: &str = "Worker has completed startup and is ready to handle requests.";
 const STUCK: &str =
     "Worker was unable to handle this request and may be unable to handle other requests. ";
@@ -62,7 +62,8 @@ async fn a_change_that_does_not_end_is_told_and_over_once_it_does() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_does_not_answer_is_told_within_the_time_for_it_and_over_once_it_does() {
-    // A runtime whose only thread can be made to stand still: connections are open, and nothing answers.
+    // Run the broker on a single thread that the test can block, so that connections stay open but
+    // get no response.
     let threads =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let threads = threads.unwrap();
@@ -83,7 +84,7 @@ async fn a_log_that_does_not_answer_is_told_within_the_time_for_it_and_over_once
     };
     let stuck = loop {
         let answer = health().await;
-        // What it answered a moment ago counts for a second.
+        // The previous probe's result is cached for a second.
         if answer.status == 500 {
             break answer.expect(500);
         }

@@ -1,4 +1,4 @@
-//! Kafka Connect's shapes, codes and error bodies, without offsets.
+//! Kafka Connect's response formats, status codes and error bodies, except for offsets.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ async fn running(api: &Api) {
     api.until_task("a", "RUNNING").await;
 }
 
-/// A status without what is ours and without what differs from run to run.
+/// Returns a status without its `highwater` members.
 fn connects(mut status: Value) -> Value {
     let strip = |part: &mut Value| drop(part.as_object_mut().unwrap().remove("highwater"));
     strip(&mut status["connector"]);
@@ -211,7 +211,7 @@ async fn a_taken_name_and_an_invalid_configuration_are_refused() {
     let unknown = life.api.create("b", json!({ "connector.class": "no.Such" })).await;
     assert!(unknown.refusal(400).contains(CLASS));
     life.api.create("", config("b")).await.refusal(400);
-    // Its records have a form of their own.
+    // This source's records have a fixed format, so it rejects transforms.
     let mut changed = config("b");
     changed["transforms"] = json!("drop");
     changed["transforms.drop.type"] = json!("Filter");
@@ -265,7 +265,7 @@ async fn bad_requests_are_answered_in_connects_shape() {
     raw(api, "text/plain", "{}".to_owned()).await.refusal(415);
     raw(api, "application/json", "{".to_owned()).await.refusal(400);
     raw(api, "application/json", r#"{"name":"a","config":{"x":{}}}"#.to_owned()).await.refusal(400);
-    // The server's HTTP refuses smaller ones before; this is the bound of axum.
+    // This is axum's limit. The server's HTTP layer has a lower one.
     raw(api, "application/json", " ".repeat((2 << 20) + 1)).await.refusal(413);
     let answer = api.call(Method::DELETE, "/connectors", None).await;
     assert_eq!(answer.refusal(405), "HTTP 405 Method Not Allowed");

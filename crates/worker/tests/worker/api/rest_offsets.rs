@@ -27,7 +27,8 @@ async fn patch(life: &Life, query: &str, body: Value) -> Answer {
     life.api.call(Method::PATCH, &format!("{PATH}{query}"), Some(body)).await
 }
 
-/// What is stored, in Kafka Connect's members alone; and whether ours say who changed it last.
+/// Returns the stored offsets without the `highwater` member, and whether that member had a
+/// `last_change`.
 async fn stored(life: &Life) -> (Value, bool) {
     let mut answer = life.api.get(PATH).await.expect(200);
     let entry = answer["offsets"][0].as_object_mut().unwrap();
@@ -78,7 +79,7 @@ async fn an_offset_is_altered_and_reset() {
     assert_eq!(life.api.get(PATH).await.expect(200), json!({ "offsets": [] }));
     let newest = trail::offset_rows(&bench.reader).await.last().unwrap().clone();
     assert_eq!((newest.offset, newest.mark), (None, None));
-    // Without any offset it is done already.
+    // A reset also succeeds if there is no offset.
     life.api.call(Method::DELETE, PATH, None).await.expect(200);
     life.worker.shutdown().await;
 }
@@ -125,7 +126,7 @@ async fn a_source_may_complete_an_offset() {
     bench.server.state().refusal = Some(OffsetVerdict::Accepted(Some(whole.clone())));
     patch(&life, "", entry(json!({ "tx": 1, "event": 0 }))).await.expect(200);
     assert_eq!(stored(&life).await, (entry(json!(whole)), true));
-    // The answer is good as a body, ours included.
+    // The response, including its `highwater` member, is a valid request body.
     let shown = life.api.get(PATH).await.expect(200);
     patch(&life, "", shown).await.expect(200);
     life.worker.shutdown().await;

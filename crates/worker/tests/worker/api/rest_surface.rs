@@ -1,4 +1,4 @@
-//! Paths, methods and what is behind them: the document, plugins, loggers, topics.
+//! Routes and methods, the OpenAPI document, plugins, loggers and active topics.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -122,15 +122,15 @@ async fn what_would_not_be_made_is_not_called_valid() {
     let masked = [("topic.prefix", json!("b")), ("database.password", json!("********"))];
     let elsewhere = "producer.override.bootstrap.servers";
     for (change, key) in [
-        // Another connector's topic.
+        // The topic belongs to another connector.
         (&[][..], "topic.prefix"),
-        // No secret is stored for it.
+        // The value is a mask, but no secret is stored.
         (&masked, "database.password"),
         (&[("topic.prefix", json!("b")), (elsewhere, json!("x:9092"))], elsewhere),
     ] {
         assert_eq!(judged("b", change).await, (400, json!(1), vec![json!(key)]));
     }
-    // The one that is stored.
+    // The mask is valid for the connector that has a stored secret.
     let kept = [("database.password", json!("********"))];
     let again = judged("a", &kept).await;
     assert_eq!(again, (409, json!(0), vec![]));
@@ -139,7 +139,7 @@ async fn what_would_not_be_made_is_not_called_valid() {
     life.worker.shutdown().await;
 }
 
-/// Loggers that remember.
+/// Loggers that keep their levels in memory.
 struct Remembering(Mutex<BTreeMap<String, Logger>>);
 
 impl Loggers for Remembering {
@@ -208,7 +208,7 @@ async fn the_topics_of_a_connector_are_known_until_it_is_deleted_or_they_are_for
     life.worker.shutdown().await;
 }
 
-/// Waits until these are the topics of connector `a`.
+/// Waits until connector `a` has these active topics.
 async fn until_topics(life: &Life, wanted: Value) {
     let deadline = tokio::time::Instant::now() + crate::support::bench::PATIENCE;
     loop {

@@ -1,4 +1,4 @@
-//! Secrets by reference: taken where they are used, and nowhere else to be found (rule A4).
+//! Secrets by reference: resolved only where they are used, and never stored or shown (rule A4).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ struct Vault {
 }
 
 impl Vault {
-    /// A file with a password.
+    /// Creates a properties file that holds `password`.
     fn new(password: &str) -> Self {
         let vault = Self { dir: tempfile::tempdir().unwrap() };
         vault.put(password);
@@ -57,7 +57,7 @@ async fn running(vault: &Vault) -> (Bench, Life) {
     (bench, life)
 }
 
-/// All bytes of all records of the topics of state.
+/// Returns the keys and values of all records in the state topics.
 async fn stored(bench: &Bench) -> String {
     let mut bytes = Vec::new();
     let mut each = |record: ReadRecord| {
@@ -86,7 +86,7 @@ async fn a_reference_is_shown_and_stored_and_what_it_leads_to_is_used_alone() {
     assert!(checked.to_string().contains(&reference), "{checked}");
     let findings = format!("{:?}", life.worker.examine().await);
     assert!(!findings.contains("CONNECTOR_SECRET_LITERAL"), "{findings}");
-    // What was shown may be sent back.
+    // The configuration that was shown can be sent back.
     life.api.call(Method::PUT, "/connectors/a/config", Some(shown)).await.expect(200);
     let seen = stored(&bench).await + &tasks.to_string() + &checked.to_string() + &findings;
     assert!(seen.contains(&reference) && !seen.contains(SECRET), "{seen}");
@@ -102,7 +102,7 @@ async fn each_start_of_a_task_takes_the_secret_as_it_is_then() {
     let started = || bench.server.last_start().password == "another";
     life.api.until("a", |status| started() && status["tasks"][0]["state"] == "RUNNING").await;
 
-    // One that is exchanged just now is waited for.
+    // The task retries while the secret's file is being replaced.
     fs::remove_file(vault.file()).unwrap();
     bench.server.state().failures.push(passing());
     let gone =
@@ -127,7 +127,7 @@ async fn what_a_connector_says_of_its_secret_is_not_told_on() {
     let status = life.api.until_task("a", "FAILED").await;
     let trace = status["tasks"][0]["trace"].as_str().unwrap();
     assert!(trace.contains("a row ********") && trace.contains("FAKE_ODD"), "{trace}");
-    // A panic of its code, too, and an answer about what the source keeps.
+    // Panics and retention reports are redacted too.
     bench.server.state().hold = Some(Err(lasting()));
     bench.server.state().panics = 1;
     life.api.call(Method::POST, "/connectors/a/tasks/0/restart", None).await.expect(204);

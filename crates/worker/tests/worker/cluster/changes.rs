@@ -1,4 +1,4 @@
-//! What operators want is what the log says, no sooner and no later.
+//! Configuration changes take effect exactly when they are in the log.
 
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ async fn a_configuration_is_run_once_the_log_has_it() {
         api.call(Method::PUT, "/connectors/a/config", changed).await
     });
     gate.configs.reached().await;
-    // Another worker's word makes this one look at what is wanted; the connector behind it shows when it
-    // has been heard.
+    // Another worker's commit record makes this worker replan `a`. Connector `b` follows it, and
+    // shows when it has been read.
     let b = json!({ "properties": config("crm") });
     let state = json!({ "state": "STARTED", "state.v2": "STARTED" });
     let commit = json!({ "tasks": 1 });
@@ -55,14 +55,14 @@ async fn a_configuration_is_run_once_the_log_has_it() {
     life.worker.shutdown().await;
 }
 
-/// A configuration whose check waits at the server's barrier while that is closed.
+/// Returns a configuration whose validation blocks while the fake source's barrier is closed.
 fn waiting(trail: &str) -> Value {
     let mut config = config(trail);
     config["check"] = json!("waits");
     config
 }
 
-/// Asks for something, and goes on meanwhile.
+/// Sends a request in the background.
 fn asked(life: &Life, method: Method, path: &'static str, body: Value) -> JoinHandle<Answer> {
     let api = life.api.clone();
     tokio::spawn(async move { api.call(method, path, Some(body)).await })
@@ -79,7 +79,7 @@ async fn a_configuration_whose_check_hangs_keeps_nobody_from_changing_others() {
     life.api.get("/health").await.expect(200);
     life.api.create("b", config("crm")).await.expect(201);
     life.api.until_task("b", "RUNNING").await;
-    // What was free when it was asked for is another's by now.
+    // Take the topic that was free when the hanging request began.
     life.api.create("c", config("shop")).await.expect(201);
     bench.server.checks.open();
     let refusal = hanging.await.unwrap().refusal(400).to_owned();
@@ -156,7 +156,7 @@ async fn who_stops_a_connector_that_another_resumes_meanwhile_does_not_wait_for_
     let stopping = tokio::spawn(async move { api.put("/connectors/a/stop").await });
     bench.server.stops.reached().await;
     life.api.put("/connectors/a/resume").await.expect(202);
-    // Its bound is the drain and 10 s.
+    // The request would otherwise wait for the drain timeout plus 10 s.
     let answered = tokio::time::timeout(Duration::from_secs(5), stopping).await;
     answered.expect("it waits for what is wanted no more").unwrap().expect(204);
     bench.server.stops.open();

@@ -1,5 +1,5 @@
-//! What happens in a group at once, in the order that is hardest: the group's coordinator, the time and
-//! the ends of tasks are the test's.
+//! Races in a worker group, in their worst order. The tests control the group coordinator, the
+//! clock and the stopping of tasks.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const SESSION: Duration = Duration::from_secs(6);
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const REBALANCE: Duration = Duration::from_secs(20);
 
-/// What a refused change is told, whole.
+/// The full error message for a change during a rebalance.
 const REBALANCING: &str =
     "Cannot complete request because of a conflicting operation (e.g. worker rebalance)";
 
@@ -42,7 +42,7 @@ impl Scene {
 
     fn config(&self) -> WorkerConfig {
         let mut config = self.bench.config();
-        // A task that ends is waited for as long as a test wants.
+        // Let a stopping task block for as long as a test needs.
         config.drain_timeout = SESSION * 100;
         config.sharing = Some(Sharing {
             url: "http://127.0.0.1:2".to_owned(),
@@ -54,7 +54,7 @@ impl Scene {
         config
     }
 
-    /// A worker that leads, and has nothing to do yet.
+    /// Starts a worker that leads its group and has no work yet.
     async fn leader(&self, config: WorkerConfig) -> Life {
         let (life, ()) = tokio::join!(Life::start(config, &self.bench.server), async {
             self.group.join().await.lead();
@@ -62,7 +62,8 @@ impl Scene {
         life
     }
 
-    /// A worker of several, which has connector `a` whose tasks are `parts`.
+    /// Starts a worker that ends up as a follower, running connector `a` with one task for each of
+    /// `parts`.
     async fn follower(&self, parts: &str) -> Life {
         let life = self.leader(self.config()).await;
         let tasks = parts.split(',').count();
@@ -72,14 +73,14 @@ impl Scene {
         life
     }
 
-    /// Where the topic of a part ends.
+    /// Returns the end offset of a part's topic.
     async fn end(&self, part: &str) -> i64 {
         let topic = format!("shop.{part}.t");
         let latest = self.bench.reader.list_offset(&topic, 0, OffsetSpec::Latest).await;
         latest.unwrap().unwrap().offset
     }
 
-    /// Waits until what is new in a part is in its topic.
+    /// Commits a source transaction, and waits until the part's topic has grown.
     async fn grows(&self, part: &str) {
         let before = self.end(part).await;
         self.bench.server.state().committed += 1;
@@ -99,12 +100,12 @@ fn parted(parts: &str) -> Value {
     config
 }
 
-/// Connector `a` and these of its tasks.
+/// Returns an assignment of connector `a` and these of its tasks.
 fn a(tasks: Range<usize>) -> Value {
     json!({ "connectors": ["a"], "tasks": { "a": tasks.collect::<Vec<_>>() } })
 }
 
-/// Nothing, as a worker says it.
+/// Returns an empty assignment.
 fn nothing() -> Value {
     json!({ "connectors": [], "tasks": {} })
 }
@@ -114,7 +115,8 @@ fn running(status: &Value) -> usize {
     tasks.into_iter().flatten().filter(|task| task["state"] == "RUNNING").count()
 }
 
-/// While a worker ends something and then joins, there is word of another rebalance, or that it is out.
+/// Sends the heartbeat error `word` while the worker is stopping revoked work. Checks that it then
+/// rejoins exactly once, claiming `claimed`.
 async fn word_before_a_join(word: ErrorCode, claimed: Value) {
     let scene = Scene::start().await;
     let life = scene.follower("x,y").await;
@@ -156,7 +158,7 @@ async fn who_ends_something_for_longer_than_the_group_waits_writes_nothing_more(
     server.stops.close();
     scene.group.rebalance().await.give(&a(0..1));
     server.stops.reached().await;
-    // As long as nobody waits for it, it may take its time, and goes on with all else.
+    // Without a pending rebalance, the stop may take any time, and the other work continues.
     scene.clock.pass(REBALANCE + SESSION).await;
     scene.group.assert_quiet().await;
     scene.grows("x").await;
@@ -220,7 +222,7 @@ async fn a_change_that_waited_is_not_made_by_who_leads_no_more() {
     }
     let both = json!({ "connectors": ["a", "b"], "tasks": { "a": [0], "b": [0] } });
     scene.group.rebalance().await.give(&both);
-    // What nobody has is done by the leader, which cannot be reached.
+    // A request for an unowned task is forwarded to the new leader, which is unreachable.
     let restart = "/connectors/a/tasks/9/restart";
     while life.api.call(Method::POST, restart, None).await.status != 409 {
         sleep(HEARTBEAT).await;
@@ -292,7 +294,7 @@ async fn a_fence_of_its_own_does_not_wait_for_that_of_another_worker() {
     for (name, trail) in [("a", "shop"), ("b", "crm")] {
         life.api.create(name, config(trail)).await.expect(201);
     }
-    // Who has connector `a` does not fence.
+    // The owner of connector `a` never fences.
     let tasks = json!({ "connectors": [], "tasks": { "a": [0] } });
     scene.group.join().await.give(&tasks);
     scene.clock.pass(Duration::from_secs(1)).await;
@@ -359,7 +361,7 @@ async fn what_is_new_is_not_started_before_it_is_known_how_it_is_configured() {
     let mut transaction = scene.bench.begin_configs(&written("a", &changed)).await;
     let starts = scene.bench.server.state().starts.len();
     scene.group.rebalance().await.give(&a(0..1));
-    // Both who follows and who was given it have waited in vain by then.
+    // By then, the reads of both the topic follower and the assignment have timed out.
     scene.clock.pass(Duration::from_secs(30)).await;
     assert_eq!(scene.bench.server.state().starts.len(), starts, "it may run elsewhere otherwise");
     transaction.commit().await.unwrap();

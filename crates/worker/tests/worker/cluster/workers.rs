@@ -15,14 +15,14 @@ use tokio::net::TcpListener;
 use crate::support::bench::{Bench, Doomed, Life, PATIENCE, config};
 use crate::support::source::{Server, lasting};
 
-/// As short as a broker allows.
+/// The shortest session timeout that a broker allows.
 const SESSION: Duration = Duration::from_secs(6);
 
 async fn listener() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").await.unwrap()
 }
 
-/// A worker that shares, reached through `listener`.
+/// Returns the configuration of a group worker that is reached through `listener`.
 fn sharing(bench: &Bench, listener: &TcpListener) -> WorkerConfig {
     let address = listener.local_addr().unwrap();
     let mut config = bench.config();
@@ -50,7 +50,7 @@ fn parts(parts: &str, tasks: usize) -> Value {
     config
 }
 
-/// Writes a record of state, as some worker may.
+/// Writes a state record, as another worker would.
 async fn write(bench: &Bench, topic: &str, key: &str, value: &Value) {
     let mut journal = at_least_once(&WriterSettings::new(&bench.bootstrap)).unwrap();
     let record = OutgoingRecord {
@@ -64,7 +64,7 @@ async fn write(bench: &Bench, topic: &str, key: &str, value: &Value) {
     journal.commit().await.unwrap();
 }
 
-/// Which worker runs each task.
+/// Returns the worker of each running task.
 fn workers(status: &Value) -> BTreeMap<u64, String> {
     let tasks = status["tasks"].as_array().cloned().unwrap_or_default();
     let running = tasks.iter().filter(|task| task["state"] == "RUNNING");
@@ -98,7 +98,7 @@ async fn workers_share_tasks_and_any_of_them_answers() {
     for worker in [&one, &two] {
         assert_eq!(worker.api.get("/connectors").await.expect(200), json!(["a"]));
     }
-    // A task is started anew by who runs it, whoever is asked.
+    // Any worker accepts a restart, and the task's owner performs it.
     for id in 0..4 {
         for worker in [&one, &two] {
             let starts = bench.server.state().starts.len();
@@ -108,7 +108,8 @@ async fn workers_share_tasks_and_any_of_them_answers() {
             spread(worker, 4, 2).await;
         }
     }
-    // Changes are made by the leader, whoever is asked, and seen at once by who was asked.
+    // Any worker accepts a change, the leader makes it, and the accepting worker sees it
+    // immediately.
     two.api.create("b", config("crm")).await.expect(201);
     assert_eq!(two.api.get("/connectors").await.expect(200), json!(["a", "b"]));
     two.api.put("/connectors/a/pause").await.expect(202);
@@ -134,7 +135,7 @@ async fn workers_share_tasks_and_any_of_them_answers() {
     one.worker.shutdown().await;
 }
 
-/// What a worker finds not to be reached.
+/// Returns the workers that this worker's doctor reports as unreachable.
 async fn unreached(life: &Life) -> Vec<String> {
     let found: Vec<Finding> = life.worker.examine().await;
     let found = found.into_iter().filter(|finding| finding.code == "WORKER_UNREACHED");
@@ -146,7 +147,7 @@ async fn a_worker_that_is_not_where_it_says_is_found_before_it_is_needed() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (one, at) = (sharer(&bench).await, listener().await);
     let mut astray = sharing(&bench, &at);
-    // A port that nobody listens on.
+    // A port on which nothing listens.
     let nowhere = listener().await.local_addr().unwrap();
     astray.sharing.as_mut().unwrap().url = format!("http://{nowhere}");
     let two = Life::start_on(astray, &bench.server, at).await;
@@ -211,7 +212,7 @@ async fn each_worker_tells_of_what_the_others_run() {
         assert_eq!(other["tasks"], json!({ "RUNNING": 2 }), "{health}");
         assert_eq!((&part["failed"][0]["task"], &other["failed"]), (&json!(id), &json!([])));
     }
-    // A part whose worker was never in the group, as Kafka Connect's may have left one.
+    // A status from a worker that was never in the group, as Kafka Connect may leave behind.
     let gone = json!({ "state": "RUNNING", "trace": null, "worker_id": "old:1", "generation": 1 });
     write(&bench, "highwater.status", "status-task-a-7", &gone).await;
     let lost = |status: &Value| tasks(status).len() == 5;
@@ -246,7 +247,7 @@ async fn a_connector_that_is_made_anew_has_nothing_of_the_deleted_one_but_its_of
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         deletes.api.call(Method::DELETE, "/connectors/a", None).await.expect(204);
-        // At once, while its tasks may still end elsewhere.
+        // Recreate it immediately, while the old tasks may still be stopping on the other worker.
         creates.api.create("a", parts("x,y", 4)).await.expect(201);
         spread(deletes, 2, 2).await;
         for worker in [&one, &two] {
@@ -318,7 +319,7 @@ async fn a_worker_that_prepares_fences_for_one_that_is_enabled() {
     let preparing = life(ExactlyOnceSupport::Preparing).await;
     preparing.api.create("a", parts("x,y,z,u", 4)).await.expect(201);
     spread(&preparing, 4, 1).await;
-    // The connector stays where it is, and some of its tasks move.
+    // The connector instance stays on the first worker, and some of its tasks move.
     let enabled = life(ExactlyOnceSupport::Enabled).await;
     spread(&enabled, 4, 2).await;
     bench.server.state().committed += 3;

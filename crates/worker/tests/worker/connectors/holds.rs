@@ -1,4 +1,4 @@
-//! What a source keeps for a connector that does not run, and letting go of it.
+//! Reporting and releasing the resources that a source retains for a connector that is not running.
 
 use highwater_connector::{CONNECTOR_NAME, Hold};
 use reqwest::Method;
@@ -18,7 +18,7 @@ fn hold() -> Hold {
     }
 }
 
-/// Waits until the status says what the source keeps.
+/// Waits until the status reports what the source retains.
 async fn held(life: &Life) -> Value {
     let ours = |status: &Value| status["connector"]["highwater"].get("hold").cloned();
     ours(&life.api.until("a", |status| ours(status).is_some()).await).unwrap()
@@ -50,7 +50,7 @@ async fn a_connector_that_does_not_run_shows_what_its_source_keeps() {
         assert_eq!(shown["do"], "highwater connector resume a", "{verb}");
         assert_eq!(shown["facts"], json!({ "held_bytes": "7" }), "{verb}");
     }
-    // A failed one above all: nobody else reads.
+    // This matters most for a failed task, because nothing reads the source.
     bench.server.state().failures.push(lasting());
     life.api.put("/connectors/a/resume").await.expect(202);
     life.api.until_task("a", "FAILED").await;
@@ -114,7 +114,7 @@ async fn what_one_connector_claims_no_second_gets() {
     let said = "slot refers to slot s of the server, which connector a uses; two connectors cannot share it";
     assert!(refusal.contains(said), "{refusal}");
     life.api.create("b", claiming("crm", "other")).await.expect(201);
-    // Nor by a change of its configuration, but its own claim is no hindrance.
+    // An update cannot take the claim either, but may keep the connector's own.
     let put = |config: Value| life.api.call(Method::PUT, "/connectors/b/config", Some(config));
     put(claiming("crm", "s")).await.refusal(400);
     put(claiming("crm", "other")).await.expect(200);

@@ -1,4 +1,4 @@
-//! What a connector does over its life: states, failures, restarts of it and of the server.
+//! A connector's life cycle: states, failures, and restarts of the connector and the server.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ async fn a_restart_of_the_server_restores_connectors_states_and_secrets() {
     assert_eq!(ended["tasks"], json!([]));
     let shown = life.api.get("/connectors/runs/config").await.expect(200);
     assert_eq!(shown["database.password"], "********");
-    // The mask sent back unchanged keeps the secret, or the next start would lack it.
+    // Sending the mask back unchanged must keep the secret for the next start.
     life.api.call(Method::PUT, "/connectors/runs/config", Some(shown)).await.expect(200);
     assert!(stored_config(&bench, "runs").await.contains("s3cret"));
     life.worker.shutdown().await;
@@ -89,7 +89,7 @@ async fn an_error_that_returns_after_some_records_still_counts_and_shows_in_the_
     let mut config = config("shop");
     config["errors.retry.delay.max.ms"] = json!("20");
     life.api.create("a", config).await.expect(201);
-    // A run that is slow counts as a recovery, so a slow machine only needs more rounds.
+    // A slow run counts as a recovery, so a slow machine only needs more rounds.
     let mut details = serde_json::Value::Null;
     for _ in 0..20 {
         bench.server.state().committed += 1;
@@ -118,7 +118,7 @@ async fn a_failed_task_that_is_paused_still_says_why_and_is_tried_again_when_it_
     life.api.put("/connectors/a/pause").await.expect(202);
     let paused = |status: &serde_json::Value| status["connector"]["state"] == "PAUSED";
     life.api.until("a", paused).await;
-    // The task hears of it after its connector.
+    // The task receives the pause after its connector, so check repeatedly.
     for _ in 0..20 {
         let status = life.api.get("/connectors/a/status").await.expect(200);
         for member in ["state", "trace"] {
@@ -126,7 +126,7 @@ async fn a_failed_task_that_is_paused_still_says_why_and_is_tried_again_when_it_
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    // A restart is of a task that shall be paused.
+    // A restarted task of a paused connector becomes PAUSED.
     life.api.call(Method::POST, "/connectors/a/tasks/0/restart", None).await.expect(204);
     let status = life.api.until_task("a", "PAUSED").await;
     assert_eq!(status["tasks"][0].get("trace"), None);

@@ -1,4 +1,4 @@
-//! A connector whose code panics or hangs harms nobody but itself.
+//! A connector whose code panics or hangs affects no other connector.
 
 use std::time::Duration;
 
@@ -23,11 +23,11 @@ async fn a_task_that_panics_is_reported_and_started_again_while_others_go_on() {
     life.api.create("b", config("crm")).await.expect(201);
     life.api.until_task("b", "RUNNING").await;
     tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
-    // Two panics, two starts more; between them it runs for a moment.
+    // Two panics cause two more starts, and the task runs briefly between them.
     let started = || bench.server.state().starts.len() >= before + 4;
     life.api.until("a", |status| started() && status["tasks"][0]["state"] == "RUNNING").await;
 
-    // The policy that says when to give up is that of any other error.
+    // A panic follows the same retry policy as any other error.
     let mut impatient = config("hr");
     impatient["errors.retry.timeout"] = json!("0");
     life.api.create("c", impatient).await.expect(201);

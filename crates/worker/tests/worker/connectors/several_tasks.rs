@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::support::bench::{Bench, Life, PATIENCE, config};
 use crate::support::source::{Server, lasting};
 
-/// A connector with a task for each of `parts`.
+/// Returns a configuration with one task for each of `parts`.
 fn parts(parts: &str) -> Value {
     let mut config = config("shop");
     config["topic.routing"] = json!("table");
@@ -34,7 +34,7 @@ async fn all_in(life: &Life, state: &str) -> Value {
     life.api.until("a", all).await
 }
 
-/// The newest record of each key of a topic of state.
+/// Returns the newest value of each key in a state topic.
 async fn newest(bench: &Bench, topic: &str) -> BTreeMap<String, Value> {
     let mut newest = BTreeMap::new();
     let mut each = |record: ReadRecord| {
@@ -48,14 +48,14 @@ async fn newest(bench: &Bench, topic: &str) -> BTreeMap<String, Value> {
     newest
 }
 
-/// The newest status of each part, without the topics that are used.
+/// Returns the newest connector and task statuses, without the active topic records.
 async fn statuses(bench: &Bench) -> BTreeMap<String, Value> {
     let mut statuses = newest(bench, "highwater.status").await;
     statuses.retain(|key, _| !key.starts_with("status-topic-"));
     statuses
 }
 
-/// Which parts were started since the start number `since`, in order of their names.
+/// Returns the sorted names of the parts started since start number `since`.
 fn started(bench: &Bench, since: usize) -> Vec<String> {
     let state = bench.server.state();
     let mut parts: Vec<_> =
@@ -96,7 +96,7 @@ async fn each_task_has_its_configuration_status_and_offsets() {
     life.worker.shutdown().await;
 }
 
-/// How many records a topic has, which may not be there yet.
+/// Returns the number of records in a topic, or 0 if it does not exist yet.
 async fn rows(bench: &Bench, topic: &str) -> usize {
     let mut rows = 0;
     let mut each = |_: ReadRecord| rows += 1;
@@ -144,7 +144,7 @@ async fn tasks_come_and_go_with_the_configuration() {
         async move { api.call(Method::PUT, "/connectors/a/config", Some(config)).await.expect(200) }
     };
     let before = bench.server.state().starts.len();
-    // Part y goes from task 1 to task 0: it must not be read by both.
+    // Part y moves from task 1 to task 0, and must never be read by both.
     assert_eq!(put("y").await["tasks"].as_array().unwrap().len(), 1);
     life.api.until("a", |_| bench.server.state().starts.len() > before).await;
     all_in(&life, "RUNNING").await;
@@ -194,7 +194,7 @@ async fn write(bench: &Bench, key: &str, value: Option<Value>) {
 async fn tasks_that_are_missing_in_the_log_are_written_before_any_runs() {
     let (bench, life) = running("x,y").await;
     life.worker.shutdown().await;
-    // As a worker leaves it that dies between the configuration of a task and the next.
+    // Simulate a worker that crashed between two task configurations.
     write(&bench, "task-a-0", Some(json!({ "properties": { "parts": "old" } }))).await;
     write(&bench, "commit-a", Some(json!({ "tasks": 2 }))).await;
     let life = bench.life().await;

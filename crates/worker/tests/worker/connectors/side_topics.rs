@@ -1,4 +1,4 @@
-//! Topics that a connector keeps beside its records: made before it starts, and read back.
+//! A connector's side topics: created before it starts, and read back.
 
 use highwater_connector::OwnRecord;
 use serde_json::json;

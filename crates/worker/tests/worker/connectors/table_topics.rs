@@ -1,4 +1,4 @@
-//! The topics of tables: made before their first record, written by key.
+//! Per-table topics: created before their first record, and partitioned by key.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ fn tables(more: &[(&str, &str)]) -> Value {
     config
 }
 
-/// The keys in one partition.
+/// Returns the keys in one partition.
 async fn keys(bench: &Bench, partition: i32) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     let mut each = |record: ReadRecord| {

@@ -1,5 +1,5 @@
-//! Rule P1 across crashes: exactly the suffix that no stored offset covers is sent again, and
-//! nothing is lost.
+//! Rule P1 across crashes: nothing is lost, and exactly the records that no stored offset covers
+//! are sent again.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,12 +12,13 @@ use crate::support::gate::Gate;
 use crate::support::source::{Place, Server, events_before};
 use crate::support::trail::{self, Row};
 
-/// Lives of one history; `HW_CASES` scales it (rule T2).
+/// Returns the number of worker runs in one test. `HW_CASES` scales it (rule T2).
 fn lives() -> u64 {
     highwater_testkit::rounds(20).into()
 }
 
-/// What must hold of a trail, whatever happened on the way.
+/// Asserts that the trail is complete and in order, and that each run resumed at a safe stored
+/// offset.
 pub(crate) fn check(rows: &[Row], server: &Server) {
     let mut seen = HashSet::new();
     let first: Vec<_> =

@@ -1,4 +1,4 @@
-//! Exactly-once sources (KIP-618): whoever dies where, readers of committed records see each event once.
+//! Exactly-once sources (KIP-618): after any crash, `read_committed` consumers see each event once.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn enabled(bootstrap: &str) -> WorkerConfig {
     config
 }
 
-/// The trail, once no transaction is open or ending.
+/// Returns the trail's rows once no transaction is open.
 async fn settled(reader: &Reader) -> Vec<Row> {
     let ended = async {
         loop {
@@ -49,7 +49,8 @@ fn boundary(which: &str) -> Value {
     wanted
 }
 
-/// Workers are killed at any moment, each under another boundary than the one before.
+/// Kills `lives` workers at random moments, each with a random transaction boundary, and then lets
+/// one finish.
 async fn is_killed(bootstrap: &str, server: &Server, lives: u64, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     for life in 0..lives {
@@ -65,7 +66,7 @@ async fn is_killed(bootstrap: &str, server: &Server, lives: u64, seed: u64) {
         doomed.crash();
     }
     let life = Life::start(enabled(bootstrap), server).await;
-    // Every life leaves more behind than it has read.
+    // Each killed worker leaves a backlog, so the timeout grows with their number.
     let patience = PATIENCE * u32::try_from(2 + lives / 5).unwrap();
     tokio::time::timeout(patience, server.all_told()).await.unwrap();
     life.worker.shutdown().await;
@@ -122,7 +123,8 @@ async fn of_two_workers_with_the_same_ids_the_older_is_fenced_and_stops_by_name(
     assert!(of_the_older.map(|row| row.place.tx).max() < Some(5), "the zombie got through");
 }
 
-/// A connector whose transactions may be open for a second, one of which takes longer.
+/// Starts a connector with a transaction timeout of one second, and a source transaction that takes
+/// longer.
 async fn hesitant(which: &str, give_up_after: &str) -> (Bench, Life) {
     let bench = Bench::start(Server::new(6, 1)).await;
     let slow = |event, millis| (Place { tx: 3, event }, Duration::from_millis(millis));
@@ -218,7 +220,7 @@ async fn all_tasks_of_the_generation_before_are_fenced_before_the_next_one_start
     assert_eq!(fenced(&bench.reader).await, Some(json!({ "task-count": 1 })));
     life.worker.shutdown().await;
 
-    // As a worker leaves it that gave the connector three tasks, and is cut off with them.
+    // Simulate a worker that ran three tasks of the connector and is now cut off.
     let mut journal = at_least_once(&WriterSettings::new(&bench.bootstrap)).unwrap();
     let three = record("highwater.configs", "tasks-fencing-shop", &json!({ "task-count": 3 }));
     journal.send(three).await.unwrap();
@@ -236,7 +238,7 @@ async fn all_tasks_of_the_generation_before_are_fenced_before_the_next_one_start
     check(&settled(&bench.reader).await, &bench.server);
 }
 
-/// What the configuration topic says of the tasks that were fenced.
+/// Returns the connector's newest fencing record.
 async fn fenced(reader: &Reader) -> Option<Value> {
     let mut newest = None;
     let mut each = |record: highwater_kafka::ReadRecord| {
@@ -263,7 +265,7 @@ async fn who_runs_a_stopped_connector_still_is_fenced_before_its_offset_is_chang
     life.worker.shutdown().await;
 }
 
-/// A task that somebody runs still, inside a transaction.
+/// Returns the writer of a zombie task, with an open transaction.
 async fn zombie(bench: &Bench, id: &str) -> Box<dyn Writer> {
     let timeout = Duration::from_secs(60);
     let transactions = Some(TransactionSettings { id: id.to_owned(), timeout });
@@ -278,7 +280,7 @@ async fn zombie(bench: &Bench, id: &str) -> Box<dyn Writer> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connector_that_names_a_topic_for_its_offsets_goes_on_there() {
     let bench = Bench::start(Server::new(0, 7)).await;
-    // It does not look for what it is told in the server's own topic.
+    // Use a separate source, which does not verify confirmed offsets against the worker's topic.
     let server = Server::new(5, 7);
     let life = Life::start(enabled(&bench.bootstrap), &server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);
@@ -315,7 +317,7 @@ async fn a_connector_that_names_a_topic_for_its_offsets_goes_on_there() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_offset_behind_somebodys_open_transaction_is_waited_for() {
     let bench = Bench::start(Server::new(0, 7)).await;
-    // It does not look for what it is told, which nobody sees yet.
+    // Use a separate source, which does not verify confirmed offsets. They are not readable yet.
     let server = Server::new(5, 7);
     let life = Life::start(enabled(&bench.bootstrap), &server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);

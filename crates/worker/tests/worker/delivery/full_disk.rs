@@ -1,4 +1,5 @@
-//! The disk of the log fills while a connector runs: it waits, loses nothing, and goes on by itself.
+//! The log's disk fills while a connector runs. The connector waits, loses nothing, and resumes
+//! automatically.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +14,7 @@ use crate::support::bench::{Bench, PATIENCE, config};
 use crate::support::source::{Server, events_before};
 use crate::support::trail;
 
-/// A real disk that is full whenever the test says so.
+/// A real disk that is full whenever the test sets the flag.
 #[derive(Clone, Default, Debug)]
 struct Disk(Arc<AtomicBool>);
 
@@ -70,7 +71,7 @@ struct DiskFile {
 impl File for DiskFile {
     fn write_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         if let Err(full) = self.disk.take_space() {
-            // What a full disk does: part of it fits.
+            // As on a real full disk, part of the data is written.
             self.file.write_at(&data[..data.len() / 2], position)?;
             return Err(full);
         }
@@ -105,7 +106,7 @@ async fn a_disk_that_fills_while_a_connector_runs_costs_nothing_but_time() {
         let before = trail::rows(&bench.reader, "shop").await.len();
         disk.0.store(true, Ordering::SeqCst);
         bench.server.state().committed += 20;
-        // A record, or an offset record: whichever comes first is refused, and nothing is told.
+        // The next write, of a record or an offset, fails, so nothing is confirmed to the source.
         let told = bench.server.state().told.len();
         let waited =
             tokio::time::timeout(Duration::from_millis(700), bench.server.all_told()).await;

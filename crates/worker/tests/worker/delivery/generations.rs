@@ -1,4 +1,4 @@
-//! Rule P4 at start: when a generation goes on, and when one is minted and stored.
+//! Rule P4 at startup: when a generation continues, and when a new one is created and stored.
 
 use highwater_connector::{GENERATION_HEADER, Generation, GenerationMark};
 use highwater_kafka::{OutgoingRecord, WriterSettings, at_least_once};
@@ -13,7 +13,7 @@ async fn told(bench: &Bench) {
     tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
 }
 
-/// A connector that has delivered `transactions` and is stopped.
+/// Runs a connector until it has delivered everything, then stops it. Returns its generation.
 async fn stopped(bench: &Bench) -> (Life, Generation) {
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);

@@ -1,4 +1,5 @@
-//! Rule P2 at start: a log that lost what the stored offset relies on stops the connector.
+//! Rule P2 at startup: the connector fails if the log has lost records that the stored offset
+//! relies on.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use crate::support::bench::{Bench, Life, PATIENCE, config};
 use crate::support::source::{Place, Server};
 use crate::support::trail;
 
-/// A connector that delivered everything, its worker gone; returns the number of its rows.
+/// Runs a connector until it has delivered everything, and shuts down its worker. Returns the
+/// number of rows.
 async fn delivered(bench: &Bench) -> usize {
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
@@ -19,7 +21,8 @@ async fn delivered(bench: &Bench) -> usize {
     trail::rows(&bench.reader, "shop").await.len()
 }
 
-/// Starts a worker again; its connector must stop by name.
+/// Starts a new worker, and asserts that the connector fails with `LOG_BEHIND_OFFSETS`. Also
+/// returns the trace.
 async fn stops(bench: &Bench) -> (Life, String) {
     let starts = bench.server.state().starts.len();
     let life = bench.life().await;
@@ -67,7 +70,7 @@ async fn a_trail_made_anew_stops_with_the_numbers_and_goes_on_after_a_reset() {
     let (life, trace) = stops(&bench).await;
     assert!(trace.contains(&format!("record {} of shop-0, which ends at 3", rows - 1)), "{trace}");
 
-    // What the remedy says.
+    // Follow the remedy.
     life.api.put("/connectors/a/stop").await.expect(204);
     let path = "/connectors/a/offsets";
     life.api.call(reqwest::Method::DELETE, path, None).await.expect(200);
@@ -104,7 +107,7 @@ async fn what_retention_took_passes() {
     life.worker.shutdown().await;
 }
 
-/// A backup of the log without the last batch of the trail, in `backup` of the folder.
+/// Backs up the log without the trail's last batch, into `backup` in the returned folder.
 fn backup_of_before(bench: &Bench) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let [whole, data, backup] = ["whole", "data", "backup"].map(|name| dir.path().join(name));
@@ -134,7 +137,7 @@ async fn a_trail_restored_from_before_the_position_stops_the_connector() {
     assert!(trace.contains(&format!("record {} of shop-0, which ends at", rows - 1)), "{trace}");
     life.worker.shutdown().await;
 
-    // One that has all that the position relies on passes.
+    // A backup with all records that the position relies on passes.
     put_back(whole.path());
     let life = bench.life().await;
     life.api.until_task("a", "RUNNING").await;

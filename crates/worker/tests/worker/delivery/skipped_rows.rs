@@ -14,7 +14,7 @@ use crate::support::trail;
 
 const KEY: &str = r#"{"id":4711}"#;
 
-/// The only record of transaction 0.
+/// Returns the only record of transaction 0.
 fn change(topic: &str, op: &str, size: usize) -> SourceRecord {
     let source = json!({ "schema": "public", "table": "t" });
     let value = json!({ "after": { "v": "x".repeat(size) }, "source": source, "op": op });

@@ -28,7 +28,8 @@ async fn committed_records_are_read_newest_first_from_every_partition() {
     let mut writer = highwater_kafka::writer(&settings).unwrap();
     writer.begin().await.unwrap();
     let mut expected = [Vec::new(), Vec::new(), Vec::new()];
-    // The oldest records are large, so that a grown window overflows. Aborted ones fill whole windows.
+    // The oldest records are large, so that a grown window overflows. Aborted records fill entire
+    // windows.
     for (round, (count, size, commits)) in
         [(30, 700_000, true), (90, 9, false), (400, 9, true), (90, 9, false)]
             .into_iter()

@@ -1,4 +1,4 @@
-//! A place where whoever comes waits while it is closed, so that a test orders what happens.
+//! A barrier that blocks callers while it is closed, so that a test can order events.
 
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ impl Barrier {
         self.0.send_modify(|state| state.closed = false);
     }
 
-    /// Waits until somebody waits.
+    /// Waits until a caller is blocked.
     pub(crate) async fn reached(&self) {
         self.reached_by(1).await;
     }
 
-    /// Waits until so many wait at once.
+    /// Waits until `number` callers are blocked at once.
     pub(crate) async fn reached_by(&self, number: usize) {
         let mut state = self.0.subscribe();
         let reached = state.wait_for(|state| state.waiting >= number);

@@ -1,4 +1,4 @@
-//! Broker, log and worker in one process; a worker's life can end at any moment.
+//! Runs the broker, the log and a worker in one process. The worker can be killed at any moment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use tokio::runtime::Runtime;
 use crate::support::group::Group;
 use crate::support::source::{CLASS, Fake, Server};
 
-/// How long a test waits for something that must happen.
+/// Timeout for anything that a test expects to happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A log behind the Kafka protocol, and the source.
+/// An embedded log with its broker, and the fake source.
 pub(crate) struct Bench {
     pub(crate) log: Log,
     pub(crate) server: Server,
@@ -37,7 +37,7 @@ impl Bench {
         Self::start_as(BrokerSettings::default(), server).await
     }
 
-    /// A log whose groups `group` looks after.
+    /// Starts a bench whose group requests are answered by `group`.
     pub(crate) async fn start_behind(group: &Group, server: Server) -> Self {
         let (host, port) = (group.address.ip().to_string(), group.address.port());
         let mut config = BrokerConfig::local();
@@ -68,17 +68,17 @@ impl Bench {
         config
     }
 
-    /// A life in the test's own runtime, to be ended in order.
+    /// Starts a worker in the test's runtime, to be shut down cleanly.
     pub(crate) async fn life(&self) -> Life {
         self.life_of(self.config()).await
     }
 
-    /// The same with a configuration of its own.
+    /// Starts a worker with the given configuration in the test's runtime.
     pub(crate) async fn life_of(&self, config: WorkerConfig) -> Life {
         Life::start(config, &self.server).await
     }
 
-    /// The newest value of a key in a topic of state; `None` when it is gone.
+    /// Returns the newest value of a key in a state topic, or `None` if it is absent or deleted.
     pub(crate) async fn newest(&self, topic: &str, key: &str) -> Option<Value> {
         let mut newest = None;
         let mut each = |record: highwater_kafka::ReadRecord| {
@@ -90,14 +90,15 @@ impl Bench {
         newest
     }
 
-    /// Writes configurations as another worker does.
+    /// Writes configuration records, as another worker would.
     pub(crate) async fn write_configs(&self, records: &[(impl AsRef<str>, Value)]) {
         let mut writer = at_least_once(&WriterSettings::new(self.bootstrap.as_str())).unwrap();
         send_configs(&mut *writer, records).await;
         writer.commit().await.unwrap();
     }
 
-    /// Begins to write configurations in a transaction, which is open until the writer commits.
+    /// Writes configuration records in a transaction, which stays open until the returned writer
+    /// commits.
     pub(crate) async fn begin_configs(
         &self,
         records: &[(impl AsRef<str>, Value)],
@@ -112,7 +113,7 @@ impl Bench {
         writer
     }
 
-    /// A life in a runtime of its own, which can be dropped at any moment.
+    /// Starts a worker in its own runtime, so that it can be killed at any moment.
     pub(crate) async fn doomed(&self, config: WorkerConfig) -> Doomed {
         Doomed::start(config, &self.server).await
     }
@@ -170,7 +171,7 @@ impl Life {
         Self::start_on(config, server, listener).await
     }
 
-    /// The same with a listener that others know already.
+    /// Starts a worker on a listener whose address is already known.
     pub(crate) async fn start_on(
         config: WorkerConfig,
         server: &Server,
@@ -187,12 +188,13 @@ impl Life {
 }
 
 fn client() -> reqwest::Client {
-    // reqwest needs a provider of TLS even for plain HTTP. Installing fails only where one is installed.
+    // reqwest needs a TLS provider even for plain HTTP. Installing fails only if one is already
+    // installed.
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder().tls_certs_only([]).timeout(PATIENCE).build().unwrap()
 }
 
-/// A life that ends without notice.
+/// A worker that can be killed without a shutdown.
 pub(crate) struct Doomed {
     life: Option<Life>,
     runtime: Option<Runtime>,
@@ -203,7 +205,7 @@ impl Doomed {
         &self.life.as_ref().unwrap().api
     }
 
-    /// Drops everything where it stands: nothing is flushed, nobody is told.
+    /// Kills the worker without flushing anything or notifying anyone.
     pub(crate) fn crash(self) {}
 }
 
@@ -216,7 +218,7 @@ impl Drop for Doomed {
     }
 }
 
-/// The REST API of a life.
+/// A client of a worker's REST API.
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) url: String,
@@ -268,7 +270,7 @@ impl Api {
     }
 }
 
-/// An answer of the REST API.
+/// A response of the REST API.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -289,21 +291,22 @@ impl Answer {
         Self { status, headers, body }
     }
 
-    /// The message of a refusal with this status; Kafka Connect's shape.
+    /// Asserts an error response with this status in Kafka Connect's format, and returns its
+    /// message.
     pub(crate) fn refusal(&self, status: u16) -> &str {
         assert_eq!(self.status.as_u16(), status, "{self:?}");
         assert_eq!(self.body["error_code"], status, "{self:?}");
         self.body["message"].as_str().unwrap()
     }
 
-    /// The body of an answer with this status.
+    /// Asserts this status, and returns the body.
     pub(crate) fn expect(self, status: u16) -> Value {
         assert_eq!(self.status.as_u16(), status, "{self:?}");
         self.body
     }
 }
 
-/// What another worker writes of a connector with one task.
+/// Returns the records that another worker would write for a connector with one task.
 pub(crate) fn written(name: &str, config: &Value) -> Vec<(String, Value)> {
     let given = json!({ "properties": config });
     vec![
@@ -314,7 +317,7 @@ pub(crate) fn written(name: &str, config: &Value) -> Vec<(String, Value)> {
     ]
 }
 
-/// A configuration of the source whose trail is `trail`.
+/// Returns a configuration of the fake source with the trail `trail`.
 pub(crate) fn config(trail: &str) -> Value {
     json!({ "connector.class": CLASS, "topic.prefix": trail })
 }

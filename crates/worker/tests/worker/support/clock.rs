@@ -1,5 +1,5 @@
-//! Time that goes as fast as a test says, however slow the machine is: it stands while nothing else of
-//! the test can go on.
+//! A test clock that is independent of the machine's speed. It does not advance while the test's
+//! runtime is busy.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,17 +10,17 @@ use tokio::time::{advance, sleep};
 
 const TICK: Duration = Duration::from_millis(1);
 
-/// How much faster than real time it goes in [`Clock::pass`].
+/// The speed-up factor during [`Clock::pass`].
 const FAST: u32 = 10;
 
-/// Moves the time of a runtime of one thread, which was started with it paused.
+/// Advances the time of a single-threaded runtime that was started paused.
 pub(crate) struct Clock(Arc<AtomicU32>);
 
 impl Clock {
     pub(crate) fn start() -> Self {
         let speed = Arc::new(AtomicU32::new(1));
         let (ticks, mut ticked) = mpsc::channel(1);
-        // As long as this thread lives, time does not leap to the next timer by itself.
+        // A running blocking task stops Tokio from auto-advancing to the next timer.
         tokio::task::spawn_blocking(move || {
             while ticks.blocking_send(()).is_ok() {
                 std::thread::sleep(TICK);
@@ -35,7 +35,7 @@ impl Clock {
         Self(speed)
     }
 
-    /// Lets time pass.
+    /// Waits for `time` at the faster speed.
     pub(crate) async fn pass(&self, time: Duration) {
         self.0.store(FAST, Ordering::Relaxed);
         sleep(time).await;

@@ -1,5 +1,5 @@
-//! A writer that stands still at a chosen offset write, as a process does that is about to be
-//! killed there, or before what it writes of configurations.
+//! A writer that blocks at a chosen offset write, to simulate a kill at that point, or before it
+//! writes configuration records.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,17 +11,17 @@ use tokio::sync::watch;
 
 use crate::support::barrier::Barrier;
 
-/// Lets a number of offset writes through.
+/// Allows a number of offset writes, and blocks the next.
 #[derive(Clone)]
 pub(crate) struct Gate {
-    /// Before the topic of configurations.
+    /// The barrier before writes to the configuration topic.
     pub(crate) configs: Barrier,
     left: Arc<AtomicUsize>,
     reached: Arc<watch::Sender<bool>>,
 }
 
 impl Gate {
-    /// The gate, and the writers to give to a worker.
+    /// Returns a gate that allows `offset_writes` writes, and the writer factory for the worker.
     pub(crate) fn after(offset_writes: usize) -> (Self, WriterFactory) {
         let gate = Self {
             configs: Barrier::default(),
@@ -36,12 +36,12 @@ impl Gate {
         (gate, writers)
     }
 
-    /// Lets no further offset write through.
+    /// Blocks all further offset writes.
     pub(crate) fn close(&self) {
         self.left.store(0, Ordering::SeqCst);
     }
 
-    /// Waits until a writer stands still.
+    /// Waits until a writer is blocked.
     pub(crate) async fn reached(&self) {
         self.reached.subscribe().wait_for(|reached| *reached).await.unwrap();
     }

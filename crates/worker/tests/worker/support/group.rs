@@ -1,4 +1,4 @@
-//! A coordinator of groups that answers as a test says, in front of a broker that answers all else.
+//! A scripted group coordinator, which forwards all other requests to a real broker.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::support::bench::PATIENCE;
 
-/// The one member that there is, whatever the others are said to be.
+/// The member ID of the only real member.
 const MEMBER: &str = "member";
 
 pub(crate) struct Group {
@@ -28,21 +28,21 @@ pub(crate) struct Group {
     listening: JoinHandle<()>,
 }
 
-/// What is answered.
+/// The coordinator's scripted responses and its counters.
 struct Said {
     broker: watch::Sender<Option<SocketAddr>>,
     joins: mpsc::UnboundedSender<Join>,
-    /// To heartbeats.
+    /// The error code for heartbeats.
     beat: watch::Sender<ErrorCode>,
     beats: watch::Sender<usize>,
-    /// What a member gets that does not lead.
+    /// The assignment for a member that is not the leader.
     share: watch::Sender<Bytes>,
     generation: watch::Sender<i32>,
 }
 
-/// A worker that wants to join, and waits to be answered.
+/// A pending join request, which the test answers.
 pub(crate) struct Join {
-    /// What it says that it has.
+    /// The work that the worker claims to own.
     pub(crate) has: Value,
     metadata: Bytes,
     said: Arc<Said>,
@@ -82,25 +82,25 @@ impl Group {
         self.said.broker.send_replace(Some(broker));
     }
 
-    /// The next join.
+    /// Waits for the next join request.
     pub(crate) async fn join(&self) -> Join {
         let mut joins = self.joins.lock().await;
         timeout(PATIENCE, joins.recv()).await.unwrap().unwrap()
     }
 
-    /// That nobody has joined whom no test has seen.
+    /// Asserts that no join request is pending.
     pub(crate) async fn assert_quiet(&self) {
         let join = self.joins.lock().await.try_recv();
         assert!(join.is_err(), "it joins again, with {}", join.unwrap().has);
     }
 
-    /// Answers heartbeats so from now on.
+    /// Answers heartbeats with `code` from now on.
     pub(crate) fn say(&self, code: ErrorCode) {
         self.said.beat.send_replace(code);
     }
 
-    /// Waits until so many more heartbeats were answered. The first may have been on its way, and what
-    /// the second was told has been heard when the third comes.
+    /// Waits for `count` more heartbeats. Three ensure that the worker has seen a new code: the
+    /// first may have been in flight, and the third follows the second's response.
     pub(crate) async fn beats(&self, count: usize) {
         let mut beats = self.said.beats.subscribe();
         let goal = *beats.borrow() + count;
@@ -108,7 +108,7 @@ impl Group {
         timeout(PATIENCE, beaten).await.unwrap().unwrap();
     }
 
-    /// Has the members join anew, as when one has come, and waits for ours.
+    /// Starts a rebalance, and waits for the worker to rejoin.
     pub(crate) async fn rebalance(&self) -> Join {
         self.say(ErrorCode::REBALANCE_IN_PROGRESS);
         let join = self.join().await;
@@ -118,16 +118,16 @@ impl Group {
 }
 
 impl Join {
-    /// Lets it in as one of several, whose leader has given it this.
+    /// Admits the worker as a follower with this assignment.
     pub(crate) fn give(self, has: &Value) {
-        // Nobody listens there.
+        // Nothing listens on this port.
         let leader = json!({ "id": "leader", "url": "http://127.0.0.1:1" });
         let share = json!({ "leader": leader, "has": has }).to_string();
         self.said.share.send_replace(share.into());
         self.let_in("other", Vec::new());
     }
 
-    /// Lets it in as the leader of nobody but itself.
+    /// Admits the worker as the leader and only member.
     pub(crate) fn lead(self) {
         let own = JoinGroupResponseMember {
             member_id: MEMBER.to_owned(),
@@ -137,7 +137,7 @@ impl Join {
         self.let_in(MEMBER, vec![own]);
     }
 
-    /// Lets it in as the leader of itself and of one that has nothing yet.
+    /// Admits the worker as the leader, with a second member that owns nothing.
     pub(crate) fn lead_beside_another(self) {
         let peer = json!({ "id": "other", "url": "http://127.0.0.1:1" });
         let claim = json!({ "worker": peer, "has": {} }).to_string();
@@ -169,7 +169,7 @@ impl Join {
     }
 }
 
-/// Answers the requests of a connection one by one.
+/// Serves the requests of one connection in order.
 async fn serve(mut client: TcpStream, said: Arc<Said>) {
     let broker = said.broker.borrow().unwrap();
     let mut broker = TcpStream::connect(broker).await.unwrap();
@@ -199,7 +199,7 @@ async fn read(io: &mut TcpStream) -> Option<Bytes> {
     Some(body.into())
 }
 
-/// `None` where the broker has to answer.
+/// Answers a group request. Returns `None` for a request that the broker must answer.
 async fn answered(said: &Arc<Said>, mut request: Bytes) -> Option<BytesMut> {
     let header = RequestHeader::decode(&mut request).unwrap();
     let version = header.api_version;
@@ -235,7 +235,7 @@ async fn asked_to_join(said: &Arc<Said>, request: &JoinGroupRequest) -> JoinGrou
     let claim: Value = serde_json::from_slice(&metadata).unwrap();
     let (answer, answered) = oneshot::channel();
     let join = Join { has: claim["has"].clone(), metadata, said: Arc::clone(said), answer };
-    // A test that has ended wants no more of them.
+    // The receiver is gone once the test has ended.
     drop(said.joins.send(join));
     match answered.await {
         Ok(answer) => answer,

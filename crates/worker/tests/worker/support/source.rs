@@ -1,6 +1,7 @@
-//! A source whose history is known: transaction `n` has `size(n)` events, one lane, one table.
+//! A fake source with a known history: transaction `n` has `size(n)` events, in one lane and one
+//! table.
 //!
-//! Its server remembers what it was told, so that a test can say what was promised to it.
+//! Its server records the positions confirmed to it, so that tests can check them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -21,7 +22,7 @@ use tokio::sync::watch;
 use crate::support::barrier::Barrier;
 use crate::support::trail;
 
-/// A place in the history: the next event to deliver.
+/// A position in the history: the next event to deliver.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct Place {
     pub(crate) tx: u64,
@@ -41,7 +42,7 @@ impl Place {
         offset
     }
 
-    /// Where reading goes on after the event at this place.
+    /// Returns the position after this event.
     pub(crate) fn next(self) -> Self {
         if self.event + 1 < size(self.tx) {
             Self { event: self.event + 1, ..self }
@@ -51,12 +52,12 @@ impl Place {
     }
 }
 
-/// Number of events of transaction `tx`.
+/// Returns the number of events in transaction `tx`.
 pub(crate) fn size(tx: u64) -> u64 {
     1 + (tx * 7 + 3) % 5
 }
 
-/// All events before `end`, in order.
+/// Returns all events before `end`, in order.
 pub(crate) fn events_before(end: Place) -> Vec<Place> {
     let mut events = Vec::new();
     let mut at = Place::default();
@@ -67,56 +68,56 @@ pub(crate) fn events_before(end: Place) -> Vec<Place> {
     events
 }
 
-/// One start of a task.
+/// The arguments of one task start.
 #[derive(Clone, Debug)]
 pub(crate) struct Started {
     pub(crate) offset: Option<SourceOffset>,
     pub(crate) generation: Generation,
     pub(crate) tables: usize,
-    /// The part of the source that it reads.
+    /// The part of the source that the task reads.
     pub(crate) part: String,
-    /// What it logs in with.
+    /// The password that the task received.
     pub(crate) password: String,
-    /// Keys and values of its journal.
+    /// The records read back from the journal topic.
     pub(crate) journal: Vec<OwnRecord>,
-    /// The last position that was reported as stored before.
+    /// The last position confirmed before this start.
     pub(crate) told: Option<Place>,
 }
 
-/// What a server knows and is told.
+/// The fake server's data, scripted behaviour and recorded calls.
 #[derive(Default)]
 pub(crate) struct State {
     /// Transactions below this one are committed.
     pub(crate) committed: u64,
-    /// Events in one poll.
+    /// Maximum number of events per poll.
     pub(crate) batch: u64,
     /// Every start, in order.
     pub(crate) starts: Vec<Started>,
-    /// Every position that was reported as stored, in order.
+    /// Every position that was confirmed as stored, in order.
     pub(crate) told: Vec<Place>,
-    /// How many of the next polls panic.
+    /// The number of upcoming polls that panic.
     pub(crate) panics: u32,
-    /// Errors that the next polls give.
+    /// Errors that the next polls return.
     pub(crate) failures: Vec<ConnectorError>,
-    /// An error that every start gives.
+    /// An error that every start returns.
     pub(crate) unreachable: Option<ConnectorError>,
-    /// What the server says to a change of offsets; accepted when absent.
+    /// The response to an offset change. With `None`, the change is accepted.
     pub(crate) refusal: Option<OffsetVerdict>,
-    /// Changes that it was asked about.
+    /// The offset changes that the source was asked to validate.
     pub(crate) asked: Vec<OffsetChange>,
-    /// What the server keeps, or why it does not say.
+    /// The result of a retention query.
     pub(crate) hold: Option<Result<Hold, ConnectorError>>,
-    /// Offsets with which it was asked to let go.
+    /// The offsets passed to each release request.
     pub(crate) released: Vec<Option<SourceOffset>>,
-    /// Events yielded at most, over all lives.
+    /// Maximum number of events to yield, across all worker runs.
     pub(crate) dam: Option<u64>,
-    /// What every check of a configuration fails with.
+    /// An error that every validation returns.
     pub(crate) misfit: Option<ConnectorError>,
-    /// It cannot be exactly-once.
+    /// Whether the source lacks exactly-once support.
     pub(crate) inexact: bool,
-    /// How long the polls of the events at these places take.
+    /// Delays for the polls at these positions.
     pub(crate) slow: Vec<(Place, Duration)>,
-    /// A value that makes every row this many bytes larger.
+    /// Bytes of padding added to every row.
     pub(crate) padding: usize,
     /// Records that the next poll yields first.
     pub(crate) scripted: Vec<SourceRecord>,
@@ -124,25 +125,25 @@ pub(crate) struct State {
     pub(crate) store: Option<Arc<dyn TaskStore>>,
     /// Whether the next start begins a new generation.
     pub(crate) renews: bool,
-    /// Whether its own settings decide about bad rows.
+    /// Whether the source has its own handling of bad rows.
     pub(crate) has_own_error_handling: bool,
     /// The facts that its tasks report.
     pub(crate) facts: Vec<Fact>,
 }
 
-/// The source system.
+/// The fake source system.
 #[derive(Clone)]
 pub(crate) struct Server {
     state: Arc<Mutex<State>>,
-    /// Number of events that were polled, over all lives.
+    /// Number of events polled, across all worker runs.
     pub(crate) polled: Arc<watch::Sender<u64>>,
-    /// Number of positions that were reported as stored, over all lives.
+    /// Number of positions confirmed as stored, across all worker runs.
     pub(crate) tells: Arc<watch::Sender<u64>>,
-    /// Where checks of configurations wait that say so.
+    /// The barrier for validations of configurations with `check=waits`.
     pub(crate) checks: Barrier,
-    /// Where tasks wait that stop.
+    /// The barrier for stopping tasks.
     pub(crate) stops: Barrier,
-    /// Reads the log, to see that what is reported as stored is stored.
+    /// Reads the log, to verify that each confirmed position is stored.
     pub(crate) reader: Arc<OnceLock<Reader>>,
 }
 
@@ -163,24 +164,24 @@ impl Server {
         self.state.lock().unwrap()
     }
 
-    /// The place behind everything committed.
+    /// Returns the position after all committed transactions.
     pub(crate) fn end(&self) -> Place {
         Place { tx: self.state().committed, event: 0 }
     }
 
-    /// The last start of a task.
+    /// Returns the last start of a task.
     pub(crate) fn last_start(&self) -> Started {
         self.state().starts.last().unwrap().clone()
     }
 
-    /// Waits until `count` more events were polled than now.
+    /// Waits until `count` more events have been polled.
     pub(crate) fn after_polled(&self, count: u64) -> impl Future<Output = ()> + use<> {
         let mut polled = self.polled.subscribe();
         let goal = *polled.borrow() + count;
         async move { drop(polled.wait_for(|polled| *polled >= goal).await.unwrap()) }
     }
 
-    /// Waits until the source was told that everything committed is stored.
+    /// Waits until the end of the committed transactions is confirmed as stored.
     pub(crate) async fn all_told(&self) {
         let mut tells = self.tells.subscribe();
         let end = self.end();
@@ -188,7 +189,7 @@ impl Server {
     }
 }
 
-/// The kind of source.
+/// The fake source connector.
 pub(crate) struct Fake {
     server: Server,
     def: ConfigDef,
@@ -235,7 +236,7 @@ impl SourceConnector for Fake {
         &self.def
     }
 
-    /// One task a part.
+    /// Generates one task per part.
     fn tasks(
         &self,
         properties: &BTreeMap<String, String>,
@@ -380,7 +381,7 @@ struct FakeTask {
 }
 
 impl FakeTask {
-    /// Topic and partition of a record.
+    /// Returns the topic and partition of the task's records.
     fn place(&self) -> (Arc<str>, Option<i32>) {
         match &self.topics.routing {
             one @ (Routing::Trail(_) | Routing::Shared(_)) => {
@@ -430,7 +431,7 @@ impl FakeTask {
         }
     }
 
-    /// Says in the journal that this run began, and takes back what the run before it said.
+    /// Returns a journal record for this run, after a tombstone for the previous run's.
     fn journaled(&self) -> Vec<SourceItem> {
         let record = |run: usize| SourceRecord {
             kind: RecordKind::Event,
@@ -496,7 +497,7 @@ impl SourceTask for FakeTask {
             return Err(error);
         }
         if start.offset.is_none() {
-            // As a source with a slot does: first the intent, then the position.
+            // Like a source with a replication slot, store the intent first and then the position.
             let mut intent = SourceOffset::default();
             intent.set("intent", true);
             store.store(&intent).await?;
@@ -592,12 +593,12 @@ impl SourceTask for FakeTask {
     }
 }
 
-/// An error that trying again may cure.
+/// Returns a transient error.
 pub(crate) fn passing() -> ConnectorError {
     ConnectorError::again("FAKE_AWAY", ErrorKind::Source, "the source went away")
 }
 
-/// An error that a person has to act on.
+/// Returns an error that needs operator action.
 pub(crate) fn lasting() -> ConnectorError {
     ConnectorError::stop("FAKE_ODD", ErrorKind::Data, "a row is odd", "fix the row")
 }

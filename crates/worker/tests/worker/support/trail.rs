@@ -1,4 +1,4 @@
-//! What stands in the log: the trail and the offset records.
+//! Reads the trail and the offset records from the log.
 
 use highwater_connector::{
     GENERATION_HEADER, Generation, GenerationMark, HW_HEADER, Hw, SourceOffset, TAIL_HEADER, Tail,
@@ -13,10 +13,10 @@ use crate::support::source::Place;
 pub(crate) struct Row {
     pub(crate) offset: i64,
     pub(crate) place: Place,
-    /// Which start of a task sent it.
+    /// The number of the task start that sent the record.
     pub(crate) run: usize,
     pub(crate) generation: Generation,
-    /// Text of its identity.
+    /// The record's identity as text.
     pub(crate) id: String,
 }
 

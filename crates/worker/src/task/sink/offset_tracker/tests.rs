@@ -89,7 +89,7 @@ fn a_rewind_makes_nothing_durable() {
     assert_eq!(tracker.due(), offsets(20), "the sink has what lies between");
 }
 
-/// What becomes of a record, in the model.
+/// The state of a record in the model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fate {
     Accepted,
@@ -104,9 +104,9 @@ enum Step {
     Accept,
     Filter,
     Bury,
-    /// The oldest letter that is under way is acknowledged.
+    /// The oldest dead letter in flight is acknowledged.
     Acknowledge,
-    /// The sink makes the first so many of its records durable, and says so.
+    /// The sink makes this many of its oldest records durable and reports it.
     Harden(usize),
     Commit,
     Rewind(i64),
@@ -126,7 +126,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The log as the model sees it: what became of each record since it was read last.
+/// A model of one partition: the state of each record since it was last read.
 struct Model {
     fates: Vec<Fate>,
     next: i64,
@@ -173,7 +173,7 @@ impl Model {
             Step::Rewind(back) => {
                 self.back_to((self.next - back).max(0));
                 self.tracker.rewind(&at(0), self.next);
-                // As the task does, before it gives the sink more.
+                // The task also commits a rewind before it delivers more records.
                 self.apply(Step::Commit);
             }
             Step::Crash => {
@@ -195,7 +195,7 @@ impl Model {
         }
     }
 
-    /// Below what is stored, nothing is open.
+    /// Asserts that no record below the committed offset is still pending.
     fn check(&self) {
         let stored = usize::try_from(self.committed).unwrap();
         let below = self.fates.iter().take(stored);
@@ -216,7 +216,7 @@ proptest! {
                 model.check();
             }
         }
-        // Once all is durable and acknowledged, all is stored.
+        // Once everything is durable and acknowledged, everything is committed.
         model.harden(usize::MAX);
         let accepted = model.tracker.accepted();
         prop_assert!(model.tracker.settle(accepted).is_empty());

@@ -6,7 +6,7 @@ use super::*;
 use crate::telemetry::TaskMetrics;
 use crate::test_support::sink::{BAD, PATIENCE, Put, Rig, TOPIC};
 
-/// Another that comes back is let in at once.
+/// Static membership, so that a restarted task rejoins immediately.
 const STATIC: (&str, &str) = ("consumer.override.group.instance.id", "node");
 const TOLERANT: (&str, &str) = ("errors.tolerance", "all");
 
@@ -194,7 +194,7 @@ async fn a_paused_task_reads_nothing_and_keeps_its_partitions() {
     tokio::time::timeout(PATIENCE, running.status.wait_for(says)).await.unwrap().unwrap();
     rig.until_committed(0, 0).await;
     rig.write(0, &["a"]).await;
-    // Longer than its session.
+    // Wait longer than the session timeout.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     assert!(rig.shelves.shelf().given.is_empty());
     let group = rig.cluster.admin.describe_group("connect-shelf").await.unwrap().unwrap();
@@ -220,9 +220,9 @@ async fn a_task_that_is_paused_while_its_records_wait_takes_no_turn_after_the_ot
     running.stop().await;
 }
 
-/// A turn takes 200 ms where nothing is to be done.
+/// Asserts that the poll loop does not spin. An idle iteration waits for its poll timeout.
 async fn assert_calm(meter: &TaskMetrics) {
-    // Longer than the pause before records are given again.
+    // Wait longer than the retry backoff.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let before = meter.rounds.get();
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -285,7 +285,7 @@ async fn what_a_sink_does_is_counted_and_so_is_what_it_does_not() {
     rig.until("caught up", async |_| meter.lag.get() == Some(0)).await;
     let counted = [&meter.records, &meter.batches, &meter.retries, &meter.skipped];
     assert_eq!(counted.map(|count| count.get()), [3, 2, 1, 1]);
-    // A value of one byte or of `BAD`, and a header of four.
+    // Each record has a value of one byte or `BAD`, and a header of four bytes.
     assert_eq!(meter.bytes.get(), (1 + 4) * 2 + (BAD.len() as u64 + 4));
     assert_eq!((meter.dead_letters.get(), meter.record_failures.get()), (1, 1));
     assert_eq!(meter.lag_records.get(), Some(0));
@@ -356,7 +356,7 @@ async fn a_record_that_cannot_be_transformed_is_a_dead_letter_with_its_own_bytes
     assert_eq!(header("__connect.errors.exception.class.name"), "TRANSFORM_FAILED");
 }
 
-/// Drops what has the header that every record of these tests has.
+/// A transform that drops every record of these tests, by their common header.
 const DROPS: [(&str, &str); 6] = [
     ("transforms", "drop"),
     ("transforms.drop.type", "Filter"),
@@ -376,7 +376,7 @@ async fn offsets_pass_what_transforms_drop() {
     assert!(rig.shelves.shelf().given.is_empty());
 }
 
-/// Every other record is dropped; the sink fails, takes parts and is killed.
+/// Every second record is dropped, while the sink fails, accepts partial batches and is killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_at_any_point_what_is_dropped_never_carries_an_offset_over_what_is_not() {
     let rig = Rig::start(1).await;

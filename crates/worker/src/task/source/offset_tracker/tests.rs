@@ -1,5 +1,5 @@
-//! The offset tracker against a model: any order of sends, acknowledgements, idle positions, stores,
-//! answers and failures.
+//! Tests the offset tracker against a model, with any order of sends, acknowledgements, idle
+//! positions, stores, store results and failures.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What must hold, kept in the plainest way.
+/// The simplest model of the tracker's expected state.
 #[derive(Default)]
 struct Model {
     /// Next position of the source.
@@ -73,18 +73,18 @@ struct Model {
     /// Sent and not acknowledged: sequence, ordinal, partition.
     in_flight: Vec<(u64, u64, i32)>,
     sequence: u64,
-    /// Number of records acknowledged; their log offset.
+    /// Number of acknowledged records, which is also the next log offset.
     acknowledged: i64,
-    /// Newest ordinal below which everything is acknowledged or was no record.
+    /// The newest ordinal up to which every record is acknowledged.
     covered: u64,
-    /// The last record of each partition since the offset record before.
+    /// The last record of each partition since the previous offset record.
     touched: BTreeMap<i32, (i64, u64)>,
     tail: BTreeMap<i32, (i64, u64)>,
-    /// The offset record on its way, and whether the source may be told once it is safe.
+    /// The offset record in flight, and whether the source is told once it is stored.
     storing: Option<(u64, bool)>,
     stored: u64,
     failed: bool,
-    /// Whether offset and records share a transaction, and the last record that was sent in it.
+    /// Whether the offset and the records share a transaction.
     in_transactions: bool,
     last_sent: u64,
 }
@@ -218,7 +218,7 @@ proptest! {
         }
     }
 
-    /// What a transaction makes visible, the offset in it covers: no more and no less.
+    /// A transaction's offset covers exactly the records that the transaction makes visible.
     #[test]
     fn in_a_transaction_no_record_is_without_the_offset_that_covers_it(
         steps in prop::collection::vec(step(), 0..80),
@@ -235,7 +235,7 @@ proptest! {
         }
     }
 
-    /// Nothing is left behind either: once all is acknowledged, the newest position is stored.
+    /// Once all records are acknowledged, the newest position is stored.
     #[test]
     fn what_is_acknowledged_is_stored_in_the_end(
         steps in prop::collection::vec(

@@ -1,4 +1,4 @@
-//! The loop over a log in memory and a source that yields what the test says.
+//! Tests the poll loop with an in-memory log and a scripted source.
 
 use std::collections::VecDeque;
 use std::sync::Mutex as StdMutex;
@@ -24,7 +24,7 @@ use crate::test_support::source::MemoryWriter;
 
 type Poll = Result<Vec<SourceItem>, ConnectorError>;
 
-/// What the source was told, in order.
+/// A call that the source received.
 #[derive(Debug, PartialEq, Eq, Clone)]
 enum Told {
     Committed(i64),
@@ -109,7 +109,7 @@ fn bench(polls: Vec<Poll>) -> Bench {
     bench_under(Contract::AtLeastOnce, polls)
 }
 
-/// A task whose transactions end as `boundary` says.
+/// Returns an exactly-once task with the given transaction boundary.
 fn exactly_once(boundary: Boundary, polls: Vec<Poll>) -> Bench {
     bench_under(Contract::ExactlyOnce(Boundaries::new(boundary, Duration::from_secs(60))), polls)
 }
@@ -172,7 +172,7 @@ async fn a_drain_goes_on_to_the_end_of_the_transaction_and_stores_it() {
         Ok(vec![item(4, true), item(5, true)]),
     ];
     let Bench { writer, told, stop, mut running } = bench(polls);
-    // The drain is asked for inside transaction 2..4.
+    // Request the drain inside transaction 2..4.
     let first = running.task.poll().await.unwrap();
     running.send(first).await.unwrap();
     stop.send_replace(Some(Instant::now() + Duration::from_secs(5)));
@@ -270,7 +270,7 @@ async fn a_failed_offset_write_ends_the_run_and_tells_nothing() {
     drop(stop);
 }
 
-/// How many records and which offset each transaction has made visible.
+/// Returns the total record count and the offset at each commit.
 fn committed(writer: &MemoryWriter) -> Vec<(usize, i64)> {
     let memory = writer.0.lock().unwrap();
     let offset = |offsets: usize| at(&memory.offsets[offsets - 1].1);
@@ -373,7 +373,7 @@ async fn what_a_source_does_is_counted() {
     running.await.unwrap().unwrap();
 }
 
-/// A record that holds this number.
+/// Returns a value record that holds the number `at`.
 fn value(at: i64) -> SourceItem {
     SourceItem::Values(ValueRecord {
         hw: None,
@@ -406,7 +406,7 @@ fn values(pairs: &[(&str, &str)], skips: bool) -> SourceConverter {
 
 const LONG: (&str, &str) = ("value.converter", "LongConverter");
 
-/// Drops all records.
+/// A transform that drops all records.
 const DROPS: [(&str, &str); 2] = [("transforms", "drop"), ("transforms.drop.type", "Filter")];
 
 fn written(writer: &MemoryWriter) -> Vec<Vec<u8>> {
@@ -457,7 +457,7 @@ async fn a_record_that_cannot_be_converted_stops_the_task_unless_it_is_tolerated
     assert_eq!(written(&writer), [1_i64.to_be_bytes(), 3_i64.to_be_bytes()]);
 }
 
-/// A registry that does not answer, at a port where nobody listens.
+/// The registry URL points to a port on which nothing listens.
 #[tokio::test]
 async fn a_task_whose_registry_is_away_stops_when_it_shall_and_keeps_its_position() {
     let mut bench = bench(vec![Ok(vec![text_value(1)])]);
@@ -491,7 +491,7 @@ fn by_poll() -> Contract {
     Contract::ExactlyOnce(Boundaries::new(Boundary::Poll, Duration::from_secs(60)))
 }
 
-/// Runs it for this long, and then drains it.
+/// Runs the task for `time`, and then stops it.
 async fn run_for(bench: Bench, time: Duration) -> Result<(), ConnectorError> {
     let Bench { running, stop, .. } = bench;
     let running = tokio::spawn(running.run());

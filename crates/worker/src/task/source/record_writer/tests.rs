@@ -1,4 +1,4 @@
-//! The record writer over a log in memory.
+//! Tests the record writer with an in-memory log.
 
 use std::sync::Arc;
 
