@@ -1,4 +1,4 @@
-//! When the archived logs were written, and how large they are.
+//! The times and sizes of archived redo logs.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::statement::Statement;
 
 pub(crate) const HOUR_S: i64 = 3_600;
 
-/// Times are in seconds since 1970.
+/// An archived log. Its end time is in seconds since 1970.
 struct Log {
     thread: u32,
     ended_s: i64,
@@ -19,7 +19,7 @@ struct Log {
     is_deleted: bool,
 }
 
-/// The logs of one destination that the control file remembers.
+/// The archived logs of one destination, as recorded in the control file.
 pub(crate) struct Archive {
     now_s: i64,
     logs: Vec<Log>,
@@ -43,7 +43,8 @@ impl Archive {
         Ok(Self { now_s: clock.now_us / 1_000_000, logs })
     }
 
-    /// What each thread archived in each of the last so many hours.
+    /// Returns the number and size of the logs that each thread archived in each of the last
+    /// `count` hours.
     pub(crate) fn hours(&self, count: i64) -> Vec<RedoHour> {
         let mut hours = BTreeMap::<(i64, u32), (u64, u64)>::new();
         for log in self.logs.iter().filter(|log| log.ended_s > self.now_s - count * HOUR_S) {
@@ -56,7 +57,8 @@ impl Archive {
         hours.into_iter().map(hour).collect()
     }
 
-    /// Hours since the end of the newest log that was deleted; `None` where none was, as in a young database.
+    /// Returns the hours since the end of the newest deleted log. Returns `None` if no log was
+    /// deleted, as in a new database.
     pub(crate) fn reach_h(&self) -> Option<u64> {
         let ended_s = self.logs.iter().filter(|log| log.is_deleted).map(|log| log.ended_s).max()?;
         Some(u64::try_from((self.now_s - ended_s) / HOUR_S).unwrap_or(0))

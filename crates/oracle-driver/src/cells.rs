@@ -1,4 +1,4 @@
-//! The columns of a row, taken one after the other.
+//! Sequential access to the columns of a result row.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::str::FromStr;
@@ -7,11 +7,11 @@ use highwater_oracle::{ErrorClass, Scn, SessionError};
 use jiff::civil::DateTime;
 use oracledb::{FromDbValue, OracleTimestamp, Row};
 
-/// The columns of a row, in the order of its query.
+/// A cursor over the columns of a row, in query order.
 pub(crate) struct Cells {
     row: Row,
     next: usize,
-    /// Of the texts and bytes that were taken.
+    /// Total size of the text and raw values read so far, in bytes.
     pub(crate) bytes: usize,
 }
 
@@ -22,33 +22,33 @@ impl Cells {
 
     fn take<T: for<'a> FromDbValue<'a>>(&mut self) -> Result<Option<T>, SessionError> {
         self.next += 1;
-        // The driver panics at a damaged number when it writes its digits, and holds no lock then.
+        // The driver panics when it formats a corrupt number. It holds no lock at that point.
         let taken = catch_unwind(AssertUnwindSafe(|| self.row.take(self.next - 1)));
         let damaged =
             |_| SessionError::new(ErrorClass::Transient, "a query result contains a corrupt value");
         taken.map_err(damaged)?.map_err(|error| self.unexpected(&error.to_string()))
     }
 
-    /// Of the column that was taken last. It does not quote the value.
+    /// Builds an error about the last column read. The message does not include the value.
     pub(crate) fn unexpected(&self, what: &str) -> SessionError {
         let column = self.row.columns().get(self.next - 1).map_or("?", |column| column.name());
         let message = format!("unexpected value in column {column} of a query result: {what}");
         SessionError::new(ErrorClass::Unknown, message)
     }
 
-    /// A text, or the digits of a number.
+    /// Reads a nullable string, or the digits of a number.
     pub(crate) fn optional(&mut self) -> Result<Option<String>, SessionError> {
         let text: Option<String> = self.take()?;
         self.bytes += text.as_ref().map_or(0, String::len);
         Ok(text)
     }
 
-    /// Empty for NULL, as Oracle has it.
+    /// Reads a string. NULL becomes the empty string, as in Oracle.
     pub(crate) fn text(&mut self) -> Result<String, SessionError> {
         Ok(self.optional()?.unwrap_or_default())
     }
 
-    /// Whether it is this text.
+    /// Reads a string and returns true if it equals `text`.
     pub(crate) fn is(&mut self, text: &str) -> Result<bool, SessionError> {
         Ok(self.text()? == text)
     }
@@ -68,7 +68,7 @@ impl Cells {
         self.optional_number()?.ok_or_else(|| self.unexpected("the value is NULL"))
     }
 
-    /// Of a column that is NULL in rows which it does not apply to.
+    /// Reads a number from a column that is NULL where it does not apply. NULL becomes 0.
     pub(crate) fn number_or_zero<T: FromStr + Default>(&mut self) -> Result<T, SessionError> {
         Ok(self.optional_number()?.unwrap_or_default())
     }
@@ -77,7 +77,7 @@ impl Cells {
         self.number().map(Scn)
     }
 
-    /// A DATE as seconds since 1970 by the clock that it was read from; 0 for NULL.
+    /// Reads a DATE as seconds since 1970, without time zone conversion. NULL becomes 0.
     pub(crate) fn seconds(&mut self) -> Result<i64, SessionError> {
         let Some(at) = self.take::<OracleTimestamp>()? else { return Ok(0) };
         let [month, day, hour, minute, second] =

@@ -1,4 +1,5 @@
-//! The database's clock. Redo and the dictionary have times as its host shows them, without a zone.
+//! The database's clock. Times in redo and the dictionary are the host's local time, without a
+//! zone.
 
 use highwater_oracle::delivery::DATE_MASK;
 use highwater_oracle::{Scn, SessionError};
@@ -8,18 +9,18 @@ use crate::instance;
 use crate::link::Link;
 use crate::statement::Statement;
 
-/// No time is mapped to an SCN that long ago.
+/// The ORA codes for a time that is too old to map to an SCN.
 const NOT_MAPPED: std::ops::RangeInclusive<u32> = 8180..=8189;
 
-/// Zones differ by multiples of this.
+/// Granularity of time zone offsets, in seconds.
 const QUARTER_S: i64 = 900;
 
-/// The database's clock when it was looked at.
+/// A reading of the database's clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// By how much it is ahead of UTC.
+    /// The clock's offset from UTC, in seconds.
     pub(crate) offset_s: i64,
-    /// The time then, in microseconds since 1970.
+    /// The time of the reading, in microseconds since 1970.
     pub(crate) now_us: i64,
 }
 
@@ -32,14 +33,14 @@ impl Clock {
         })
     }
 
-    /// Microseconds since 1970 of what it showed.
+    /// Converts a database local time in seconds to UTC microseconds since 1970.
     pub(crate) const fn time_us(self, shown_s: i64) -> i64 {
         (shown_s - self.offset_s) * 1_000_000
     }
 }
 
-/// See [`Session::scn_at`](highwater_oracle::Session::scn_at). A time that is still to come has the current one;
-/// the database would refuse it with the error of a time that is too long ago.
+/// Implements [`Session::scn_at`](highwater_oracle::Session::scn_at). A future time maps to the
+/// current SCN, because the database would reject it with the same error as a time that is too old.
 pub(crate) fn scn_at(link: &mut Link, time_us: i64) -> Result<Option<Scn>, SessionError> {
     let clock = Clock::read(link)?;
     if time_us >= clock.now_us {

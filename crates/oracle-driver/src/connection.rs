@@ -1,4 +1,4 @@
-//! A connection of the driver, on its thread.
+//! A driver connection and the loop of its thread.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, SyncSender};
@@ -13,35 +13,35 @@ use crate::failure::{self, Failure};
 use crate::statement::{Bind, Statement};
 use crate::unwinding;
 
-/// How long one address may take to accept a connection, before the next of a list is tried.
+/// Connect timeout for one address, after which the next address in the list is tried.
 const ACCEPT: Duration = Duration::from_secs(10);
 
-/// What a connection is to do.
+/// A statement for a connection's thread to run.
 pub(crate) struct Request {
     pub(crate) statement: Statement,
-    /// Rows that are fetched at a time; none where it is no query.
+    /// Rows per fetch, or `None` if the statement is not a query.
     pub(crate) fetch: Option<u32>,
-    /// How long the server may be silent before it is asked to break the statement off.
+    /// Time without a response after which the server is asked to cancel the statement.
     pub(crate) timeout: Duration,
-    /// A query ends where nobody takes its rows any more.
+    /// The channel for the results. A query stops when the receiver is dropped.
     pub(crate) answers: SyncSender<Answer>,
 }
 
-/// A part of what comes of a request.
+/// One message of a request's result.
 pub(crate) enum Answer {
     Rows(Vec<Row>),
     Done,
     Failed(Failure),
 }
 
-/// Logs on, and says the release, such as 19.
+/// Logs on and returns the connection with the database's major version, such as 19.
 pub(crate) fn log_on(
     database: &DatabaseSettings,
     classes: &OraClasses,
 ) -> Result<(Connection, usize), SessionError> {
     let log_on = || {
         let connection = oracledb::connect(config(database)?)?;
-        // It goes with the first statement.
+        // The driver sends this with the first statement.
         connection.set_module("highwater")?;
         let release = connection.version()?.0;
         Ok((connection, release))
@@ -62,7 +62,7 @@ fn config(database: &DatabaseSettings) -> Result<Config, Error> {
         .set_credentials(&database.user, &database.password)
         .set_transport_connect_timeout(Some(ACCEPT))
         .set_wallet_password(&database.wallet_password)
-        // A cursor that is kept would outlive a change of the container, and a read that was broken off.
+        // A cached cursor would outlive a container switch or a cancelled read.
         .set_stmtcachesize(0)
         .set_connect_string(&connect_string(database))?;
     Ok(match &database.wallet {
@@ -71,8 +71,9 @@ fn config(database: &DatabaseSettings) -> Result<Config, Error> {
     })
 }
 
-/// Large packets, since the driver reads an answer again for each of its packets; and no delay, which it would
-/// sleep behind a last try, too.
+/// Builds the connect descriptor. It requests large packets, because the driver reparses a response
+/// for each packet. It sets no retry delay, because the driver would also sleep after the last
+/// attempt.
 fn connect_string(database: &DatabaseSettings) -> String {
     let (host, port, data) = match &database.target {
         Target::ConnectString(text) => return text.clone(),
@@ -86,7 +87,8 @@ fn connect_string(database: &DatabaseSettings) -> String {
     )
 }
 
-/// Does what is asked until nobody asks any more, then logs off, which may take for ever.
+/// Runs requests until the channel closes or the connection breaks, then logs off. The logoff may
+/// block indefinitely.
 pub(crate) fn serve(connection: Connection, requests: Receiver<Request>, classes: &OraClasses) {
     for request in requests {
         let answers = request.answers.clone();
@@ -99,7 +101,8 @@ pub(crate) fn serve(connection: Connection, requests: Receiver<Request>, classes
             Ok(()) => Answer::Done,
             Err(error) => Answer::Failed(Failure::of(&error, classes)),
         };
-        // Who has stopped listening has not heard of it, and must not get what is left of this answer as the next.
+        // A caller that stopped listening misses this error. Close the connection, so that the rest
+        // of this response is not taken for the next one.
         let is_broken = matches!(answer, Answer::Failed(Failure::Broken(_)));
         let _ = request.answers.send(answer);
         if is_broken {

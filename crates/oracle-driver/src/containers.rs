@@ -1,4 +1,4 @@
-//! The pluggable databases that a session sees.
+//! The pluggable databases that are visible to a session.
 
 use highwater_oracle::{ErrorClass, SessionError};
 
@@ -19,13 +19,13 @@ pub(crate) struct Pdb {
 }
 
 impl Pdb {
-    /// Whether it is one of these, as all are where none is named.
+    /// Returns true if the PDB is in `named`, or if `named` is empty.
     pub(crate) fn is_among(&self, named: &[String]) -> bool {
         named.is_empty() || named.iter().any(|it| it.eq_ignore_ascii_case(&self.name))
     }
 }
 
-/// What `V$CONTAINERS` shows.
+/// The content of `V$CONTAINERS`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Containers {
     pub(crate) has_root: bool,
@@ -44,7 +44,8 @@ impl Containers {
         Ok(Self { has_root, pdbs })
     }
 
-    /// Whether those that are to be captured are there: else nothing would be, and nobody be told.
+    /// Checks that the PDBs to capture are visible. Otherwise the connector would silently capture
+    /// nothing.
     pub(crate) fn check_named(&self, named: &[String]) -> Result<(), SessionError> {
         let is_seen =
             |name: &&String| self.pdbs.iter().any(|pdb| pdb.name.eq_ignore_ascii_case(name));
@@ -62,8 +63,8 @@ impl Containers {
         Err(SessionError::new(ErrorClass::Unfit, format!("{fault} (seen: [{seen}]){hint}")))
     }
 
-    /// Whether the dictionary is whole. Its views leave a closed or restricted container out without a word, so that
-    /// its tables would be taken for dropped.
+    /// Checks that the PDBs to capture are open. Dictionary views silently omit a closed or
+    /// restricted container, so its tables would appear to be dropped.
     pub(crate) fn check_open(&self, named: &[String]) -> Result<(), SessionError> {
         let Some(closed) = self.pdbs.iter().find(|pdb| !pdb.is_open && pdb.is_among(named)) else {
             return Ok(());
@@ -72,7 +73,7 @@ impl Containers {
         Err(SessionError::new(ErrorClass::Transient, message))
     }
 
-    /// The number of a table's container; `None` where that is gone.
+    /// Returns the `CON_ID` of a table's container, or `None` if the container no longer exists.
     pub(crate) fn id_of(&self, pdb: Option<&str>) -> Option<u32> {
         pdb.map_or(Some(0), |name| self.pdbs.iter().find(|pdb| pdb.name == name).map(|pdb| pdb.id))
     }

@@ -16,7 +16,8 @@ const COLUMNS: &str = "THREAD#, SCN, RS_ID, SSN, SRC_CON_ID, XIDUSN, XIDSLT, XID
     CSF, STATUS, INFO, TIMESTAMP, DATA_OBJ#, DATA_OBJV#, SRC_CON_NAME, SEG_OWNER, TABLE_NAME, ROW_ID, USERNAME, \
     SESSION#, SERIAL#, CLIENT_ID, SQL_REDO";
 
-/// Inserts, deletes, updates, the pieces of large values, and what LogMiner has no statement for.
+/// Condition for row operations: inserts, deletes, updates, pieces of large values, and operations
+/// that LogMiner does not support.
 const OF_ROWS: &str = "OPERATION_CODE IN (1, 2, 3, 9, 10, 11, 28, 29, 68, 70, 71, 91, 92, 93, 255)";
 
 /// INTERNAL rows that end a statement on large objects (Debezium dbz#1735).
@@ -25,7 +26,7 @@ const OF_STATEMENT_ENDS: &str = "OPERATION_CODE = 0 AND ROW_ID <> 'AAAAAAAAAAAAA
 /// START, COMMIT and ROLLBACK.
 const OF_TRANSACTIONS: &str = "OPERATION_CODE IN (6, 7, 36)";
 
-/// DDL but that of owners who come with the database, of which there is much.
+/// Condition for DDL, excluding the frequent DDL of Oracle-maintained schemas.
 const OF_DEFINITIONS: &str = "(OPERATION_CODE = 5 AND (SEG_OWNER IS NULL OR SEG_OWNER NOT IN ('SYS', 'SYSTEM', \
     'AUDSYS', 'XDB', 'OUTLN', 'DBSNMP', 'MDSYS', 'CTXSYS', 'ORDSYS', 'WMSYS', 'LBACSYS', 'OJVMSYS', \
     'GSMADMIN_INTERNAL', 'DVSYS', 'APPQOSSYS', 'DBSFWUSER', 'GGSYS', 'ANONYMOUS', 'REMOTE_SCHEDULER_AGENT', \
@@ -34,10 +35,10 @@ const OF_DEFINITIONS: &str = "(OPERATION_CODE = 5 AND (SEG_OWNER IS NULL OR SEG_
 /// `MISSING_SCN`.
 const OF_GAPS: &str = "OPERATION_CODE = 34";
 
-/// What LogMiner writes for a user or an owner that it does not know.
+/// LogMiner's placeholder for an unknown user or owner.
 const UNKNOWN: &str = "UNKNOWN";
 
-/// It has no ORDER BY: the order in which rows come is that of the redo.
+/// Builds the mining query. It has no ORDER BY, so that rows arrive in redo order.
 pub(crate) fn query(query: &RowQuery, in_list_max: usize) -> Statement {
     let mut binds = Binds::default();
     let (until, behind) = (binds.add(query.until), behind_marks(query, &mut binds));
@@ -58,7 +59,8 @@ pub(crate) fn query(query: &RowQuery, in_list_max: usize) -> Statement {
     Statement::select(COLUMNS, &from).with(binds)
 }
 
-/// By the mark of its thread; by SCN where there is none, and where a row has no address.
+/// Builds the condition for rows after their thread's mark. Rows without an address, and threads
+/// without a mark, are selected by SCN.
 fn behind_marks(query: &RowQuery, binds: &mut Binds) -> String {
     let mut any: Vec<_> = query.marks.iter().map(|mark| behind_mark(mark, binds)).collect();
     let threads: Option<Vec<_>> = query.marks.iter().map(|mark| mark.thread).collect();
@@ -75,7 +77,8 @@ fn behind_marks(query: &RowQuery, binds: &mut Binds) -> String {
     any_of(any)
 }
 
-/// `RS_ID` is hexadecimal digits of a fixed width between blanks, so texts compare as addresses do.
+/// Builds the condition for rows after one mark. A trimmed `RS_ID` is fixed-width hexadecimal, so
+/// string order equals address order.
 fn behind_mark(mark: &RowMark, binds: &mut Binds) -> String {
     let rs_id = mark.address.rs_id();
     let (above, at, ssn) = (binds.add(&*rs_id), binds.add(&*rs_id), binds.add(mark.address.ssn));
@@ -84,7 +87,7 @@ fn behind_mark(mark: &RowMark, binds: &mut Binds) -> String {
     format!("({thread}(TRIM(RS_ID) > {above} OR (TRIM(RS_ID) = {at} AND SSN {from} {ssn})))")
 }
 
-/// Each container numbers its objects by itself.
+/// Builds the conditions on object numbers, which are unique only within a container.
 fn of_objects(query: &RowQuery, most: usize) -> impl Iterator<Item = String> {
     let by_container =
         grouped(query.objects.iter().map(|object| (object.container, object.number)));
@@ -144,7 +147,8 @@ pub(crate) fn row(row: &mut Cells, clock: Clock) -> Result<RedoRow, SessionError
         },
         sql_redo: row.optional()?,
     };
-    // Of an object that the dictionary does not know it is OBJ# and the number.
+    // For an object that is missing from the dictionary, the table name is only `OBJ#` and a
+    // number.
     read.table.take_if(|_| read.owner.is_none());
     Ok(read)
 }

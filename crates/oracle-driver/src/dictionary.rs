@@ -27,8 +27,9 @@ fn name(row: &mut Cells) -> Result<Name, SessionError> {
     Ok((row.number()?, row.text()?, row.text()?))
 }
 
-/// Redo of an index-organised table names its top index. Its overflow, and the tables behind indexes and nested
-/// columns, are no tables of a user.
+/// Lists the objects whose redo belongs to user tables. For an index-organised table, that includes
+/// its top index. Overflow segments and the storage tables of indexes and nested columns are
+/// excluded.
 pub(crate) fn table_objects(
     link: &mut Link,
     containers: &Containers,
@@ -62,7 +63,7 @@ pub(crate) fn table_objects(
     Ok(objects.into_iter().flatten().collect())
 }
 
-/// One table in the views of the dictionary.
+/// The dictionary queries for one table.
 pub(crate) struct TableViews<'a> {
     pub(crate) link: &'a mut Link,
     pub(crate) container: u32,
@@ -70,7 +71,8 @@ pub(crate) struct TableViews<'a> {
 }
 
 impl TableViews<'_> {
-    /// The time of the last DDL is read last, so that it tells of one that came between the other queries.
+    /// Reads the table's layout. The last DDL time is read last, so that it reveals a DDL that ran
+    /// between the other queries.
     pub(crate) fn layout(mut self, clock: Clock) -> Result<Option<TableLayout>, SessionError> {
         let columns: Vec<_> = self.columns()?.into_iter().map(|(column, _)| column).collect();
         let (primary_key, unique_indexes) = (self.primary_key()?, self.unique_indexes(&columns)?);
@@ -91,7 +93,7 @@ impl TableViews<'_> {
         }))
     }
 
-    /// `from` has placeholders for container, owner and table.
+    /// Runs a query whose `from` has placeholders for container, owner and table.
     pub(crate) fn list<T>(
         &mut self,
         columns: &str,
@@ -134,7 +136,8 @@ impl TableViews<'_> {
         Ok(columns_of(&constraint, &self.list("CONSTRAINT_NAME, COLUMN_NAME", from, pair)?))
     }
 
-    /// One over an expression has a hidden column, which is none of `columns`.
+    /// Returns the unique indexes on NOT NULL columns. A function-based index is excluded, because
+    /// its hidden column is not in `columns`.
     fn unique_indexes(
         &mut self,
         columns: &[ColumnLayout],
@@ -175,7 +178,8 @@ impl TableViews<'_> {
         })
     }
 
-    /// A PDB can log more than its root. Users that were set up by earlier releases cannot see that.
+    /// Reads a PDB's supplemental logging, which can exceed the root's. Users set up by earlier
+    /// releases lack the privilege, and get `None`.
     fn logging_of_pdb(&mut self) -> Result<SupplementalLogging, SessionError> {
         let query = Statement::select(
             "ALL_COLUMN, PRIMARY_KEY",

@@ -1,4 +1,4 @@
-//! Where sessions come from.
+//! The factory for database sessions.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,8 @@ use crate::{doctor, redo_sample};
 /// Opens sessions with Oracle databases.
 #[derive(Debug, Default)]
 pub struct Driver {
-    /// [`Login::threads`], by user and database: one that hangs takes no threads from the others.
+    /// The [`Login::threads`] counter of each user and database, so that a hung database cannot
+    /// exhaust the others' threads.
     threads: Mutex<BTreeMap<String, Arc<()>>>,
 }
 

@@ -1,14 +1,14 @@
-//! What an error of the driver means.
+//! Classification of driver errors.
 
 use highwater_oracle::mining::ora::OraClasses;
 use highwater_oracle::{ErrorClass, SessionError};
 use oracledb::{Error, ErrorKind};
 
-/// An error of a statement, and whether its connection is still of use.
+/// A statement's error, and whether the connection remains usable.
 pub(crate) enum Failure {
-    /// The database has answered with it.
+    /// The database returned the error, and the connection is usable.
     Refused(SessionError),
-    /// Nobody knows what else of an answer is on its way.
+    /// The connection is in an unknown state, and part of a response may still arrive.
     Broken(SessionError),
 }
 
@@ -23,9 +23,10 @@ impl Failure {
                 }
                 return Self::Refused(error);
             }
-            // The second is what a time-out comes to where the server does not answer the break.
+            // `UnableToRecover` is a timeout in which the server does not answer the cancel
+            // request.
             ErrorKind::CallTimeoutExceeded | ErrorKind::UnableToRecover => ErrorClass::Timeout,
-            // These come again with the same rows.
+            // A retry would fail again on the same rows.
             ErrorKind::InvalidEncodedString
             | ErrorKind::ColumnTruncated(..)
             | ErrorKind::NotImplemented(_)
@@ -39,7 +40,8 @@ impl Failure {
     }
 }
 
-/// An error before there is a session. A listener that does not know a service is one whose instance is down.
+/// Classifies a logon error. A service that the listener does not know is transient, because its
+/// instance may be down.
 pub(crate) fn of_logon(error: &Error, classes: &OraClasses) -> SessionError {
     let class = match error.kind() {
         ErrorKind::DbError(said) => return classes.read(said.message().trim_end()),
@@ -56,16 +58,16 @@ pub(crate) fn of_logon(error: &Error, classes: &OraClasses) -> SessionError {
         | ErrorKind::WalletPasswordMissingOrInvalid(..)
         | ErrorKind::WalletPrivateKeyInvalid(_)
         | ErrorKind::WalletUnreadable(_) => ErrorClass::Unfit,
-        // The handshake is made by the first write, so it fails as the network does.
+        // The TLS handshake runs in the first write, so its failure looks like a network error.
         _ if error.to_string().contains("invalid peer certificate") => ErrorClass::Unfit,
         _ => ErrorClass::Transient,
     };
     SessionError::new(class, error.to_string())
 }
 
-/// The driver has no error for what it does not speak, but panics.
+/// Classifies a panic during logon. The driver panics on server features that it does not support.
 pub(crate) fn of_panic_at_logon(said: &str) -> SessionError {
-    // The second is a member of the challenge that only the verifier of 12c has.
+    // The `unwrap` fails on a challenge field that only the 12c verifier has.
     if !["not yet implemented", "Option::unwrap"].iter().any(|known| said.contains(known)) {
         return SessionError::new(ErrorClass::Transient, format!("the driver failed: {said}"));
     }

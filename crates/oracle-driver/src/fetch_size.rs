@@ -1,21 +1,22 @@
-//! How many rows are fetched at a time.
+//! The number of rows per fetch.
 //!
-//! Before 23ai a server does not mark the end of an answer, so the driver parses it anew with each packet: what a
-//! fetch costs grows with the square of its size, and 20,000 rows at a time are many times slower than 200.
+//! Before 23ai, the server does not mark the end of a response, so the driver reparses it after
+//! each packet. The cost of a fetch then grows with the square of its size, and 20,000 rows per
+//! fetch are many times slower than 200.
 
-/// Bytes of an answer before 23ai: twelve packets of the size that most servers grant.
+/// Target response size in bytes before 23ai: twelve packets of the size that most servers allow.
 const UNMARKED: usize = 96 << 10;
 
-/// Bytes of an answer from then on.
+/// Target response size in bytes from 23ai on.
 const MARKED: usize = 4 << 20;
 
-/// Bytes of a row until some were seen: one of LogMiner with a short statement.
+/// Initial estimate of the row size in bytes: a LogMiner row with a short statement.
 const FIRST_WIDTH: usize = 450;
 
-/// Follows the width of the rows that come.
+/// A fetch size that adapts to the size of recent rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchSize {
-    /// Bytes of a row, of late.
+    /// Moving average of the row size, in bytes.
     width: usize,
 }
 
@@ -31,7 +32,7 @@ impl FetchSize {
         u32::try_from((bytes / self.width.max(1)).min(most).max(1)).unwrap_or(u32::MAX)
     }
 
-    /// A row of so many bytes came.
+    /// Adds a row of `bytes` bytes to the average.
     pub(crate) const fn saw(&mut self, bytes: usize) {
         self.width = (self.width * 31 + bytes).div_ceil(32);
     }

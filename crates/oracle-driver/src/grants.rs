@@ -1,35 +1,35 @@
-//! What a user must be granted, and how a platform says it.
+//! The grants that a user needs, and each platform's statements for them.
 
 use std::fmt;
 
 use crate::statement::literal;
 
-/// The views that a task reads, but those that are public.
+/// The views that a task reads, excluding public ones.
 const OF_TASK: &str = "V$DATABASE V$INSTANCE V$CONTAINERS V$THREAD GV$TRANSACTION GV$SESSION V$LOG V$LOGFILE \
     V$ARCHIVED_LOG V$ARCHIVE_DEST_STATUS V$LOGMNR_LOGS V$LOGMNR_CONTENTS CDB_OBJECTS CDB_TABLES CDB_TAB_COLS \
     CDB_CONSTRAINTS CDB_CONS_COLUMNS CDB_INDEXES CDB_IND_COLUMNS CDB_LOG_GROUPS DBA_OBJECTS DBA_EXTENTS";
 
-/// Those that the doctor alone reads.
+/// The views that only the doctor reads.
 pub(crate) const OF_DOCTOR: [&str; 3] =
     ["V$PARAMETER", "DBA_PDB_SAVED_STATES", "DBA_TAB_STATISTICS"];
 
-/// The second one builds dictionaries.
+/// The LogMiner packages. `DBMS_LOGMNR_D` is needed only to build dictionaries.
 pub(crate) const PACKAGES: [&str; 2] = ["DBMS_LOGMNR", "DBMS_LOGMNR_D"];
 
-/// To read tables as they were.
+/// The privileges needed for flashback queries on tables.
 pub(crate) const OF_TABLES: [&str; 2] = ["SELECT ANY TABLE", "FLASHBACK ANY TABLE"];
 
 pub(crate) fn views() -> impl Iterator<Item = &'static str> {
     OF_TASK.split_whitespace().chain(OF_DOCTOR)
 }
 
-/// Where a database runs.
+/// The platform on which a database runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Platform {
-    /// Where a DBA can be SYS.
+    /// A self-managed database, where a DBA can connect as SYS.
     #[default]
     OnPremises,
-    /// Amazon RDS, where procedures of the schema `RDSADMIN` do what SYS would.
+    /// Amazon RDS, where `RDSADMIN` procedures replace SYS access.
     Rds,
 }
 
@@ -62,7 +62,7 @@ impl Platform {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Grant {
-    /// Or a role.
+    /// A system privilege or a role.
     Privilege(&'static str),
     View(&'static str),
     Package(&'static str),
@@ -78,7 +78,7 @@ impl fmt::Display for Grant {
 pub(crate) struct Grantee<'a> {
     pub(crate) user: &'a str,
     pub(crate) platform: Platform,
-    /// Whether it is a user of all containers.
+    /// Whether the user is common to all containers.
     pub(crate) is_common: bool,
 }
 
@@ -86,7 +86,7 @@ impl Grantee<'_> {
     pub(crate) fn sql(&self, grant: Grant) -> String {
         match grant {
             Grant::Privilege(privilege) => self.plain(privilege),
-            // V$LOG is a synonym, which cannot be granted.
+            // `V$` names are synonyms, which cannot be granted.
             Grant::View(view) => self.of_sys("SELECT", &view.replace("V$", "V_$")),
             Grant::Package(package) => self.of_sys("EXECUTE", package),
         }
@@ -106,7 +106,7 @@ impl Grantee<'_> {
     }
 }
 
-/// Without it a common user sees the root alone.
+/// Returns the statement without which a common user sees only the root container.
 pub(crate) fn container_data(user: &str) -> String {
     format!("ALTER USER {user} SET CONTAINER_DATA=ALL CONTAINER=CURRENT;")
 }

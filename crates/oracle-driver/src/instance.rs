@@ -1,4 +1,4 @@
-//! What the database says of itself, of its threads and of its sessions.
+//! Queries about the database, its redo threads and its sessions.
 
 use highwater_oracle::{
     ArchiveDestination, ClientSession, Database, Identity, OpenMode, OpenTransaction, RedoThread,
@@ -23,7 +23,7 @@ pub(crate) fn database(link: &mut Link) -> Result<Database, SessionError> {
             is_cdb_root: container == ROOT,
             is_in_pdb: container > ROOT,
             is_archiving: row.is("ARCHIVELOG")?,
-            // YES, or IMPLICIT where more is logged.
+            // The value is YES, or IMPLICIT if a higher level is enabled.
             has_supplemental_logging: !row.is("NO")?,
             role: role(row.text()?),
             open_mode: open_mode(row.text()?),
@@ -47,7 +47,7 @@ fn open_mode(text: String) -> OpenMode {
     }
 }
 
-/// What is logged of every table.
+/// Returns the database-wide supplemental logging level.
 pub(crate) fn logging(link: &mut Link) -> Result<SupplementalLogging, SessionError> {
     let query =
         Statement::select("SUPPLEMENTAL_LOG_DATA_ALL, SUPPLEMENTAL_LOG_DATA_PK", "V$DATABASE");
@@ -84,7 +84,8 @@ pub(crate) fn archive_destinations(
     })
 }
 
-/// One that is just beginning shows no SCN; it has none below that of before the question.
+/// Lists the open transactions. One that is just starting shows no SCN, so it gets the SCN from
+/// before the query as a lower bound.
 pub(crate) fn open_transactions(link: &mut Link) -> Result<Vec<OpenTransaction>, SessionError> {
     let before = current_scn(link)?;
     link.glance(

@@ -1,8 +1,8 @@
-//! The sessions of the Oracle source over Oracle's own thin driver, `oracledb`.
+//! The Oracle source's sessions, implemented with Oracle's thin driver, `oracledb`.
 //!
-//! This crate has all the SQL that the source sends, and of what is decided by the answers only the rules of the
-//! doctor, whose remedies are SQL. The driver blocks,
-//! cannot be cancelled and may panic, so each connection lives on a thread of its own, behind a `link` (ADR 17).
+//! This crate contains all SQL that the source sends. Its only decisions are the doctor's rules,
+//! whose remedies are SQL. The driver blocks, cannot be cancelled and may panic, so each connection
+//! runs on its own thread behind a `link` (ADR 17).
 //!
 //! ```no_run
 //! use std::sync::Arc;

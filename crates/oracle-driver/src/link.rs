@@ -1,4 +1,5 @@
-//! The way to a connection and its thread: each call has a deadline, behind which the thread is left to itself.
+//! A handle to a connection's thread. Each call has a deadline, after which the thread is
+//! abandoned.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -15,34 +16,34 @@ use crate::connection::{self, Answer, Request};
 use crate::failure::Failure;
 use crate::statement::Statement;
 
-/// How long a logon may take, with all addresses of a list.
+/// Logon timeout, covering all addresses in a list.
 const LOGON: Duration = Duration::from_secs(45);
 
-/// How long a view of the instance may take.
+/// Timeout for queries on dynamic performance views.
 const GLANCE: Duration = Duration::from_secs(60);
 
-/// Rows of views that are fetched at a time.
+/// Rows per fetch for queries on views.
 const LISTED: u32 = 200;
 
-/// Threads of connections to one database, those that hang among them.
+/// Maximum number of connection threads per database, including hung ones.
 const MOST_THREADS: usize = 64;
 
-/// What links to a database are made of.
+/// The settings and thread counter for opening links to one database.
 #[derive(Clone)]
 pub(crate) struct Login {
     pub(crate) database: DatabaseSettings,
     pub(crate) queries: QuerySettings,
-    /// Each thread of a connection to the database holds one.
+    /// A counter of connection threads. Each thread holds one clone.
     pub(crate) threads: Arc<()>,
 }
 
-/// A connection; closed when it is dropped, for which nobody waits.
+/// A handle to a connection. Dropping it closes the connection without waiting.
 pub(crate) struct Link {
-    /// `None` once the connection is given up.
+    /// The channel to the connection's thread. `None` once the connection is abandoned.
     requests: Option<Sender<Request>>,
-    /// Such as 19.
+    /// The database's major version, such as 19.
     pub(crate) release: usize,
-    /// Of a statement.
+    /// The default statement timeout.
     timeout: Duration,
     /// See [`Self::end_by`].
     end: Option<Instant>,
@@ -84,8 +85,8 @@ impl Link {
         Ok(Self { requests: Some(requests), release, timeout, end: None })
     }
 
-    /// LogMiner writes values in the session's formats, and by default those lose the time of a DATE; keys are
-    /// compared as their index has them.
+    /// Sets the session's NLS formats. LogMiner renders values in them, and the default drops the
+    /// time of a DATE. Binary sorting makes keys compare in index order.
     pub(crate) fn set_formats(&mut self) -> Result<(), SessionError> {
         self.execute(Statement::new(format!(
             "ALTER SESSION SET NLS_DATE_FORMAT = '{DATE_MASK}' NLS_TIMESTAMP_FORMAT = '{TIMESTAMP_MASK}' \
@@ -94,22 +95,22 @@ impl Link {
         )))
     }
 
-    /// Lets no statement run beyond this.
+    /// Sets a deadline for all later statements.
     pub(crate) const fn end_by(&mut self, end: Instant) {
         self.end = Some(end);
     }
 
-    /// Whether it was given up.
+    /// Returns true if the connection was abandoned.
     pub(crate) const fn is_lost(&self) -> bool {
         self.requests.is_none()
     }
 
-    /// Lets its thread log off.
+    /// Abandons the connection, which makes its thread log off.
     pub(crate) fn give_up(&mut self) {
         self.requests = None;
     }
 
-    /// Runs what is no query.
+    /// Runs a statement that returns no rows.
     pub(crate) fn execute(&mut self, statement: Statement) -> Result<(), SessionError> {
         self.execute_within(statement, self.timeout)
     }
@@ -123,7 +124,8 @@ impl Link {
             .map_err(as_lost)
     }
 
-    /// All rows of a view of the instance, which answers at once or never.
+    /// Returns all rows of a dynamic performance view. The timeout is short, because such a view
+    /// responds quickly or never.
     pub(crate) fn glance<T>(
         &mut self,
         query: Statement,
@@ -132,7 +134,7 @@ impl Link {
         self.all(query, GLANCE.min(self.timeout), read)
     }
 
-    /// Its one row.
+    /// Returns the single row of a query on a dynamic performance view.
     pub(crate) fn one<T>(
         &mut self,
         query: Statement,
@@ -143,7 +145,7 @@ impl Link {
         self.glance(query, read)?.pop().ok_or(none)
     }
 
-    /// All rows of a view of the dictionary, which may take long.
+    /// Returns all rows of a dictionary query, which may be slow.
     pub(crate) fn list<T>(
         &mut self,
         query: Statement,
@@ -161,7 +163,7 @@ impl Link {
         let mut all = Vec::new();
         let mut take =
             |cells: &mut Cells| read(cells).map(|row| all.push(row)).map(ControlFlow::Continue);
-        // ORA-00942 does not say which.
+        // ORA-00942 does not name the missing view.
         let view = query
             .sql
             .split(" FROM ")
@@ -175,8 +177,8 @@ impl Link {
         Ok(all)
     }
 
-    /// Gives the rows of a query to `take`, until that breaks. Here alone a time-out is told from a lost connection:
-    /// less can be asked for.
+    /// Passes a query's rows to `take` until it breaks. Only this method distinguishes a timeout
+    /// from a lost connection, because its caller can retry with a smaller query.
     pub(crate) fn stream(
         &mut self,
         query: Statement,
@@ -193,11 +195,11 @@ impl Link {
         take: Take<'_>,
     ) -> Result<(), SessionError> {
         let left = self.end.map(|end| end.saturating_duration_since(Instant::now()));
-        // To the driver no time is no limit.
+        // The driver treats a zero timeout as unlimited.
         let timeout = left.map_or(timeout, |left| left.max(Duration::from_millis(1)).min(timeout));
         let (deadline, (answers, coming)) = (Instant::now() + timeout, mpsc::sync_channel(0));
         if let Some(requests) = &self.requests {
-            // Where its thread has ended no answer comes, which is said below.
+            // If the thread has ended, the loop below reports the closed channel.
             let _ = requests.send(Request { statement, fetch, timeout, answers });
         } else {
             drop(answers);
@@ -228,7 +230,7 @@ impl Link {
     }
 }
 
-/// Takes a row, and says whether more are wanted.
+/// A callback that consumes a row and returns whether to continue.
 pub(crate) type Take<'a> = &'a mut dyn FnMut(&mut Cells) -> Result<ControlFlow<()>, SessionError>;
 
 fn lost(message: impl Into<String>) -> SessionError {

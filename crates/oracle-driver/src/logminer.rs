@@ -7,13 +7,13 @@ use highwater_oracle::{Dictionary, ErrorClass, MiningStart, RedoLog, Scn, Sessio
 use crate::link::Link;
 use crate::statement::{Binds, Statement};
 
-/// LogMiner was not started.
+/// The ORA code for "LogMiner was not started".
 const NOT_STARTED: u32 = 1307;
 
-/// How long a build may take; it waits for DDL that is under way.
+/// Timeout of a dictionary build, which waits for running DDL.
 const BUILD: Duration = Duration::from_secs(6 * 3_600);
 
-/// Ends the LogMiner session, and gives the next one these logs.
+/// Ends the LogMiner session and registers these logs for the next one.
 pub(crate) fn set_logs(link: &mut Link, logs: &[RedoLog]) -> Result<(), SessionError> {
     end(link)?;
     for (nth, log) in logs.iter().enumerate() {
@@ -46,8 +46,9 @@ pub(crate) fn start(link: &mut Link, start: &MiningStart) -> Result<(), SessionE
     link.execute(Statement::new(call).with(binds))
 }
 
-/// A log is added by the name of its file, and an online one may hold a later sequence by then. Of several
-/// threads LogMiner need not miss the earlier one.
+/// Checks that LogMiner registered the expected log sequences. Logs are added by file name, and an
+/// online log may have been reused in the meantime. With several threads, LogMiner may not notice
+/// the missing sequence.
 fn check_added(link: &mut Link, logs: &[RedoLog]) -> Result<(), SessionError> {
     if logs.is_empty() {
         return Ok(());
@@ -65,7 +66,8 @@ fn check_added(link: &mut Link, logs: &[RedoLog]) -> Result<(), SessionError> {
 }
 
 pub(crate) fn end(link: &mut Link) -> Result<(), SessionError> {
-    // The error is caught on the server, which saves the exchange of markers that each one costs before 23ai.
+    // Catch the error on the server. Before 23ai, every returned error costs an extra marker
+    // exchange.
     link.execute(Statement::new(format!(
         "BEGIN DBMS_LOGMNR.END_LOGMNR; EXCEPTION WHEN OTHERS THEN IF SQLCODE <> -{NOT_STARTED} THEN RAISE; END IF; END;"
     )))

@@ -1,4 +1,4 @@
-//! The redo logs that the control file knows.
+//! Queries for the redo logs that the control file lists.
 
 use highwater_oracle::{LogPlace, LogQuery, RedoLog, RedoThread, Scn, SessionError};
 
@@ -6,7 +6,8 @@ use crate::cells::Cells;
 use crate::link::Link;
 use crate::statement::Statement;
 
-/// Online logs are asked for first: one that is archived and overwritten meanwhile is then in the second list.
+/// Lists the logs that match `query`. Online logs are queried first, so that one that is archived
+/// and overwritten in between still appears in the archived list.
 pub(crate) fn logs(
     link: &mut Link,
     query: &LogQuery,
@@ -31,7 +32,7 @@ fn online(link: &mut Link) -> Result<Vec<RedoLog>, SessionError> {
     let logs = link.glance(query, |row| {
         let (group, is_current) = (row.text()?, row.is("CURRENT")?);
         let (thread, sequence, first) = (RedoThread(row.number()?), row.number()?, row.scn()?);
-        // Each release has another number for the end of the log that is being written.
+        // Each release reports a different end SCN for the current log.
         let next = if is_current { Scn::MAX } else { row.scn()? };
         let name =
             members.iter().filter(|(of, _)| *of == group).map(|(_, member)| member.clone()).min();

@@ -1,4 +1,4 @@
-//! The newest archived logs, mined without a filter and counted.
+//! Builds the redo profile by mining the newest archived logs without a filter.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -16,13 +16,13 @@ use crate::link::{Link, Login};
 use crate::statement::Statement;
 use crate::{logminer, logs};
 
-/// Rows that are fetched at a time; they are short.
+/// Rows per fetch. The rows are short.
 const FETCH: u32 = 1_000;
 
-/// Hours of which the archived logs are counted.
+/// Number of hours of archived logs that the profile covers.
 const HOURS: i64 = 24;
 
-/// Of the statements only those of DDL are fetched, which have no values of rows.
+/// The selected columns. `SQL_REDO` is fetched only for DDL, which contains no row values.
 const COLUMNS: &str = "OPERATION_CODE, SRC_CON_ID, SRC_CON_NAME, SEG_OWNER, TABLE_NAME, \
                        CASE WHEN OPERATION_CODE = 5 THEN SQL_REDO END";
 
@@ -47,7 +47,8 @@ pub(crate) fn profile(
     Ok(profile)
 }
 
-/// One of each thread; one in all where a range is named, which has the rows of every thread.
+/// Returns the newest archived log of each thread. In range mode one log suffices, because its SCN
+/// range covers all threads.
 fn newest(link: &mut Link, topology: &Topology) -> Result<Vec<RedoLog>, SessionError> {
     let query = LogQuery {
         from: Scn(0),
@@ -68,7 +69,8 @@ fn start(log: &RedoLog, topology: &Topology) -> MiningStart {
     MiningStart { logs, start: log.first, end: log.next.previous(), dictionary: Dictionary::Online }
 }
 
-/// LogMiner ends with the connection.
+/// Mines one range and adds its rows to the profile. Closing the connection ends the LogMiner
+/// session.
 fn count(
     link: &mut Link,
     start: &MiningStart,

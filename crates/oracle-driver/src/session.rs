@@ -1,4 +1,4 @@
-//! What the engine asks of a database, over the driver.
+//! The engine's `Session` trait, implemented with the driver.
 
 use std::ops::ControlFlow;
 
@@ -17,15 +17,15 @@ use crate::statement::{Statement, quoted};
 use crate::table::TableReaders;
 use crate::{contents, instance, logminer, logs};
 
-/// One connection for LogMiner and the views, and others for tables once any are read.
+/// A session with one connection for LogMiner and the views, and further ones for reading tables.
 pub(crate) struct DriverSession {
     login: Login,
     link: Link,
-    /// Of the incarnation that it is connected to.
+    /// The RESETLOGS SCN of the connected incarnation.
     resetlogs: Scn,
-    /// As it was at the last start of LogMiner: it is put forward and back.
+    /// The clock at the last LogMiner start. It is reread because its UTC offset can change.
     clock: Clock,
-    /// As they were when the dictionary was asked last.
+    /// The containers at the last dictionary query.
     containers: Containers,
     fetch: FetchSize,
     /// The logs of the LogMiner session. Empty if the next step needs a new session.
@@ -51,7 +51,7 @@ impl DriverSession {
         })
     }
 
-    /// Whether what the dictionary says is of all containers that are captured.
+    /// Rereads the containers and checks that all captured ones are open.
     fn check_containers(&mut self) -> Result<(), SessionError> {
         self.containers = Containers::read(&mut self.link)?;
         self.containers.check_open(&self.login.database.pdbs)
@@ -111,7 +111,7 @@ impl Session for DriverSession {
 
     fn end_mining(&mut self) {
         self.mined_logs.clear();
-        // It ends with its connection, too.
+        // Ignore errors: closing the connection also ends LogMiner.
         let _ = logminer::end(&mut self.link);
     }
 

@@ -4,28 +4,28 @@ use crate::dictionary;
 use crate::grants::{self, Grant, Grantee, OF_TABLES, PACKAGES, Platform};
 use crate::table::national;
 
-/// What Oracle asks of whoever runs LogMiner.
+/// The privileges that Oracle requires for LogMiner.
 const OF_MINING: [&str; 4] =
     ["CREATE SESSION", "LOGMINING", "SELECT ANY TRANSACTION", "EXECUTE_CATALOG_ROLE"];
 
-/// For how long archived logs are to be kept: a weekend.
+/// Recommended retention of archived logs in hours, enough for a weekend.
 const RETENTION_H: u64 = 72;
 
-/// A database that is to be prepared. Names are written as they are given.
+/// The parameters of the setup script. Names are written to the script unchanged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setup {
-    /// The user that is made.
+    /// The user to create.
     pub user: String,
-    /// See [`Platform`].
+    /// The database's platform. See [`Platform`].
     pub platform: Platform,
-    /// Whether that is a common user in the root of a database with containers.
+    /// Whether the user is a common user in the root of a container database.
     pub is_common: bool,
-    /// Pluggable databases that are to open with their instance.
+    /// The pluggable databases that should open when their instance starts.
     pub pdbs: Vec<String>,
 }
 
 impl Setup {
-    /// For SQL*Plus or SQLcl, which asks for the password.
+    /// Returns the script for SQL*Plus or SQLcl. It prompts for the password.
     pub fn script(&self) -> String {
         [self.user(), self.grants(), self.logging()].map(|part| part.join("\n")).join("\n\n")
     }

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use highwater_oracle::{Scn, TableName};
 
-/// The value of a placeholder. Times are bound as texts, with their mask in the statement: the driver binds every
-/// time as a TIMESTAMP without a zone.
+/// A bind value. Times are bound as text with a format mask in the statement, because the driver
+/// binds every time as a TIMESTAMP without a zone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Bind {
     Number(u64),
@@ -36,12 +36,12 @@ impl From<&str> for Bind {
     }
 }
 
-/// Binds of a statement that is being written, in the order of its text.
+/// The bind values of a statement under construction, in text order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Binds(pub(crate) Vec<Bind>);
 
 impl Binds {
-    /// The placeholder of one more.
+    /// Adds a bind value and returns its placeholder.
     pub(crate) fn add(&mut self, bind: impl Into<Bind>) -> String {
         self.0.push(bind.into());
         format!(":{}", self.0.len())
@@ -60,10 +60,11 @@ impl Statement {
         Self { sql: sql.into(), binds: Vec::new() }
     }
 
-    /// A query; `from` has its WHERE, too.
+    /// Builds a query. `from` includes the WHERE clause.
     ///
-    /// A server says of each row which columns are as in the row before, and may say nothing where none is. The
-    /// driver then goes by what was said last. With a constant among the columns there is always something to say.
+    /// For each row, the server flags the columns that repeat the previous row, and may omit the
+    /// flags if none does. The driver then wrongly reuses the last flags. A constant column always
+    /// repeats, so it is added to every query.
     pub(crate) fn select(columns: &str, from: &str) -> Self {
         Self::new(format!("SELECT {columns}, 0 FROM {from}"))
     }
@@ -80,12 +81,13 @@ impl Statement {
     }
 }
 
-/// A name as it is in the dictionary. No name has a double quote, so one that has finds nothing.
+/// Quotes an identifier exactly as the dictionary stores it. No Oracle name contains a double
+/// quote, so such a name matches nothing.
 pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// A table in its container.
+/// Returns the quoted `OWNER.TABLE` name, without the container.
 pub(crate) fn qualified(table: &TableName) -> String {
     format!("{}.{}", quoted(&table.owner), quoted(&table.table))
 }
@@ -98,7 +100,7 @@ pub(crate) fn joined<T: Display>(items: impl IntoIterator<Item = T>, between: &s
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(between)
 }
 
-/// One of these conditions holds, in parentheses.
+/// Joins conditions with OR, in parentheses. An empty list is false.
 pub(crate) fn any_of(conditions: impl IntoIterator<Item = String>) -> String {
     match joined(conditions, " OR ") {
         none if none.is_empty() => "1 = 0".to_owned(),
@@ -106,7 +108,7 @@ pub(crate) fn any_of(conditions: impl IntoIterator<Item = String>) -> String {
     }
 }
 
-/// A column is one of these literals, of which a list may have so many (ORA-01795).
+/// Builds `column IN (…)`, split into lists of at most `most` items (ORA-01795).
 pub(crate) fn is_in<T: Display>(column: &str, items: &[T], most: usize) -> String {
     any_of(items.chunks(most.max(1)).map(|list| format!("{column} IN ({})", joined(list, ", "))))
 }

@@ -1,8 +1,9 @@
-//! A panic of the driver must not take the server with it.
+//! Prevents a driver panic from aborting the server.
 //!
-//! It poisons the lock of its connection, on which the `Drop` of a statement then panics again, and a panic while
-//! unwinding aborts the process. `Statement::query` owns its statement, so no caller can keep that from being
-//! dropped. Hence a thread that panics with a connection does not unwind at all: it says so, and stands still.
+//! A panic poisons the connection's lock. The `Drop` of a statement then panics again, and a panic
+//! during unwinding aborts the process. `Statement::query` owns its statement, so no caller can
+//! prevent that drop. A connection's thread therefore never unwinds: it reports the panic and parks
+//! forever.
 
 use std::cell::RefCell;
 use std::panic::{self, PanicHookInfo};
@@ -14,7 +15,7 @@ thread_local! {
     static LAST_WORDS: RefCell<Option<LastWords>> = const { RefCell::new(None) };
 }
 
-/// Does `work`. If that panics, `last_words` is given the message and this never returns.
+/// Runs `work`. If it panics, `last_words` receives the message and this function never returns.
 pub(crate) fn never<T>(last_words: impl FnOnce(&str) + 'static, work: impl FnOnce() -> T) -> T {
     static HOOKED: Once = Once::new();
     HOOKED.call_once(|| {
@@ -42,7 +43,7 @@ fn stand_still(info: &PanicHookInfo<'_>) {
 mod tests {
     use std::sync::mpsc;
 
-    /// As the driver's statement behind a poisoned lock.
+    /// Panics on drop, like the driver's statement with a poisoned lock.
     struct PanicsAgain;
 
     impl Drop for PanicsAgain {

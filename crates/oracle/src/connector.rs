@@ -1,4 +1,4 @@
-//! The connector: one value for all Oracle sources.
+//! The Oracle source connector. One instance serves all Oracle sources.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -22,17 +22,18 @@ use crate::settings::{
 use crate::task::OracleTask;
 use crate::{OracleError, Session, orders, reports};
 
-/// Names that `connector.class` may give.
+/// Accepted values of `connector.class`.
 const CLASSES: &[&str] =
     &["io.highwater.oracle.OracleConnector", "oracle", "OracleConnector", INHERITED_CLASS];
 
-/// Code of a configuration that does not hold together.
+/// Error code for an invalid configuration.
 const CONFIG: &str = "CONFIG_INVALID";
 
-/// How long the doctor asks: less than the worker waits, so that what it has found is shown.
+/// Time limit of the doctor's checks. It is shorter than the worker's timeout, so that partial
+/// findings are still shown.
 const EXAMINATION: Duration = Duration::from_secs(8);
 
-/// Captures the changes of Oracle databases; see the crate.
+/// Source connector that captures changes from Oracle databases with LogMiner.
 pub struct OracleConnector {
     definition: ConfigDef,
     sessions: Arc<dyn Sessions>,
@@ -45,7 +46,7 @@ impl fmt::Debug for OracleConnector {
 }
 
 impl OracleConnector {
-    /// A connector whose sessions come from there.
+    /// Creates a connector that opens its database sessions through `sessions`.
     pub fn new(sessions: Arc<dyn Sessions>) -> Self {
         Self { definition: definition(), sessions }
     }
@@ -146,7 +147,8 @@ impl SourceConnector for OracleConnector {
         self.check_move(config, change, change.allow_skip).await
     }
 
-    /// OSO's documented procedure moves forward with Kafka Connect's own request (rule P8).
+    /// Checks an offset change made through Kafka Connect's API. Forward moves are allowed, because
+    /// OSO's documented procedure makes them that way (rule P8).
     async fn check_plain_offset_change(
         &self,
         config: &Config,
@@ -219,7 +221,8 @@ impl SourceConnector for OracleConnector {
         session_factory::aside(move || orders::outcome(&*sessions, &settings, &order)).await
     }
 
-    /// `cdc.on.decode.error` decides, and `cdc.dlq.topic` holds the dead letters.
+    /// Returns true: `cdc.on.decode.error` sets the policy, and `cdc.dlq.topic` holds the dead
+    /// letters.
     fn has_own_error_handling(&self) -> bool {
         true
     }
@@ -228,14 +231,15 @@ impl SourceConnector for OracleConnector {
         problems(config)
     }
 
-    /// A folder of spilled changes is cleared at a start.
+    /// Claims the spill directory for this connector alone, because it is cleared at each start.
     fn claims(&self, config: &Config) -> Vec<Claim> {
         let Ok(settings) = Settings::new(config) else { return Vec::new() };
         let what = format!("the spill directory {}", settings.buffer.spill_dir.display());
         vec![Claim { key: "cdc.buffer.spill.dir", what }]
     }
 
-    /// A stored offset says how many changes of which commit are safe, and redo gives the same ones again.
+    /// Supports exactly-once: the offset counts the delivered changes of a commit, and mining the
+    /// redo again yields the same changes.
     fn exactly_once(&self, _config: &Config) -> ExactlyOnce {
         ExactlyOnce::Supported
     }

@@ -1,4 +1,4 @@
-//! Errors of the engine, with their stable codes.
+//! The engine's errors and their stable codes.
 
 use std::fmt;
 
@@ -8,12 +8,12 @@ use thiserror::Error;
 /// The code of a gap that an operator's forward move left.
 pub(crate) const OFFSET_SKIPPED: &str = "OFFSET_SKIPPED";
 
-/// A stable code, one a condition; each has a page in the reference.
+/// A stable error code. Each identifies one condition and has a page in the reference.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Code {
-    /// CDC-1001: the database cannot be reached, or gave an error that no list knows.
+    /// CDC-1001: the database is unreachable or returned an unclassified error.
     TransientDatabase,
-    /// CDC-1002: a step failed too often in a row.
+    /// CDC-1002: a mining step failed too many times in a row.
     MiningStepRetry,
     /// CDC-2001: the logs of a thread do not cover the range.
     LogGap,
@@ -23,9 +23,9 @@ pub enum Code {
     Decode,
     /// CDC-3002: redo, a spill file or an offset is damaged.
     Corruption,
-    /// CDC-3003: a large object is above its limit.
+    /// CDC-3003: a large object exceeds its size limit.
     LobTooLarge,
-    /// CDC-4001: open transactions are above the bound of their disk.
+    /// CDC-4001: open transactions exceed their disk limit.
     BufferExhausted,
     /// CDC-4002: the transaction journal is damaged.
     JournalCorruption,
@@ -33,30 +33,31 @@ pub enum Code {
     MiningStalled,
     /// CDC-4004: a transaction is open for longer than allowed.
     TransactionTooOld,
-    /// CDC-5001: another database, or one of a shape that is not captured.
+    /// CDC-5001: the database is not the offset's, or its configuration cannot be captured.
     Topology,
     /// CDC-5002: a privilege is missing.
     Privilege,
-    /// CDC-6001: no dictionary decodes rows from before a DDL.
+    /// CDC-6001: no dictionary can decode the rows written before a DDL.
     DictionaryUnavailable,
-    /// CDC-6002: a DDL on a captured table is not known. Its number is taken; no DDL stops a task by its words.
+    /// CDC-6002: an unrecognized DDL on a captured table. The code is reserved; no DDL text stops a
+    /// task.
     UnsupportedDdl,
     /// CDC-6003: a stored layout and the dictionary differ.
     SchemaMismatch,
-    /// CDC-6004: two names come to one.
+    /// CDC-6004: two names map to the same name.
     NameCollision,
-    /// CDC-7001: a transaction that was released commits.
+    /// CDC-7001: a released transaction has committed.
     OrphanReleaseViolation,
     /// CDC-7002: a transaction has lost its session.
     OrphanTransaction,
-    /// CDC-7003: a commit lies below what its thread has acknowledged.
+    /// CDC-7003: a commit precedes the last acknowledged commit of its thread.
     CommitBelowFloor,
-    /// CDC-8001: undo for a snapshot is gone.
+    /// CDC-8001: the undo that a snapshot needs has expired.
     SnapshotTooOld,
 }
 
 impl Code {
-    /// The code as it stands in messages and pages.
+    /// Returns the code as it appears in messages and documentation.
     pub const fn text(self) -> &'static str {
         match self {
             Self::TransientDatabase => "CDC-1001",
@@ -83,7 +84,7 @@ impl Code {
         }
     }
 
-    /// Who has to act.
+    /// Returns the error's category, which tells the operator where to act.
     pub const fn kind(self) -> ErrorKind {
         match self {
             Self::TransientDatabase
@@ -110,7 +111,7 @@ impl Code {
         }
     }
 
-    /// Whether the task tries again by itself.
+    /// Returns true if the task retries automatically.
     pub const fn is_retried(self) -> bool {
         matches!(self, Self::TransientDatabase | Self::MiningStepRetry)
     }
@@ -126,23 +127,23 @@ impl fmt::Display for Code {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{code}: {what}. Do: {remedy}.")]
 pub struct OracleError {
-    /// See [`Code`].
+    /// The stable error code.
     pub code: Code,
-    /// What happened, and to what, with its numbers.
+    /// Description of the failure, with the affected object and relevant numbers.
     pub what: String,
-    /// What to do.
+    /// The action that resolves the failure.
     pub remedy: String,
 }
 
 impl OracleError {
-    /// An error with this code.
+    /// Creates an error from its code, description and remedy.
     pub fn new(code: Code, what: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { code, what: what.into(), remedy: remedy.into() }
     }
 }
 
 impl OracleError {
-    /// What did not work for a reason of this process, and may work when it is tried again.
+    /// Creates a retryable error for a failure inside this process.
     pub(crate) fn again(what: impl Into<String>) -> Self {
         Self::new(Code::TransientDatabase, what, BY_ITSELF)
     }

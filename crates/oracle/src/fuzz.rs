@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets (rule T5): one function per parser, run by `testing/fuzz`. Each accepts arbitrary
+//! bytes. A panic, or high memory use for a small input, is a bug.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use crate::statement::{
 };
 use highwater_cdc::snapshot::Signal;
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// All fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("oracle-statement", statement),
     ("oracle-lob", lob),
@@ -32,7 +32,8 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("oracle-signal", signal),
 ];
 
-/// What one reading accepts, the relaxed one reads alike, and it can be written again; a fault lies inside the text.
+/// Checks that relaxed parsing agrees with strict parsing, that parsed SQL round-trips, and that
+/// error offsets lie within the text.
 fn statement(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let relaxed = read_row(&text, Quoting::Relaxed);
@@ -70,7 +71,7 @@ fn ddl(input: &[u8]) {
     let _ = read_ddl(&String::from_utf8_lossy(input));
 }
 
-/// Whatever a line is, the answer is a line of JSON.
+/// Checks that any input line yields one line of JSON.
 fn line(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     for quoting in [Quoting::Strict, Quoting::Relaxed] {
@@ -80,7 +81,8 @@ fn line(input: &[u8]) {
     }
 }
 
-/// A step is cut behind each statement that gives a table other object numbers or another name.
+/// Checks that every statement that changes a table's object numbers or name also ends a mining
+/// step.
 fn ddl_class(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let changes = matches!(
@@ -90,7 +92,7 @@ fn ddl_class(input: &[u8]) {
     assert!(!changes || refreshes_objects(&text));
 }
 
-/// What is read from a stored description is written so that it is read again.
+/// Checks that a stored table description round-trips.
 fn table_version(input: &[u8]) {
     let Ok(stored) = serde_json::from_slice::<TableDescription>(input) else { return };
     let Ok(version) = LayoutVersion::read(&stored) else { return };
@@ -98,7 +100,7 @@ fn table_version(input: &[u8]) {
     assert_eq!(again, Ok(version));
 }
 
-/// What is read of an offset, however it was edited, can be explained, and is written so that it is read again.
+/// Checks that any readable offset, however it was edited, can be explained and round-trips.
 fn offset(input: &[u8]) {
     let Ok(stored) = serde_json::from_slice::<SourceOffset>(input) else { return };
     let Ok(position) = Position::read(&stored) else { return };
@@ -120,7 +122,8 @@ fn config(input: &[u8]) {
 mod tests {
     use super::*;
 
-    /// The entries on every beginning of every case, as text and as a line.
+    /// Runs the fuzz targets on every prefix of each case's SQL, and the line decoder on a
+    /// truncated line.
     #[test]
     fn no_beginning_of_a_case_harms() {
         for case in include_str!("../tests/oracle/cases/sql_redo.jsonl").lines() {

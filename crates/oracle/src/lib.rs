@@ -1,17 +1,18 @@
-//! Captures the changes of an Oracle database through LogMiner, in the order in which each redo thread
-//! wrote its commits.
+//! Captures changes from an Oracle database through LogMiner, in the commit order of each redo
+//! thread.
 //!
-//! The cursor is a redo byte address a thread, never an SCN: redo of a private strand reaches the log
-//! late, under its old SCN. A step of the log is read whole and then applied; rows wait in a
-//! transaction buffer until their commit is seen; every record carries the position after which a
-//! restart must continue.
+//! The cursor is one redo byte address per thread, never an SCN, because redo from a private strand
+//! reaches the log late, under its old SCN. Each mining step is read completely and then applied.
+//! Rows wait in a transaction buffer until their commit is seen. Every record carries the position
+//! after which a restart must continue.
 //!
-//! The modules, along the flow of data:
+//! The modules, in the order of the data flow:
 //!
-//! - [`Session`]: all that the engine asks of a database. `highwater_oracle_driver` implements it.
+//! - [`Session`]: all database access that the engine needs. `highwater_oracle_driver` implements
+//!   it.
 //! - [`mining`]: chooses logs and reads one step of redo. [`statement`] parses its SQL.
 //! - [`transaction`]: buffers open transactions. [`schema`] tracks table layouts through DDL.
-//! - [`delivery`]: hands committed changes to `highwater_cdc`, which makes the records.
+//! - [`delivery`]: hands committed changes to `highwater_cdc`, which builds the records.
 //! - [`position`], [`snapshot`]: the stored offset.
 //! - [`engine`] drives these, and `task` runs it on a thread for the worker.
 //! - `orders`, `reports`, [`translation`]: operator actions, and other products' configurations.

@@ -1,4 +1,4 @@
-//! Where sessions come from: the one place that knows a driver.
+//! The session factory, through which the connector reaches a driver.
 
 use std::time::Duration;
 
@@ -14,20 +14,22 @@ use crate::{ErrorClass, OracleError, RedoProfile};
 
 /// Opens sessions with databases.
 pub trait Sessions: Send + Sync {
-    /// A session with a database, whose statements run as they say. May take as long as a login does.
+    /// Opens a session whose statements use the given query settings. Blocks for as long as the
+    /// login takes.
     ///
     /// # Errors
-    /// As every call of a [`Session`].
+    /// Fails like any call of a [`Session`].
     fn open(
         &self,
         database: &DatabaseSettings,
         queries: &QuerySettings,
     ) -> Result<Box<dyn Session>, SessionError>;
 
-    /// All that is wrong with a database for this connector, as far as it is found in time. Writes nothing.
+    /// Checks a database for this connector, and returns the problems found within the time limit.
+    /// Writes nothing.
     ///
     /// # Errors
-    /// When there is no logon.
+    /// Fails if the login fails.
     fn examine(
         &self,
         _settings: &Settings,
@@ -37,10 +39,10 @@ pub trait Sessions: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Counts the archived logs, and the rows of the newest ones until the time is used up.
+    /// Counts the archived logs, and the rows of the newest ones until the time limit expires.
     ///
     /// # Errors
-    /// As every call of a [`Session`].
+    /// Fails like any call of a [`Session`].
     fn redo_profile(
         &self,
         _settings: &Settings,
@@ -51,10 +53,10 @@ pub trait Sessions: Send + Sync {
     }
 }
 
-/// A session, and its answer to a first question.
+/// Opens a session, runs `question` on it, and returns the session and the result.
 ///
 /// # Errors
-/// CDC-1001 where the database cannot be asked, and what the question gives.
+/// Fails with CDC-1001 if the database is unreachable, or with the error of `question`.
 pub(crate) fn ask<T, E: Into<MiningError>>(
     sessions: &dyn Sessions,
     settings: &Settings,
@@ -66,10 +68,10 @@ pub(crate) fn ask<T, E: Into<MiningError>>(
     Ok((session, answer))
 }
 
-/// Whether a first start could begin where `cdc.start.scn` says. Writes nothing.
+/// Checks that a first start could begin at `cdc.start.scn`. Writes nothing.
 ///
 /// # Errors
-/// What that start would stop with.
+/// Returns the error with which that start would fail.
 pub fn try_first_start(sessions: &dyn Sessions, settings: &Settings) -> Result<(), OracleError> {
     let start = |session: &mut dyn Session| {
         let topology = Topology::probe(session, &settings.mining, None)?;
@@ -78,10 +80,10 @@ pub fn try_first_start(sessions: &dyn Sessions, settings: &Settings) -> Result<(
     ask(sessions, settings, start).map(drop)
 }
 
-/// Does what waits for a database on a thread that may wait.
+/// Runs blocking database work on Tokio's blocking thread pool.
 ///
 /// # Errors
-/// Those of the work, and CDC-1001 where it ends in a panic.
+/// Returns the work's error, or CDC-1001 if it panics.
 pub(crate) async fn aside<T: Send + 'static, E: From<OracleError> + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, E> {

@@ -10,10 +10,10 @@ use crate::{Code, OracleError};
 pub struct Snapshot(pub(crate) Progress);
 
 impl Snapshot {
-    /// Reads the field, if the offset has it.
+    /// Parses the offset's `snapshot` field, if present.
     ///
     /// # Errors
-    /// CDC-3002 when it has another version or is not valid.
+    /// Fails with CDC-3002 if it is invalid or has another version.
     pub fn read(block: Option<&str>) -> Result<Self, OracleError> {
         Progress::read(block).map(Self).map_err(|fault| {
             OracleError::new(

@@ -21,15 +21,15 @@ use crate::{Backend, Ora, Statements};
 pub use grants::Grants;
 use session::InstanceSession;
 
-/// Of the database's host: not UTC, so that a client which takes its times for that is wrong.
+/// Time zone of the database host. It is not UTC, to expose clients that assume UTC.
 const ZONE: Offset = jiff::tz::offset(2);
 
-/// What a database is beside its redo. A test may change it at any time.
+/// The state of a database apart from its redo. A test may change it at any time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Shape {
-    /// Whether it is a physical standby that is open for reading.
+    /// True for a physical standby that is open read-only.
     pub is_standby: bool,
-    /// A pluggable database that is closed, and so missing from the dictionary.
+    /// A pluggable database that is closed, and therefore missing from the dictionary.
     pub closed_pdb: Option<String>,
     /// Views that the user may not read.
     pub denied: BTreeSet<String>,
@@ -38,11 +38,12 @@ pub struct Shape {
     /// The database character set of a database whose national character set is UTF8. `None` stands for AL32UTF8
     /// with AL16UTF16.
     pub national_utf8: Option<String>,
-    /// What a column says in every row, by `VIEW.COLUMN`; digits are a number.
+    /// Overrides the value of a column in every row, keyed by `VIEW.COLUMN`. A string of digits
+    /// becomes a number.
     pub said: BTreeMap<String, String>,
 }
 
-/// Answers SQL from a simulation. Clones are the same one.
+/// Answers SQL statements from a simulation. Clones share their state.
 #[derive(Clone)]
 pub struct Instance {
     simulation: Simulation,
@@ -52,17 +53,17 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// A primary database, all of it open.
+    /// Creates a primary database with all containers open.
     pub fn new(simulation: Simulation) -> Self {
         Self { simulation, shape: Arc::default(), heard: Arc::default() }
     }
 
-    /// See [`Shape`].
+    /// Locks and returns the [`Shape`].
     pub fn shape(&self) -> MutexGuard<'_, Shape> {
         self.shape.lock()
     }
 
-    /// What it was asked for so far: views, tables and procedures, by name.
+    /// Returns the names of the views, tables and procedures that statements have used so far.
     pub fn heard(&self) -> BTreeSet<String> {
         self.heard.lock().keys().cloned().collect()
     }
@@ -72,8 +73,8 @@ impl Instance {
         self.heard.lock().get(name).copied().unwrap_or(0)
     }
 
-    /// The containers whose tables the dictionary shows, each with its name where it is a pluggable database. From
-    /// inside of one that is the first alone.
+    /// Returns the containers whose tables the dictionary shows, with the names of pluggable
+    /// databases. Inside a pluggable database, returns only the first container.
     fn containers(&self) -> Vec<(u32, Option<String>)> {
         let mut containers = self.simulation.containers();
         containers.truncate(if self.simulation.is_in_pdb() { 1 } else { usize::MAX });
@@ -101,7 +102,7 @@ impl From<SessionError> for Ora {
     }
 }
 
-/// What a clock shows at a time, in microseconds since 1970.
+/// Converts microseconds since 1970 to the local time in `zone`.
 fn shown(time_us: i64, zone: Offset) -> DateTime {
     zone.to_datetime(jiff::Timestamp::from_microsecond(time_us).unwrap_or_default())
 }

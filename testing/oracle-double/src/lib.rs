@@ -1,11 +1,13 @@
-//! A server that speaks Oracle's protocol, over a simulated database.
+//! A server that implements Oracle's wire protocol on top of a simulated database.
 //!
-//! [`Double`] is the listener and the protocol; real drivers keep it honest. [`Instance`] stands behind it and answers
-//! SQL from a [`Simulation`](highwater_oracle_sim::Simulation). It evaluates queries itself, so a wrong WHERE
-//! gives wrong rows. Invalid SQL and missing [`Grants`] get Oracle's error, and SQL that it does not implement is
-//! rejected too.
+//! [`Double`] implements the listener and the protocol, and is tested with real drivers.
+//! [`Instance`] is its backend and answers SQL from a
+//! [`Simulation`](highwater_oracle_sim::Simulation). It evaluates queries itself, so a wrong WHERE
+//! clause returns wrong rows. Invalid SQL and missing [`Grants`] get Oracle's error. SQL that it
+//! does not implement is rejected too.
 //!
-//! It proves what a client sends and does with the answers, and not that Oracle gives those answers.
+//! Tests with this server verify what a client sends and how it handles the responses. They do not
+//! prove that Oracle gives those responses.
 //!
 //! ```
 //! use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Serves a simulated database that goes on by the clock, until it is killed.
+//! Serves a simulated database that advances in real time, until the process is killed.
 
 use std::error::Error;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! As much SQL as the source speaks: a query of views or tables, with a condition and an order.
+//! The SQL subset that the Oracle source uses: SELECT from views or tables, with WHERE and ORDER
+//! BY.
 
 mod expression;
 mod function;

@@ -1,10 +1,11 @@
-//! The server's side of Oracle's protocol: packets (TNS) and the calls inside them (TTC).
+//! The server side of Oracle's protocol: packets (TNS) and the calls inside them (TTC).
 //!
-//! Oracle publishes no specification. Every layout here is what its three thin drivers, whose
-//! source is open, write and read; a field that none of them looks at is sent as zero.
+//! Oracle publishes no specification. The layouts here follow Oracle's three open-source thin
+//! drivers. A field that none of them reads is sent as zero.
 //!
-//! A [`Double`] gives each connection a `conversation` over a `link`: `connect`, `negotiation`,
-//! `logon`, and then a `session` with its cursors, which asks the [`Backend`] what SQL means.
+//! A [`Double`] runs a `conversation` over a `link` for each connection. The stages are `connect`,
+//! `negotiation`, `logon` and then a `session`, which holds the cursors and passes SQL to the
+//! [`Backend`].
 
 mod backend;
 mod call;

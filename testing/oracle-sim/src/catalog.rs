@@ -1,4 +1,5 @@
-//! What the database's own views show, for a server in front of it. Nothing fails here by chance.
+//! The content of the database's views, for a protocol server in front of it. No faults are
+//! injected here.
 
 use highwater_oracle::{ClientSession, LogQuery, RedoLog, Scn, TableLayout};
 
@@ -14,18 +15,19 @@ pub struct CatalogTable {
     pub container: u32,
     /// Name, columns and keys.
     pub layout: TableLayout,
-    /// Its own `OBJECT_ID`.
+    /// The table's own `OBJECT_ID`.
     pub own: u64,
-    /// Those of its partitions, or of its top index.
+    /// The `OBJECT_ID`s of its partitions or its top index.
     pub parts: Vec<u64>,
-    /// Whether it has a top index.
+    /// Whether the table is index-organised, and so has a top index.
     pub is_index_organised: bool,
-    /// Object, file and block of each of its rows, committed or not; of an index-organised one none.
+    /// The object, file and block of each row, committed or not. Empty for an index-organised
+    /// table.
     pub blocks: Vec<(u64, u64, u64)>,
 }
 
 impl Simulation {
-    /// All tables.
+    /// Returns all existing tables.
     pub fn catalog(&self) -> Vec<CatalogTable> {
         let database = self.database.lock();
         let listed = |table: &Table| CatalogTable {
@@ -39,22 +41,22 @@ impl Simulation {
         database.tables.iter().filter(|table| !table.is_dropped).map(listed).collect()
     }
 
-    /// The containers that have tables, each with its name where it is a pluggable database.
+    /// Returns the id of each container with tables, and its name if it is a pluggable database.
     pub fn containers(&self) -> Vec<(u32, Option<String>)> {
         schema::containers(&self.database.lock().settings)
     }
 
-    /// Whether sessions are inside of a pluggable database.
+    /// Returns true if sessions connect inside a pluggable database.
     pub fn is_in_pdb(&self) -> bool {
         self.database.lock().settings.is_in_pdb
     }
 
-    /// The sessions of its clients.
+    /// Returns the sessions of the simulated clients.
     pub fn client_sessions(&self) -> Vec<ClientSession> {
         self.database.lock().clients.iter().map(|client| client.session.clone()).collect()
     }
 
-    /// The online logs; or with a destination those that are archived there.
+    /// Returns the online logs, or the logs archived at a destination if one is given.
     pub fn logs(&self, archived_at: Option<u32>) -> Vec<RedoLog> {
         let (destination, with_online) = (archived_at.unwrap_or(0), archived_at.is_none());
         self.database.lock().logs(&LogQuery {
@@ -65,12 +67,12 @@ impl Simulation {
         })
     }
 
-    /// `DEST_ID` of each archive destination.
+    /// Returns the `DEST_ID` of each archive destination.
     pub fn destinations(&self) -> Vec<u32> {
         database::destinations().collect()
     }
 
-    /// The time, in microseconds since 1970.
+    /// Returns the simulated time, in microseconds since 1970.
     pub fn time_us(&self) -> i64 {
         self.database.lock().clock.time_us()
     }

@@ -9,7 +9,8 @@ use crate::random::Random;
 /// 2026-01-05 08:00:00 UTC, in milliseconds since 1970.
 const FIRST_TIME_MS: i64 = 1_767_600_000_000;
 
-/// The SCN and the time of day. Both rise; the SCN with ties, as redo records of one moment have one.
+/// The SCN and the time of day. Both only increase, and redo records of the same moment share an
+/// SCN.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     scn: u64,
@@ -25,18 +26,19 @@ impl Clock {
         clock
     }
 
-    /// `CURRENT_SCN`.
+    /// Returns `CURRENT_SCN`.
     pub(crate) const fn scn(&self) -> Scn {
         Scn(self.scn)
     }
 
-    /// The time in microseconds since 1970. `TIMESTAMP` is a DATE: whole seconds.
+    /// Returns the time in microseconds since 1970, in whole seconds because LogMiner's `TIMESTAMP`
+    /// is a DATE.
     pub(crate) const fn time_us(&self) -> i64 {
         self.time_ms.div_euclid(1000) * 1_000_000
     }
 
-    /// `TIMESTAMP_TO_SCN`: `None` for a time before the first redo; of a time that is still to come the
-    /// current one.
+    /// Implements `TIMESTAMP_TO_SCN`. Returns `None` for a time before the first redo, and the
+    /// current SCN for a future time.
     pub(crate) fn scn_at(&self, time_us: i64) -> Option<Scn> {
         if time_us > self.time_us() {
             return Some(self.scn());
@@ -48,7 +50,7 @@ impl Clock {
         self.seconds.entry(self.time_us()).or_insert(self.scn);
     }
 
-    /// Time goes by between two actions.
+    /// Advances the time randomly between two actions.
     pub(crate) fn pass(&mut self, random: &mut Random) {
         self.time_ms = self.time_ms.saturating_add_unsigned(random.between(1, 400));
         if random.one_in(4) {
@@ -64,7 +66,7 @@ impl Clock {
         self.note();
     }
 
-    /// The SCN of a redo record: often that of the record before it.
+    /// Returns the SCN for a new redo record, which is often that of the previous record.
     pub(crate) fn tick(&mut self, random: &mut Random) -> Scn {
         if !random.one_in(3) {
             self.scn += random.between(1, 3);
@@ -72,13 +74,13 @@ impl Clock {
         self.scn()
     }
 
-    /// An SCN that no record has yet.
+    /// Advances to an SCN that no record has yet.
     pub(crate) const fn advance(&mut self) -> Scn {
         self.scn += 1;
         self.scn()
     }
 
-    /// Goes past an SCN, as an instance does that reads a block which another has changed.
+    /// Advances past `scn`, as an instance does when it reads a block that another has changed.
     pub(crate) fn pass_scn(&mut self, scn: Scn) {
         self.scn = self.scn.max(scn.0 + 1);
     }

@@ -1,4 +1,4 @@
-//! The simulated database: everything that it is at a moment.
+//! The complete state of the simulated database.
 
 use std::sync::Arc;
 
@@ -20,16 +20,17 @@ use crate::storage::table::{StoredRow, Table};
 use crate::storage::undo::UndoSegments;
 use crate::truth::{Definition, Entry};
 
-/// Sequence of the first log of thread 1. Other threads are a little behind, so that sequences overlap.
+/// Base of the initial log sequence numbers. The threads start slightly apart, so that their
+/// sequences overlap.
 const FIRST_SEQUENCE: u64 = 44;
 
-/// The database.
+/// The simulated database's tables, clients, redo and history.
 #[derive(Clone, Debug)]
 pub(crate) struct Database {
     pub(crate) settings: SimulationSettings,
     pub(crate) random: Random,
     pub(crate) clock: Clock,
-    /// Actions that were done.
+    /// Number of actions run so far.
     pub(crate) actions: u64,
     pub(crate) identity: Identity,
     pub(crate) tables: Vec<Table>,
@@ -37,17 +38,17 @@ pub(crate) struct Database {
     pub(crate) undo: UndoSegments,
     pub(crate) threads: Vec<RedoLogs>,
     pub(crate) archive: Archive,
-    /// Commits of each thread, by redo order.
+    /// The commits of each thread, in redo order.
     pub(crate) books: Vec<Vec<Entry>>,
     pub(crate) definitions: Vec<Definition>,
     pub(crate) builds: Vec<Build>,
     /// The table that a DDL waits for.
     pub(crate) awaited: Option<usize>,
-    /// Until so many actions were done a pluggable database is closed.
+    /// The action count until which a pluggable database is closed.
     pub(crate) closed_until: u64,
-    /// When the logs are reset, if ever.
+    /// The action count at which RESETLOGS occurs, if ever.
     reset_at: Option<u64>,
-    /// How often the instance was started: sessions of an earlier one are broken.
+    /// Number of instance restarts. Sessions from an earlier generation are broken.
     pub(crate) generation: u64,
 }
 
@@ -92,7 +93,7 @@ impl Database {
         self.settings.has(quirk)
     }
 
-    /// Rows that were there before the first redo.
+    /// Creates the rows that exist before the first redo.
     fn fill_tables(&mut self) {
         let scn = self.clock.advance();
         for table in &mut self.tables {
@@ -121,7 +122,7 @@ impl Database {
         self.threads.iter_mut().find(|redo| redo.thread == thread)
     }
 
-    /// A redo record of this moment.
+    /// Builds a redo record with the current SCN and time.
     pub(crate) fn stamp(&mut self, actor: &Arc<Actor>, rows: Vec<Content>, form: Form) -> Record {
         let scn = self.clock.tick(&mut self.random);
         Record { scn, time_us: self.clock.time_us(), actor: Arc::clone(actor), rows, form }
@@ -172,7 +173,7 @@ impl Database {
         }
     }
 
-    /// Opens the database with RESETLOGS when it is time.
+    /// Opens the database with RESETLOGS if that is due.
     pub(crate) fn reset_when_due(&mut self) {
         if self.reset_at.is_some_and(|action| action == self.actions) {
             self.reset_logs();
@@ -210,7 +211,8 @@ impl Database {
         }
     }
 
-    /// Archives what is due or about to be overwritten, and deletes what is too old.
+    /// Archives the logs that are due or about to be overwritten, and deletes expired archived
+    /// logs.
     pub(crate) fn archive_logs(&mut self) {
         let oldest: Vec<_> =
             self.threads.iter().map(|redo| (redo.thread, self.oldest_online(redo))).collect();
@@ -226,7 +228,7 @@ impl Database {
         }
     }
 
-    /// Content that is in no file any more.
+    /// Drops the content of logs that no longer exist in any file.
     fn forget_logs(&mut self, oldest: &[(RedoThread, u64)]) {
         for (redo, (thread, online)) in self.threads.iter_mut().zip(oldest) {
             let archive = &self.archive;
@@ -235,17 +237,17 @@ impl Database {
         }
     }
 
-    /// The oldest sequence that an online log still holds.
+    /// Returns the oldest sequence that an online log still holds.
     fn oldest_online(&self, redo: &RedoLogs) -> u64 {
         (redo.current().sequence + 1).saturating_sub(self.settings.online_logs.max(2))
     }
 
-    /// Whether an online log still holds this sequence.
+    /// Returns true if an online log still holds this sequence.
     pub(crate) fn is_online(&self, redo: &RedoLogs, sequence: u64) -> bool {
         (self.oldest_online(redo)..=redo.current().sequence).contains(&sequence)
     }
 
-    /// Online logs, the current one last, unless it does not show yet.
+    /// Returns a thread's online logs in order. The current log is omitted while it is hidden.
     pub(crate) fn online_logs(&self, redo: &RedoLogs) -> Vec<RedoLog> {
         let is_hidden = self.actions < redo.hidden_until;
         let sequences = self.oldest_online(redo)..=redo.current().sequence - u64::from(is_hidden);
@@ -270,7 +272,7 @@ impl Database {
         }
     }
 
-    /// Logs that overlap a range, copies among them.
+    /// Returns the logs that overlap a range. A log may appear both online and archived.
     pub(crate) fn logs(&self, query: &LogQuery) -> Vec<RedoLog> {
         let overlaps = |log: &RedoLog| log.next > query.from && log.first <= query.to;
         let online = self.threads.iter().flat_map(|redo| self.online_logs(redo));
@@ -303,7 +305,7 @@ fn clients(settings: &SimulationSettings, threads: u32) -> Vec<Client> {
     (0..(threads * settings.clients.max(1)) as usize).map(client).collect()
 }
 
-/// One client in six is of the user that is left out.
+/// Returns a client's user. One client in six is the excluded user.
 fn user(settings: &SimulationSettings, number: usize) -> String {
     match number % 6 {
         5 => settings.excluded_user.clone(),
@@ -312,7 +314,7 @@ fn user(settings: &SimulationSettings, number: usize) -> String {
     }
 }
 
-/// The archive destinations, by number.
+/// Returns the ids of the archive destinations.
 pub(crate) fn destinations() -> impl Iterator<Item = u32> {
     DESTINATIONS.into_iter()
 }

@@ -1,4 +1,4 @@
-//! Errors that the database gives when it is told to.
+//! Fault injection: errors that the simulated database returns on request.
 
 use std::collections::VecDeque;
 
@@ -9,82 +9,82 @@ use crate::quirk::Quirk;
 use crate::random::Random;
 use crate::settings::SimulationSettings;
 
-/// A call of a session.
+/// A session method in which a fault can be injected.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Call {
-    /// `database`.
+    /// The `database` method.
     Database,
-    /// `current_scn`.
+    /// The `current_scn` method.
     CurrentScn,
-    /// `threads`.
+    /// The `threads` method.
     Threads,
-    /// `archive_destinations`.
+    /// The `archive_destinations` method.
     ArchiveDestinations,
-    /// `logs`.
+    /// The `logs` method.
     Logs,
-    /// `start_mining`.
+    /// The `start_mining` method.
     StartMining,
-    /// `rows`.
+    /// The `rows` method.
     Rows,
-    /// `open_transactions`.
+    /// The `open_transactions` method.
     OpenTransactions,
-    /// `is_alive`.
+    /// The `is_alive` method.
     IsAlive,
-    /// `table_objects`.
+    /// The `table_objects` method.
     TableObjects,
-    /// `layout`.
+    /// The `layout` method.
     Layout,
-    /// `scn_at`.
+    /// The `scn_at` method.
     ScnAt,
-    /// `table_rows`.
+    /// The `table_rows` method.
     TableRows,
-    /// `build_dictionary`.
+    /// The `build_dictionary` method.
     BuildDictionary,
-    /// `reconnect`.
+    /// The `reconnect` method.
     Reconnect,
 }
 
-/// When a call fails.
+/// The point at which a call fails.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Moment {
-    /// Before it gives anything.
+    /// Before any result.
     Before,
-    /// After so many rows were given; at the end where there are fewer.
+    /// After this many rows, or at the end if there are fewer.
     AfterRows(u64),
-    /// After all rows were given.
+    /// After all rows.
     AtEnd,
 }
 
-/// Errors that a seeded plan draws from, and how often.
+/// A seeded plan of random faults.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FaultPlan {
-    /// Everything random comes from it.
+    /// The random seed.
     pub seed: u64,
-    /// One call in so many fails.
+    /// One call in this many fails.
     pub one_in: u64,
-    /// Numbers of the errors.
+    /// The ORA codes to choose from.
     pub errors: Vec<u32>,
 }
 
 impl FaultPlan {
-    /// One call in `one_in` fails with an error that an engine must get over: a lost connection, or a
-    /// step that is to be read again.
+    /// Returns a plan in which one call in `one_in` fails with an error that the engine must
+    /// survive: a lost connection, or a step that must be retried.
     pub fn recoverable(seed: u64, one_in: u64) -> Self {
         Self { seed, one_in, errors: vec![3113, 12_541, 1089, 310, 1289, 1291, 1368] }
     }
 }
 
-/// An error of the database by its number, of the class that the capture session gives it.
+/// Builds an ORA error with the class that the capture session would assign.
 pub fn ora(number: u32, message: &str) -> SessionError {
     let class = match number {
-        // The session's own cancel, which a driver tells from that of somebody else.
+        // This is the session's own cancel, which a driver can distinguish from an external one.
         1013 => ErrorClass::Timeout,
         _ => OraClasses::default().class_of(number),
     };
     SessionError { ora: Some(number), class, message: format!("ORA-{number:05}: {message}") }
 }
 
-/// A fault that waits for its call.
+/// A fault scheduled for the next matching call.
 #[derive(Clone, Debug)]
 struct Planned {
     call: Call,
@@ -92,32 +92,32 @@ struct Planned {
     error: SessionError,
 }
 
-/// Faults to come.
+/// The state of fault injection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults {
     planned: VecDeque<Planned>,
     seeded: Option<(FaultPlan, Random)>,
-    /// Draws reads that take too long.
+    /// The generator that selects reads that time out.
     timeouts: Option<Random>,
-    /// Draws reads in which logs are switched.
+    /// The generator that selects reads during which logs are switched.
     switches: Option<Random>,
     /// Whether a query of the current SCN advances it.
     pub(crate) advances_scn: bool,
-    /// How often LogMiner was started.
+    /// Number of LogMiner starts.
     pub(crate) mining_starts: u64,
 }
 
-/// The database goes on in the middle of a read.
+/// Database activity that occurs in the middle of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Disturbance {
-    /// After so many rows.
+    /// Number of rows read before the activity.
     pub(crate) after: u64,
-    /// Until each thread has switched its log so many times.
+    /// Number of log switches that each thread makes.
     pub(crate) switches: u64,
 }
 
 impl Faults {
-    /// Those of the quirks.
+    /// Creates the faults that the enabled quirks require.
     pub(crate) fn new(settings: &SimulationSettings) -> Self {
         let random = |quirk| settings.has(quirk).then(|| Random::new(settings.seed));
         Self {
@@ -127,7 +127,7 @@ impl Faults {
         }
     }
 
-    /// What happens in a read that begins now.
+    /// Draws the disturbance for a new read, if any.
     pub(crate) fn disturbance(&mut self, online_logs: u64) -> Option<Disturbance> {
         let random = self.switches.as_mut()?;
         let switches = if random.one_in(2) { 1 } else { online_logs };
@@ -135,12 +135,12 @@ impl Faults {
         random.one_in(3).then_some(Disturbance { after, switches })
     }
 
-    /// Whether reads are disturbed.
+    /// Returns true if reads may be disturbed.
     pub(crate) const fn disturbs(&self) -> bool {
         self.switches.is_some()
     }
 
-    /// Nothing fails any more by chance, and no read is disturbed.
+    /// Disables all random faults and disturbances.
     pub(crate) fn calm(&mut self) {
         self.switches = None;
         self.timeouts = None;
@@ -158,7 +158,7 @@ impl Faults {
         });
     }
 
-    /// Whether, when and how a call that begins now is to fail.
+    /// Returns the moment and error with which a new call must fail, if any.
     pub(crate) fn next(&mut self, call: Call) -> Option<(Moment, SessionError)> {
         self.mining_starts += u64::from(call == Call::StartMining);
         match self.planned.iter().position(|planned| planned.call == call) {

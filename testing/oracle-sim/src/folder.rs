@@ -1,6 +1,8 @@
-//! A simulated database that a folder describes: it goes on by the clock, and says there how far it is.
+//! A simulated database that is configured by files in a folder, advances in real time, and writes
+//! its progress there.
 //!
-//! What a simulation is after n actions depends on its settings and on n alone, so whoever has the folder has its books.
+//! A simulation's state after n actions depends only on its settings and n, so its history can be
+//! reconstructed from the folder.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -15,42 +17,42 @@ use crate::quirk::Quirk;
 use crate::settings::{Definitions, SimulationSettings};
 use crate::simulation::Simulation;
 
-/// The settings of a database in a folder.
+/// Name of the settings file.
 const SETTINGS: &str = "simulation.json";
 
-/// How many actions were done.
+/// Name of the file with the number of completed actions.
 const ACTIONS: &str = "actions";
 
-/// The database does nothing until this file is there, and goes by the clock from when it was made.
+/// Name of the file that starts the workload. Actions are scheduled from its modification time.
 const BEGUN: &str = "begun";
 
-/// The SCN of the last commit, for who looks on.
+/// Name of the file with the SCN of the last commit, for observers.
 const COMMITTED: &str = "committed";
 
-/// This file is there once the database has done all.
+/// Name of the file that is created when the workload is complete.
 const RESTING: &str = "resting";
 
-/// How often the database goes on.
+/// Interval between batches of actions.
 const TICK: Duration = Duration::from_millis(20);
 
-/// What the settings of a folder say.
+/// The content of a folder's settings file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FolderSettings {
-    /// What is simulated.
+    /// The simulation's settings.
     pub simulation: SimulationSettings,
-    /// Actions a second.
+    /// Actions per second.
     pub rate: u64,
-    /// Actions after which the database rests.
+    /// Total number of actions to run.
     pub actions: u64,
-    /// One call in so many fails; 0 for none.
+    /// One call in this many fails. 0 disables faults.
     pub faults: u64,
 }
 
 impl FolderSettings {
-    /// Reads them.
+    /// Reads the settings file in `folder`.
     ///
     /// # Errors
-    /// When the file cannot be read, or is not what it should be.
+    /// The file cannot be read or is invalid.
     pub fn read(folder: &Path) -> io::Result<Self> {
         let text = std::fs::read_to_string(folder.join(SETTINGS))?;
         let read: Value = serde_json::from_str(&text)?;
@@ -77,7 +79,7 @@ impl FolderSettings {
         Ok(Self { simulation, rate, actions, faults: number("faults_one_in") })
     }
 
-    /// How many actions are due now.
+    /// Returns the number of actions that should be complete by now.
     fn due(&self, folder: &Path) -> u64 {
         let begun = folder.join(BEGUN).metadata().and_then(|file| file.modified());
         let passed = begun.ok().and_then(|begun| begun.elapsed().ok()).unwrap_or_default();
@@ -86,13 +88,13 @@ impl FolderSettings {
     }
 }
 
-/// How many actions the database of a folder has done.
+/// Returns the number of actions that a folder's database has completed.
 ///
 /// # Errors
-/// When the number cannot be read.
+/// The file cannot be read or parsed.
 pub fn actions_of(folder: &Path) -> io::Result<u64> {
     match std::fs::read_to_string(folder.join(ACTIONS)) {
-        // It is just being made.
+        // The file is just being created.
         Ok(text) if text.is_empty() => Ok(0),
         Ok(text) => text.trim().parse().map_err(io::Error::other),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
@@ -100,19 +102,19 @@ pub fn actions_of(folder: &Path) -> io::Result<u64> {
     }
 }
 
-/// The database of a folder.
+/// A simulated database that is controlled through a folder.
 pub struct FolderDatabase {
     folder: PathBuf,
     settings: FolderSettings,
-    /// It does nothing by itself.
+    /// The simulation, which does not advance by itself.
     pub simulation: Simulation,
 }
 
 impl FolderDatabase {
-    /// Before its first action.
+    /// Creates the database in its initial state.
     ///
     /// # Errors
-    /// When the folder cannot be read.
+    /// The settings cannot be read.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let settings = FolderSettings::read(folder)?;
         let simulation = Simulation::new(settings.simulation.clone());
@@ -122,14 +124,14 @@ impl FolderDatabase {
         Ok(Self { folder: folder.to_owned(), settings, simulation })
     }
 
-    /// Does what is due until all is done, and comes to rest where all redo can be read.
+    /// Runs all actions at the configured rate, then stops in a state where all redo is readable.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// The folder cannot be written.
     pub fn go_on(&self) -> io::Result<()> {
         let Self { folder, settings, simulation } = self;
         while simulation.actions() < settings.actions {
-            // A little at a time, so that sessions are not kept waiting after a pause.
+            // Limit each batch, so that catching up after a pause does not block sessions.
             simulation.run_to(settings.due(folder).min(simulation.actions() + 200));
             self.note()?;
             std::thread::sleep(TICK);
@@ -142,7 +144,8 @@ impl FolderDatabase {
         File::create(folder.join(RESTING)).map(drop)
     }
 
-    /// A number has always the same width, so that nobody reads half a one.
+    /// Writes the progress files. Numbers have a fixed width, so that readers never see a partial
+    /// one.
     fn note(&self) -> io::Result<()> {
         let committed = self.simulation.last_commit().unwrap_or_default().0;
         [(ACTIONS, self.simulation.actions()), (COMMITTED, committed)].into_iter().try_for_each(

@@ -1,4 +1,4 @@
-//! The truth as JSON, one transaction or row a line.
+//! The simulation's ground truth as JSON, one transaction or row per line.
 
 use highwater_oracle::{TableName, Verb};
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::truth::{CommittedChange, CommittedTransaction, Definition, RowImage};
 
 impl CommittedTransaction {
-    /// The transaction as JSON: thread, id, place and time of the commit, user, and its changes.
+    /// Returns the transaction as JSON: thread, id, commit position and time, user, and changes.
     pub fn to_json(&self) -> Value {
         let address = self.commit.address;
         json!({
@@ -24,7 +24,8 @@ impl CommittedTransaction {
 }
 
 impl CommittedChange {
-    /// The change as JSON: table, verb, key, and the row before and after as far as the redo tells.
+    /// Returns the change as JSON: table, verb, key, and the before and after images as far as the
+    /// redo contains them.
     pub fn to_json(&self) -> Value {
         json!({
             "table": self.table.to_string(),
@@ -38,7 +39,8 @@ impl CommittedChange {
 }
 
 impl Definition {
-    /// The statement as JSON: its place, table and text, and the keys of the rows that it removed.
+    /// Returns the DDL as JSON: its position, table and text, and the keys of the rows that it
+    /// removed.
     pub fn to_json(&self) -> Value {
         json!({
             "thread": self.at.thread.0,
@@ -52,7 +54,7 @@ impl Definition {
     }
 }
 
-/// A row of a table as JSON.
+/// Returns a table row as JSON.
 pub fn row_json(table: &TableName, row: &RowImage) -> Value {
     json!({ "table": table.to_string(), "row": row })
 }

@@ -1,12 +1,13 @@
-//! A simulated Oracle database behind the session of the capture engine.
+//! A simulated Oracle database that implements the capture engine's session.
 //!
-//! Clients do transactions on several tables; their redo is written to logs that are switched, archived
-//! and deleted; LogMiner is asked for rows as a real one would be. It is deterministic from a seed, and
-//! it keeps books of its own: [`Simulation::history`] says what was committed, in which order, so that
-//! whatever an engine delivers can be judged without the engine's code.
+//! Clients run transactions on several tables. Their redo is written to logs that are switched,
+//! archived and deleted, and a simulated LogMiner returns it as rows. The simulation is
+//! deterministic for a seed and keeps its own history. [`Simulation::history`] lists the commits in
+//! order, so that an engine's output can be checked without the engine's code.
 //!
-//! Oracle itself is not there to compare with. What is modelled comes from its documentation and from
-//! what others have published of real databases; each [`Quirk`] says which fact it models.
+//! No real Oracle database was available for comparison. The model is based on Oracle's
+//! documentation and on published observations of real databases. Each [`Quirk`] states the
+//! behaviour that it models.
 //!
 //! ```
 //! use highwater_oracle::Session as _;

@@ -17,7 +17,7 @@ const USAGE: &str = "oracle-sim history|definitions|tables [--seed N] [--actions
                      tables: the committed rows of each table\n\
                      --folder: of the database that lives there, as it is now";
 
-/// What is printed.
+/// The report to print.
 #[derive(Clone, Copy)]
 enum Report {
     History,

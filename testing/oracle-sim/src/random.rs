@@ -1,7 +1,7 @@
 //! Random numbers that are the same on every machine and in every release.
 
-/// SplitMix64. A generator of our own, because a crate's may change with its version, and the redo of a
-/// seed must not.
+/// A SplitMix64 generator. It is implemented here because a crate's generator may change between
+/// versions, and a seed's redo must not.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
@@ -18,32 +18,32 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number from 0 up to, and without, `end`; 0 when `end` is.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.next().checked_rem(end).unwrap_or(0)
     }
 
-    /// A number from `first` to `last`, both included.
+    /// Returns a number in `first..=last`.
     pub(crate) fn between(&mut self, first: u64, last: u64) -> u64 {
         first + self.below(last.saturating_sub(first) + 1)
     }
 
-    /// A place in something of this length.
+    /// Returns a random index below `length`.
     pub(crate) fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).unwrap_or(0)
     }
 
-    /// True once in `many` on average.
+    /// Returns true with a probability of one in `many`.
     pub(crate) fn one_in(&mut self, many: u64) -> bool {
         self.below(many) == 0
     }
 
-    /// True in so many of a hundred.
+    /// Returns true with a probability of `hundredths` percent.
     pub(crate) fn percent(&mut self, hundredths: u64) -> bool {
         self.below(100) < hundredths
     }
 
-    /// One of them; `None` when there is none.
+    /// Returns a random element, or `None` if the slice is empty.
     pub(crate) fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         of.get(self.index(of.len()))
     }

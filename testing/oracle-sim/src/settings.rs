@@ -1,60 +1,64 @@
-//! What is simulated.
+//! Settings of the simulation.
 
 use crate::quirk::{Quirk, Quirks};
 
-/// What is simulated. Two simulations of the same settings and number of actions have the same redo.
+/// The settings of a simulation. Equal settings and an equal number of actions produce identical
+/// redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SimulationSettings {
-    /// Everything random comes from it.
+    /// The random seed.
     pub seed: u64,
     /// The SCN at which the database starts.
     pub first_scn: u64,
-    /// Redo threads, 1 to 3; each has an instance of its own.
+    /// Number of redo threads, 1 to 3. Each has its own instance.
     pub threads: u32,
-    /// Clients of each thread.
+    /// Number of clients per thread.
     pub clients: u32,
-    /// Pluggable databases; 0 is a database without containers.
+    /// Number of pluggable databases. 0 means a non-container database.
     pub pdbs: u32,
-    /// Whether the capture session is in a pluggable database: it cannot name logs (ORA-65040) nor use
-    /// a dictionary in the redo (ORA-01371).
+    /// Whether the capture session is inside a pluggable database. It can then neither add logs
+    /// (ORA-65040) nor use a redo dictionary (ORA-01371).
     pub is_in_pdb: bool,
-    /// Which quirks are on.
+    /// The enabled quirks.
     pub quirks: Quirks,
-    /// What DDL there is, where a quirk brings any.
+    /// The kind of DDL to run, if a quirk enables DDL.
     pub definitions: Definitions,
-    /// Bytes of an online log; a log may grow past it by what is flushed at its end.
+    /// Size of an online log, in bytes. Strands flushed at the switch may exceed it.
     pub log_bytes: u64,
-    /// Online logs of a thread.
+    /// Number of online logs per thread.
     pub online_logs: u64,
-    /// Redo records that a private strand holds.
+    /// Capacity of a private strand, in redo records.
     pub strand_records: usize,
-    /// Actions until a log that was switched is archived at destination 1; up to twice as many at
-    /// destination 2.
+    /// Maximum number of actions until a switched log is archived at destination 1. Destination 2
+    /// may take twice as long.
     pub archive_delay: u64,
-    /// Archived logs of a thread that are kept; older ones are deleted, and the catalog says so. `None`
-    /// keeps all.
+    /// Number of archived logs kept per thread. Older ones are deleted and marked so in the
+    /// catalog. `None` keeps all.
     pub kept_logs: Option<u64>,
-    /// Changes of a large transaction, at most.
+    /// Maximum number of changes in a large transaction.
     pub large_transaction: u64,
-    /// Rows that a table has at most, about.
+    /// Approximate maximum number of rows per table.
     pub rows_per_table: usize,
     /// Rows that each table has before the first redo.
     pub first_rows: u64,
-    /// Whether the dictionary knows of primary keys, but for those of index-organised tables.
+    /// Whether the dictionary shows primary keys. Index-organised tables always have one.
     pub has_primary_keys: bool,
-    /// The user whose transactions are left out of the truth; its rows are touched by nobody else.
+    /// The user whose transactions are omitted from the history. No other user changes this user's
+    /// rows.
     pub excluded_user: String,
 }
 
-/// What DDL there is.
+/// The kind of DDL that the workload runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Definitions {
-    /// Any, at any time. Who reads late cannot know a layout between two of them, and has to stop.
+    /// Any DDL at any time. A lagging reader cannot determine the layout between two changes, and
+    /// must stop.
     Restless,
-    /// Such that every layout can be known, however late the redo is read: the redo begins with a dictionary,
-    /// there is no DDL at first, the columns of a table change once at most, and no table is dropped.
+    /// DDL that keeps every layout recoverable, however late the redo is read. The redo begins with
+    /// a dictionary, no DDL runs at first, a table's columns change at most once, and no table is
+    /// dropped.
     Sparing {
-        /// By how many times it is rarer.
+        /// The factor by which DDL is less frequent.
         rarity: u64,
     },
 }
@@ -85,19 +89,19 @@ impl Default for SimulationSettings {
 }
 
 impl SimulationSettings {
-    /// The default ones with another seed.
+    /// Returns the default settings with this seed.
     pub fn seeded(seed: u64) -> Self {
         Self { seed, ..Self::default() }
     }
 
-    /// The same with one more quirk.
+    /// Enables one more quirk.
     #[must_use]
     pub fn with(mut self, quirk: Quirk) -> Self {
         self.quirks.insert(quirk);
         self
     }
 
-    /// Pluggable databases, at least as many as the quirks need.
+    /// Returns the number of pluggable databases, raised to the minimum that the quirks need.
     pub(crate) fn pdb_count(&self) -> u32 {
         let twins = if self.has(Quirk::SamePdbXids) { 2 } else { 0 };
         let closed = u32::from(self.has(Quirk::ClosedPdb));

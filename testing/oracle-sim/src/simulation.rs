@@ -1,5 +1,5 @@
-//! The simulation as a test holds it: it lets the database go on, opens sessions, plans faults and
-//! tells the truth.
+//! The handle through which a test advances the database, opens sessions, injects faults and reads
+//! the ground truth.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::settings::SimulationSettings;
 use crate::storage::table::{StoredRow, Table};
 use crate::truth::{self, Definition, OpenNow, RowImage, ThreadHistory};
 
-/// A simulated database. Clones are the same one.
+/// A simulated database. Clones share its state.
 ///
-/// What it is after n actions depends on nothing but its settings and n, however it is read meanwhile.
+/// The state after n actions depends only on the settings and n, regardless of concurrent reads.
 #[derive(Clone)]
 pub struct Simulation {
     pub(crate) database: Arc<Mutex<Database>>,
@@ -25,14 +25,14 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// A database that has done nothing yet.
+    /// Creates a database that has run no actions.
     pub fn new(settings: SimulationSettings) -> Self {
         let faults = Faults::new(&settings);
         let database = Database::new(settings);
         Self { database: Arc::new(Mutex::new(database)), faults: Arc::new(Mutex::new(faults)) }
     }
 
-    /// A database that has done so many actions.
+    /// Creates a database and runs `actions` actions.
     pub fn at(settings: SimulationSettings, actions: u64) -> Self {
         let simulation = Self::new(settings);
         simulation.run(actions);
@@ -50,18 +50,18 @@ impl Simulation {
         self.faults.lock().mining_starts
     }
 
-    /// One action: of a client, or of the database itself.
+    /// Runs one action of a client or of the database itself.
     pub fn step(&self) {
         self.database.lock().step();
     }
 
-    /// So many actions.
+    /// Runs `actions` actions.
     pub fn run(&self, actions: u64) {
         let mut database = self.database.lock();
         (0..actions).for_each(|_| database.step());
     }
 
-    /// Goes on until so many actions were done; does nothing when they were.
+    /// Runs actions until their total reaches `actions`.
     pub fn run_to(&self, actions: u64) {
         let mut database = self.database.lock();
         while database.actions < actions {
@@ -69,7 +69,7 @@ impl Simulation {
         }
     }
 
-    /// Goes on until every thread has switched its log so many times.
+    /// Runs actions until every thread has switched its log `switches` times.
     pub(crate) fn run_until_switched(&self, switches: u64) {
         let mut database = self.database.lock();
         let wanted: Vec<_> =
@@ -84,75 +84,74 @@ impl Simulation {
         }
     }
 
-    /// How many actions were done.
+    /// Returns the number of actions run so far.
     pub fn actions(&self) -> u64 {
         self.database.lock().actions
     }
 
-    /// A session with the database.
+    /// Opens a session.
     pub fn session(&self) -> SimSession {
         SimSession::new(self.clone(), Arc::clone(&self.database), Arc::clone(&self.faults))
     }
 
-    /// `CURRENT_SCN`, without a session.
+    /// Returns `CURRENT_SCN` without using a session.
     pub fn scn(&self) -> Scn {
         self.database.lock().clock.scn()
     }
 
-    /// SCN of the newest commit of [`history`](Self::history).
+    /// Returns the SCN of the newest commit in [`history`](Self::history).
     pub fn last_commit(&self) -> Option<Scn> {
         let database = self.database.lock();
         let newest = database.books.iter().filter_map(|book| database.captured(book).next_back());
         newest.map(|entry| entry.commit.scn).max()
     }
 
-    /// Whether a commit has the current SCN. No step reads that far, since redo of it may still come; a real
-    /// database takes another SCN when it is asked for the current one.
+    /// Returns true if a commit has the current SCN. No mining step reads that SCN, because it may
+    /// still receive redo. A real database advances the SCN when it is queried.
     pub fn has_commit_now(&self) -> bool {
         self.last_commit() == Some(self.scn())
     }
 
-    /// From now on no read is disturbed, and no call fails by chance.
+    /// Disables all random faults and read disturbances.
     pub fn calm(&self) {
         self.faults.lock().calm();
     }
 
-    /// Whether nothing that passes keeps redo from being read: no pluggable database is closed, and the
-    /// newest logs are listed.
+    /// Returns true if no transient condition blocks mining: no pluggable database is closed, and
+    /// the newest logs are listed.
     pub fn is_readable(&self) -> bool {
         let database = self.database.lock();
         let is_listed = |redo: &crate::logs::redo::RedoLogs| redo.hidden_until <= database.actions;
         database.check_pdbs().is_ok() && database.threads.iter().all(is_listed)
     }
 
-    /// The next call of this kind, by any session, fails.
+    /// Makes the next call of this kind fail, in any session.
     pub fn fail_next(&self, call: Call, moment: Moment, error: SessionError) {
         self.faults.lock().plan(call, moment, error);
     }
 
-    /// Calls fail by a plan from now on; `None` ends it.
+    /// Sets the plan of random faults. `None` removes it.
     pub fn plan_faults(&self, plan: Option<FaultPlan>) {
         self.faults.lock().seed(plan);
     }
 
-    /// Switches the log of a thread, as `ALTER SYSTEM SWITCH LOGFILE` does. It is no action of the
-    /// simulation: a run that does it has redo of its own.
+    /// Switches a thread's log, like `ALTER SYSTEM SWITCH LOGFILE`. This is not a workload action,
+    /// so the redo then differs from other runs of the same seed.
     pub fn switch_log(&self, thread: RedoThread) {
         self.database.lock().switch(thread);
     }
 
-    /// Deletes the archived logs of a thread below a sequence; the catalog says so.
+    /// Deletes a thread's archived logs below a sequence, and marks them as deleted in the catalog.
     pub fn purge_logs(&self, thread: RedoThread, below: u64) {
         self.database.lock().archive.purge(thread, below);
     }
 
-    /// Deletes the files of an archived log; the catalog does not know it.
+    /// Deletes an archived log's files without updating the catalog.
     pub fn remove_files(&self, thread: RedoThread, sequence: u64) {
         self.database.lock().archive.remove_files(thread, sequence);
     }
 
-    /// What each thread has committed to captured tables, by the redo order of its COMMIT rows, without
-    /// the excluded user.
+    /// Returns each thread's commits to captured tables in redo order, omitting the excluded user.
     pub fn history(&self) -> Vec<ThreadHistory> {
         let database = self.database.lock();
         let of_thread =
@@ -163,13 +162,14 @@ impl Simulation {
         database.threads.iter().zip(&database.books).map(of_thread).collect()
     }
 
-    /// Statements on captured tables that changed their definition, or their rows without redo of
-    /// theirs, in the order in which they were done.
+    /// Returns the DDL on captured tables in execution order, including statements that remove rows
+    /// without row redo.
     pub fn definitions(&self) -> Vec<Definition> {
         self.database.lock().definitions.clone()
     }
 
-    /// The committed rows of each captured table, by key, without those of the excluded user.
+    /// Returns the committed rows of each captured table in key order, omitting the excluded
+    /// user's.
     pub fn tables_now(&self) -> BTreeMap<TableName, Vec<RowImage>> {
         let database = self.database.lock();
         let captured =
@@ -181,12 +181,12 @@ impl Simulation {
             .collect()
     }
 
-    /// The rows of each captured table before the first redo, without those of the excluded user.
+    /// Returns the initial rows of each captured table, omitting the excluded user's.
     pub fn tables_first(&self) -> BTreeMap<TableName, Vec<RowImage>> {
         Self::new(self.database.lock().settings.clone()).tables_now()
     }
 
-    /// Transactions that are open now, those of the excluded user, too.
+    /// Returns the open transactions, including the excluded user's.
     pub fn open_now(&self) -> Vec<OpenNow> {
         let database = self.database.lock();
         let clients = database.clients.iter();
@@ -208,7 +208,7 @@ impl Simulation {
 }
 
 impl Database {
-    /// The commits of a book that changed captured tables, without those of the excluded user.
+    /// Returns the commits in `book` that changed captured tables, omitting the excluded user's.
     fn captured<'a>(
         &'a self,
         book: &'a [truth::Entry],
@@ -218,7 +218,7 @@ impl Database {
             .filter(move |entry| !entry.changes.is_empty() && entry.user.as_ref() != excluded)
     }
 
-    /// The committed rows of a table, by key.
+    /// Returns a table's committed rows in key order.
     fn committed_rows(&self, number: usize, table: &Table) -> Vec<RowImage> {
         let rows = self.without_open_work(number, table);
         let mut rows: Vec<&StoredRow> = rows.values().filter(|row| !row.is_excluded).collect();

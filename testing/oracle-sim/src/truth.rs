@@ -1,4 +1,4 @@
-//! What was committed, from the database's own books: whatever an engine makes of the redo is judged by
+//! The simulated database's own record of committed changes. Tests compare the engine's output with
 //! it.
 
 use std::collections::BTreeMap;
@@ -10,84 +10,85 @@ use crate::logs::record::RowChange;
 use crate::storage::table::Layout;
 use crate::storage::value::Value;
 
-/// Values by column; `None` is NULL. A column that is not here is not told by the redo.
+/// Values by column name; `None` is NULL. Columns that the redo does not contain are absent.
 pub type RowImage = BTreeMap<String, Option<String>>;
 
-/// A change that survived the rollbacks of its transaction.
+/// A committed change that no rollback to a savepoint has undone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommittedChange {
     /// Table of the row.
     pub table: TableName,
-    /// What was done.
+    /// The operation.
     pub verb: Verb,
-    /// Columns of the primary key after the change; before it, for a delete.
+    /// The primary key columns after the change, or before it for a delete.
     pub key: RowImage,
-    /// The row before, as far as the redo tells: the columns that the WHERE of its statement names.
+    /// The before image, limited to the columns in the WHERE clause of the redo statement.
     pub before: Option<RowImage>,
-    /// The row after, as far as the redo tells.
+    /// The after image, limited to the columns that the redo contains.
     pub after: Option<RowImage>,
-    /// Large objects that it changed without the redo telling their value: what they were does not
-    /// hold any more.
+    /// LOB columns that changed but whose new value is not in the redo. Their previous values are
+    /// stale.
     pub lost: Vec<String>,
 }
 
-/// A transaction that has committed and changed captured tables.
+/// A committed transaction that changed captured tables.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommittedTransaction {
-    /// Its key.
+    /// The container and XID.
     pub key: TransactionKey,
-    /// Its COMMIT row. The address is where it was written, also where LogMiner does not give it.
+    /// Position of the COMMIT row. The address is set even if LogMiner does not report it.
     pub commit: RedoPoint,
-    /// SCN of its start.
+    /// The start SCN.
     pub start: Scn,
     /// Time of the commit, in microseconds since 1970.
     pub time_us: i64,
-    /// User.
+    /// The user who ran the transaction.
     pub user: Option<String>,
     /// Changes of captured tables, in redo order.
     pub changes: Vec<CommittedChange>,
 }
 
-/// What a redo thread has committed.
+/// The committed transactions of one redo thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ThreadHistory {
-    /// The thread.
+    /// The redo thread.
     pub thread: RedoThread,
-    /// Transactions, by the redo order of their COMMIT rows.
+    /// Transactions, in the redo order of their COMMIT rows.
     pub transactions: Vec<CommittedTransaction>,
 }
 
-/// A statement on a captured table that changed its definition, or its rows without redo of theirs.
+/// A DDL statement on a captured table that changed its definition or removed rows without
+/// row-level redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Definition {
-    /// Its DDL row.
+    /// Position of the DDL row.
     pub at: RedoPoint,
-    /// Its time, in microseconds since 1970.
+    /// Time of the statement, in microseconds since 1970.
     pub time_us: i64,
-    /// The table.
+    /// The affected table.
     pub table: TableName,
-    /// The statement.
+    /// The SQL text.
     pub text: String,
-    /// Keys of the rows that it took out of the table.
+    /// Keys of the rows that the statement removed.
     pub removed: Vec<RowImage>,
 }
 
-/// A transaction that is open.
+/// An open transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpenNow {
-    /// Its key.
+    /// The container and XID.
     pub key: TransactionKey,
-    /// Its thread.
+    /// The redo thread.
     pub thread: RedoThread,
-    /// SCN of its start.
+    /// The start SCN.
     pub start: Scn,
-    /// User.
+    /// The user who runs the transaction.
     pub user: String,
-    /// Changes of captured tables that would be committed now.
+    /// Number of changes to captured tables that a commit would include now.
     pub changes: usize,
 }
 
-/// A commit in the books.
+/// A commit as the simulation records it.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) key: TransactionKey,
@@ -130,7 +131,7 @@ fn committed(change: &RowChange) -> CommittedChange {
     }
 }
 
-/// The columns of a row that are wanted.
+/// Returns the image of the columns of `row` whose index satisfies `wanted`.
 pub(crate) fn image(layout: &Layout, row: &[Value], wanted: impl Fn(usize) -> bool) -> RowImage {
     let columns = layout.columns.iter().zip(row).enumerate().filter(|(place, _)| wanted(*place));
     columns.map(|(_, (column, value))| (column.name.clone(), text(value))).collect()

@@ -1,4 +1,5 @@
-//! Pluggable databases: whether the user sees them (DOC-4), and they are open and stay so (DOC-21).
+//! Rules for pluggable databases: they must be visible to the user (DOC-4), open, and set to reopen
+//! after a restart (DOC-21).
 
 use highwater_connector::{Finding, Severity};
 use highwater_oracle::{Code, OracleError};

@@ -1,4 +1,5 @@
-//! The database as a whole: DOC-1, 2, 11 to 16, and whether it is that of the stored position.
+//! Database-wide rules: DOC-1, 2 and 11 to 16, and whether the stored position belongs to this
+//! database.
 
 use highwater_connector::{Finding, Severity};
 use highwater_oracle::mining::topology;
@@ -9,7 +10,7 @@ use super::codes::{ADVICE, LOGGING, STOPS, stop};
 
 const OLDEST_RELEASE: u32 = 19;
 
-/// Enough for one chunk of a snapshot.
+/// Minimum undo retention in seconds, which is enough for one snapshot chunk.
 const LEAST_UNDO_S: u64 = 120;
 
 pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
@@ -18,7 +19,7 @@ pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
     refusals(case).into_iter().map(stop).chain(logged.chain(advice).flatten()).collect()
 }
 
-/// By the functions that decide a start.
+/// Returns the errors that would prevent a start, using the task's own checks.
 fn refusals(case: &Case<'_>) -> Vec<OracleError> {
     let (facts, mining) = (&case.facts, &case.settings.mining);
     let database = facts.database.as_ref();

@@ -1,4 +1,5 @@
-//! What the doctor knows of a database; `None` where it could not be asked, and no rule judges that.
+//! The facts that the doctor collects about a database. A fact is `None` if its query failed, and
+//! rules skip it.
 
 use highwater_oracle::mining::topology::choose_destination;
 use highwater_oracle::settings::Settings;
@@ -20,14 +21,14 @@ pub(super) struct Facts {
     pub(super) threads: Option<Vec<ThreadState>>,
     pub(super) destinations: Option<Vec<ArchiveDestination>>,
     pub(super) containers: Option<Containers>,
-    /// What is logged of every table.
+    /// The database-wide supplemental logging level.
     pub(super) logging: Option<SupplementalLogging>,
     pub(super) privileges: Option<Vec<String>>,
-    /// Those of LogMiner that the user may execute.
+    /// The LogMiner packages that the user may execute.
     pub(super) packages: Option<Vec<String>>,
     pub(super) logs: Option<Vec<RedoLog>>,
     pub(super) archive: Option<Archive>,
-    /// Those that are captured.
+    /// The captured tables.
     pub(super) tables: Option<Vec<Table>>,
     pub(super) undo_retention_s: Option<u64>,
     pub(super) rds_retention_h: Option<u64>,
@@ -40,7 +41,8 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// What blocks comes first, and advice last: the time may end before it.
+    /// Collects the facts. Those for blocking problems come first and those for advice last,
+    /// because the deadline may expire.
     pub(super) fn gather(mut inquiry: Inquiry, settings: &Settings) -> Self {
         let mut facts = Self::default();
         facts.read_user(&mut inquiry);

@@ -1,4 +1,4 @@
-//! What the user may not do (DOC-4), and what could not be asked.
+//! Rules for missing privileges (DOC-4) and for checks that could not run.
 
 use highwater_connector::{Finding, Severity};
 use highwater_oracle::Code;
@@ -52,7 +52,7 @@ fn lacking(
     grants: Vec<Grant>,
 ) -> Option<Finding> {
     let user = &case.settings.database.user;
-    // V$DATABASE, which tells, may be among what is denied.
+    // `V$DATABASE` may itself be denied. The user's name then decides.
     let is_common = case.facts.database.as_ref().map_or(user.contains("##"), |it| it.is_cdb_root);
     let grantee = Grantee { user, platform: case.facts.platform, is_common };
     let what = format!("user {user} lacks {}", joined(&grants, ", "));

@@ -1,4 +1,4 @@
-//! Questions to a database that share one deadline, and of which any may fail.
+//! A series of queries that share one deadline and may each fail.
 
 use std::time::Instant;
 
@@ -8,14 +8,15 @@ use crate::cells::Cells;
 use crate::link::Link;
 use crate::statement::Statement;
 
-/// What a user gets who may not read a view: it does not exist, insufficient privileges, and 23ai's missing privilege.
+/// The ORA codes for a view that the user may not read: not found, insufficient privileges, and
+/// 23ai's missing privilege.
 const DENIED: [u32; 3] = [942, 1031, 41_900];
 
 pub(super) struct Inquiry {
     link: Link,
     /// The views that the user may not read.
     pub(super) denied: Vec<&'static str>,
-    /// Why other questions have no answer.
+    /// The errors of the other failed queries.
     pub(super) failures: Vec<String>,
 }
 
@@ -25,7 +26,8 @@ impl Inquiry {
         Self { link, denied: Vec::new(), failures: Vec::new() }
     }
 
-    /// `None` where there is no answer. A lost connection is told of once, and so is a view that is denied.
+    /// Runs a query and returns `None` if it fails. A lost connection or a denied view is reported
+    /// only once.
     pub(super) fn ask<T>(
         &mut self,
         question: impl FnOnce(&mut Link) -> Result<T, SessionError>,
@@ -40,17 +42,18 @@ impl Inquiry {
         None
     }
 
-    /// The texts of one column.
+    /// Returns the values of one text column.
     pub(super) fn texts(&mut self, column: &str, from: &str) -> Option<Vec<String>> {
         self.ask(|link| link.list(Statement::select(column, from), Cells::text))
     }
 
-    /// The number in the column `VALUE` of one row.
+    /// Returns the number in the `VALUE` column of a single row.
     pub(super) fn value(&mut self, from: &str) -> Option<u64> {
         self.texts("VALUE", from)?.pop()?.trim().parse().ok()
     }
 
-    /// Notes it if the user may not read this view. Other errors say nothing: LogMiner's have one before its start.
+    /// Records the view as denied if the user may not read it. Other errors are ignored, because
+    /// LogMiner's views fail until it is started.
     pub(super) fn probe(&mut self, view: &'static str) {
         let query = Statement::select("1", &format!("{view} WHERE 1 = 0"));
         let is_denied = self.ask(|link| match link.list(query, |_| Ok(())) {

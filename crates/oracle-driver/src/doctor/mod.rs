@@ -22,7 +22,7 @@ use crate::link::{Link, Login};
 use facts::Facts;
 use inquiry::Inquiry;
 
-/// What the rules judge.
+/// The input of the doctor's rules.
 struct Case<'a> {
     settings: &'a Settings,
     stored: Option<&'a Position>,

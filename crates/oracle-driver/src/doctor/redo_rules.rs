@@ -1,4 +1,4 @@
-//! Whether redo is there and can be read when it is needed: DOC-9, 10, 20, 23, 24, and the stored position.
+//! Rules for redo availability: DOC-9, 10, 20, 23 and 24, and the redo for the stored position.
 
 use highwater_connector::{CONNECTOR_NAME, Finding, Severity};
 use highwater_oracle::mining::inventory;
@@ -11,7 +11,7 @@ use crate::archive::HOUR_S;
 
 const MOST_SWITCHES: u64 = 6;
 
-/// For how long a connector should be able to stand still.
+/// The downtime that a connector should be able to survive, in hours.
 const DOWNTIME_H: u64 = 24;
 
 pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
@@ -67,7 +67,8 @@ fn switches(case: &Case<'_>) -> Option<Finding> {
     ))
 }
 
-/// A transaction that is not journaled so far holds the position back.
+/// Returns the required redo retention in hours. It includes the journal threshold, because an
+/// unjournaled transaction holds the position back.
 fn needed_h(case: &Case<'_>) -> u64 {
     DOWNTIME_H + case.settings.journal.threshold.as_secs().div_ceil(HOUR_S.unsigned_abs())
 }
@@ -102,7 +103,7 @@ fn dictionary(case: &Case<'_>) -> Option<Finding> {
     Some(Finding::new(Severity::Warning, REDO, what, reason, remedy))
 }
 
-/// Why no dictionary in the redo can be read, and what to do.
+/// Returns the cause and remedy if no redo dictionary is usable.
 fn without_dictionary(case: &Case<'_>) -> Option<(&'static str, String)> {
     let (database, settings) = (case.facts.database.as_ref()?, case.settings);
     let patch = |key| format!("highwater connector patch {CONNECTOR_NAME} {key}");

@@ -1,4 +1,5 @@
-//! The captured tables: DOC-3 and 5 to 8. A rule makes one finding, however many tables break it.
+//! Rules for the captured tables: DOC-3 and 5 to 8. Each rule yields at most one finding, however
+//! many tables violate it.
 
 use highwater_connector::{Finding, Severity};
 use highwater_oracle::engine::is_unsupported;
@@ -11,15 +12,15 @@ use super::codes::{ADVICE, LOGGING, STOPS, TABLES};
 use super::tables::Table;
 use crate::statement::{joined, qualified, quoted};
 
-/// Tables that a finding names.
+/// Maximum number of tables named in a finding.
 const NAMED: usize = 20;
 
 const IGNORED: &str = "LogMiner does not return readable changes for such tables";
 
-/// What is at fault in a table, and what mends it.
+/// A description of a table's problem, and its remedy.
 type Fault = Option<(String, String)>;
 
-/// Severity, code, what, reason, and the test of a table.
+/// A rule: severity, code, summary, reason, and the check of one table.
 type Rule = (Severity, &'static str, &'static str, &'static str, fn(&Case<'_>, &Table) -> Fault);
 
 const RULES: [Rule; 8] = [
@@ -114,7 +115,7 @@ fn alter(case: &Case<'_>, table: &TableName, how: &str) -> String {
     format!("{}ALTER TABLE {} {how};", enter.unwrap_or_default(), qualified(table))
 }
 
-/// The table with those of its columns that are at fault.
+/// Reports the table with its columns that match `is_at_fault`, if there are any.
 fn columns(table: &Table, remedy: &str, is_at_fault: impl Fn(&ColumnLayout) -> bool) -> Fault {
     let found: Vec<_> = table.layout.columns.iter().filter(|it| is_at_fault(it)).collect();
     let names = joined(found.iter().map(|it| format!("{} {}", it.name, it.type_name)), ", ");

@@ -1,4 +1,4 @@
-//! The captured tables, from one query a view however many they are.
+//! Reads the captured tables' metadata with one query per view, regardless of the number of tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,8 @@ use crate::statement::{Statement, is_in, literal};
 
 type Read = Result<(), SessionError>;
 
-/// A view: the column of the owner, those behind the table's name, a condition, and what a row says of its table.
+/// A view to query: its name, its owner column, the other columns to select, a condition, and the
+/// function that applies a row to its table.
 type View =
     (&'static str, &'static str, &'static str, &'static str, fn(&mut Table, &mut Cells) -> Read);
 
@@ -54,13 +55,14 @@ const VIEWS: [View; 7] = [
 ];
 
 pub(super) struct Table {
-    /// Its lengths are in bytes, and its columns in no order.
+    /// The table's layout, with lengths in bytes and columns in unspecified order.
     pub(super) layout: TableLayout,
     pub(super) has_row_movement: bool,
     key_name: Option<String>,
 }
 
-/// `None` where a view has not answered: a table would seem to lack what that shows.
+/// Reads all captured tables. Returns `None` if any query fails, because incomplete metadata would
+/// cause false findings.
 pub(super) fn read(
     inquiry: &mut Inquiry,
     containers: &Containers,
@@ -81,7 +83,7 @@ pub(super) fn read(
         };
         inquiry.ask(|link| link.list(query, row))?;
     }
-    // One without columns was dropped meanwhile.
+    // A table without columns was dropped between the queries.
     Some(
         tables
             .into_values()
@@ -165,7 +167,7 @@ impl Table {
         Ok(())
     }
 
-    /// With the indexes that a task would see.
+    /// Keeps and sorts the unique indexes as a task would.
     fn settled(mut self) -> Self {
         let TableLayout { columns, unique_indexes, .. } = &mut self.layout;
         let is_required =

@@ -1,5 +1,6 @@
-//! Where a table without a key is cut. To read in the order of ROWIDs is to sort, so that is done a few blocks at a
-//! time. The cuts only say how much is asked for at once: no row is lost or doubled by wrong ones.
+//! Divides a table without a key into ROWID ranges. Reading in ROWID order requires a sort, so only
+//! a few blocks are read at a time. The boundaries affect only the query size: wrong ones neither
+//! lose nor duplicate rows.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +11,16 @@ use crate::statement::Statement;
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// Of the 32 bits of a block's address these are its number in its file.
+/// Number of bits of a 32-bit block address that number the block within its file.
 const BLOCK_BITS: u64 = 22;
 
 /// `RELATIVE_FNO` of the one file of a bigfile tablespace, whose blocks are numbered with all 32 bits.
 const BIGFILE: u64 = 1_024;
 
-/// The greatest number of a row in its block.
+/// The highest row number within a block.
 const LAST_ROW: u64 = 32_767;
 
-/// A block, in the order of ROWIDs.
+/// A data block. Blocks sort in ROWID order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Block {
     /// `DATA_OBJECT_ID`.
@@ -28,7 +29,7 @@ pub(crate) struct Block {
 }
 
 impl Block {
-    /// That of a ROWID; `None` for that of an index-organised table.
+    /// Returns a ROWID's block, or `None` for the logical ROWID of an index-organised table.
     pub(crate) fn of(row_id: &str) -> Option<Self> {
         let digit =
             |letter| DIGITS.iter().position(|digit| *digit == letter).map(|digit| digit as u64);
@@ -44,7 +45,7 @@ impl Block {
         })
     }
 
-    /// The greatest ROWID in it.
+    /// Returns the highest possible ROWID in the block.
     pub(crate) fn last_row_id(self) -> String {
         let (file, block) = (self.address >> BLOCK_BITS, self.address % (1 << BLOCK_BITS));
         let digits = |(number, width): (u64, u64)| {
@@ -59,7 +60,7 @@ impl Block {
     }
 }
 
-/// Each so manieth block of a table, in order.
+/// Returns every `every`-th block of a table, in order.
 pub(crate) fn cuts(
     link: &mut Link,
     table: &TableName,

@@ -1,4 +1,5 @@
-//! Reads tables, on a connection of its own: it goes into their pluggable database, and LogMiner's must not.
+//! Reads tables on a separate connection, which can switch to a table's pluggable database.
+//! LogMiner's connection must not.
 
 use std::ops::ControlFlow;
 
@@ -12,28 +13,30 @@ use crate::fetch_size::FetchSize;
 use crate::link::{Link, Login};
 use crate::statement::{Statement, quoted};
 
-/// Bytes of large objects in one fetch, were each as long as it may be.
+/// Limit on the LOB bytes in one fetch, assuming that every LOB has the maximum size.
 const LARGE_BYTES: u64 = 64 << 20;
 
-/// For so many rows of a fetch one block is sorted at a time: some ten fetches of common rows.
+/// Divisor from fetch size to blocks per sorted range. A range then holds about ten fetches of
+/// typical rows.
 pub(crate) const ROWS_FOR_A_BLOCK: usize = 4;
 
 pub(crate) type Take<'a> = &'a mut dyn FnMut(TableRow) -> ControlFlow<()>;
 
-/// See the module.
+/// A connection that reads tables as of an SCN.
 pub(crate) struct TableReader {
     link: Link,
-    /// Whether it began in the root, and so has to go into a table's container.
+    /// Whether the connection started in the root and must switch to a table's container.
     is_common: bool,
-    /// The one that it is in.
+    /// The container to which the connection has switched.
     pdb: Option<String>,
-    /// Of that container, once a national column was read.
+    /// That container's national character set, once a national column has been read.
     national: Option<NationalCharset>,
     most_rows: usize,
     fetch: FetchSize,
     /// For queries of keys alone, whose narrow rows must not enlarge the fetches of whole rows.
     key_fetch: FetchSize,
-    /// The table that was last read by ROWID, the blocks between two cuts, and the cuts.
+    /// Cached range boundaries: the table last read by ROWID, the blocks per range, and the
+    /// boundaries.
     cuts: Option<(TableName, usize, Vec<Block>)>,
 }
 
@@ -90,7 +93,8 @@ impl TableReader {
         Ok(())
     }
 
-    /// Returns the ROWID frontiers after `frontier` that divide a table into ranges of so many blocks.
+    /// Returns the ROWID frontiers after `frontier` that divide a table into ranges of `blocks`
+    /// blocks.
     pub(crate) fn cuts_after(
         &mut self,
         table: &TableName,

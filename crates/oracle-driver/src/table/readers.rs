@@ -62,7 +62,7 @@ impl<'a> Scan<'a> {
 struct Range {
     rows: Vec<TableRow>,
     bytes: usize,
-    /// False if it was cut short.
+    /// False if a row or size limit ended the range early.
     is_whole: bool,
 }
 
@@ -149,7 +149,7 @@ impl TableReaders {
                 let flow = range.rows.into_iter().try_for_each(&mut *take);
                 let Some(end) = end.filter(|_| flow.is_continue()) else { return Ok(()) };
                 frontier = end;
-                // The next range does not begin where this one was cut.
+                // The next range does not start where this one stopped, so begin a new round.
                 if !range.is_whole {
                     break;
                 }

@@ -1,4 +1,4 @@
-//! The query that reads a table as it was, and its rows.
+//! The flashback query that reads a table, and the decoding of its rows.
 
 use highwater_oracle::delivery::{DATE_MASK, Form, TIMESTAMP_MASK, TIMESTAMP_TZ_MASK};
 use highwater_oracle::schema::ColumnType;
@@ -92,7 +92,8 @@ fn after(key: &[(&ColumnLayout, &String)], binds: &mut Binds) -> String {
     any_of((0..key.len()).map(above_at))
 }
 
-/// With the sign of the year, which a key's order needs.
+/// Builds a comparison of a column with a bound value. Date masks include the year's sign, which
+/// key order needs.
 fn compared((column, text): (&ColumnLayout, &String), how: &str, binds: &mut Binds) -> String {
     let bind = binds.add(&**text);
     let value = match Form::of(column) {
@@ -100,13 +101,13 @@ fn compared((column, text): (&ColumnLayout, &String), how: &str, binds: &mut Bin
         Form::Date => format!("TO_DATE({bind}, '{DATE_MASK}')"),
         Form::Timestamp => format!("TO_TIMESTAMP({bind}, '{TIMESTAMP_MASK}')"),
         Form::Raw => format!("HEXTORAW({bind})"),
-        // Against a CHAR this compares with its blanks, which the text has.
+        // A comparison with CHAR includes the padding blanks, which the text has.
         _ => bind,
     };
     format!("{} {how} {value}", quoted(&column.name))
 }
 
-/// The text that [`compared`] takes.
+/// Returns the expression that renders a key column as the text that [`compared`] binds.
 fn frontier(column: &ColumnLayout) -> String {
     let name = quoted(&column.name);
     match Form::of(column) {
@@ -117,8 +118,9 @@ fn frontier(column: &ColumnLayout) -> String {
     }
 }
 
-/// Times are made texts by the server, as LogMiner makes them: the driver would drop a zone. A large object comes
-/// with its length, which tells an empty one from NULL, and not at all where it is too long.
+/// Returns the select-list expression for a column. The server formats times as LogMiner does,
+/// because the driver would drop the zone. A LOB is preceded by its length, which distinguishes
+/// empty from NULL, and is omitted if it is too long.
 fn value(column: &ColumnLayout, most: u64, converts_national: bool) -> String {
     let name = quoted(&column.name);
     let large = |lob: &str| {
@@ -143,12 +145,13 @@ fn value(column: &ColumnLayout, most: u64, converts_national: bool) -> String {
     }
 }
 
-/// That of an index-organised table is longer than others, and no argument of `ROWIDTOCHAR`.
+/// Casts a ROWID to text. `ROWIDTOCHAR` does not accept the longer ROWID of an index-organised
+/// table.
 fn as_text(row_id: &str) -> String {
     format!("CAST({row_id} AS VARCHAR2(4000))")
 }
 
-/// A row of the query; `forms` are those of the read's columns.
+/// Decodes a result row. `forms` describes the read's columns.
 pub(crate) fn row(
     row: &mut Cells,
     read: &TableRead<'_>,
@@ -176,7 +179,7 @@ fn cell(row: &mut Cells, form: Form, most: u64) -> Result<ColumnValue, SessionEr
         }
         _ => (row.bytes, row.optional()?.or(is_empty.then(String::new)).map(ColumnValue::Text)),
     };
-    // The length of a text is in characters.
+    // A CLOB's length is in characters, so check its bytes too.
     let is_too_large = length.is_some_and(|length| length.max((row.bytes - before) as u64) > most);
     Ok(if is_too_large { ColumnValue::TooLarge } else { value.unwrap_or(ColumnValue::Null) })
 }

@@ -1,4 +1,4 @@
-//! Ways to a database, and what the driver has to be kept from.
+//! Tests of connection methods, and of protection against driver hangs and panics.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use highwater_testkit::Certificate;
 
 use crate::rig::{Rig, open};
 
-/// Longer than any test.
+/// A delay that outlasts any test.
 const FROZEN: Fault = Fault::Delay(Duration::from_secs(300));
 
 fn rig(listening: Listening) -> Rig {
@@ -103,7 +103,7 @@ fn nobody_waits_for_a_server_that_is_frozen() {
     let (rig, began) = (rig(Listening::default()), Instant::now());
     let mut settings = rig.settings(&[]);
     settings.queries.timeout = Duration::from_secs(5);
-    // The time-out is that of a logon too, which a busy machine may miss.
+    // The timeout also applies to the logon, which may miss it on a busy machine.
     let mut session = (0..10).find_map(|_| open(&settings).ok()).unwrap();
     rig.double.plan(rig.double.messages(), FROZEN);
     assert_eq!(session.current_scn().unwrap_err().class, ErrorClass::Transient);
@@ -115,7 +115,7 @@ fn nobody_waits_for_a_server_that_is_frozen() {
     assert!(began.elapsed() < Duration::from_secs(120));
 }
 
-/// Some of these make the driver panic over a number.
+/// Some of these corruptions make the driver panic while decoding a number.
 #[test]
 fn no_damaged_byte_of_an_answer_ends_the_process() {
     highwater_testkit::in_own_process("no_damaged_byte_of_an_answer", damage_each_byte);

@@ -1,4 +1,4 @@
-//! The doctor, the script of a DBA and the profile of the redo.
+//! Tests of the doctor, the setup script and the redo profile.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use highwater_oracle_sim::SimulationSettings;
 
 use crate::rig::{PATIENCE, Rig, script};
 
-/// What views say, and words of the finding that comes of it.
+/// Overrides of view columns, each with text from the finding that it must cause.
 const FAULTS: &[(&str, &str)] = &[
     ("V$DATABASE.LOG_MODE=NOARCHIVELOG", "ALTER DATABASE ARCHIVELOG"),
     ("V$DATABASE.SUPPLEMENTAL_LOG_DATA_MIN=NO", "ALTER DATABASE ADD SUPPLEMENTAL"),

@@ -111,7 +111,7 @@ impl Statements for GatedSession {
     }
 }
 
-/// Reads SHOP.ORDERS in one call that expects to take 20 rows, but takes all.
+/// Reads all rows of SHOP.ORDERS in one call, although the request's limit is 20 rows.
 fn orders(session: &mut dyn Session, by_key: bool) -> Vec<TableRow> {
     let layout =
         layouts(session).into_iter().find(|it| it.name.to_string() == "SHOP.ORDERS").unwrap();

@@ -1,4 +1,5 @@
-//! The driver against the double. That an engine loses nothing through them is a property in `crates/oracle`.
+//! Tests of the driver against the protocol double. The property test that an engine loses nothing
+//! through them is in `crates/oracle`.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail so")]
 

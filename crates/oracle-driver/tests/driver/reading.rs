@@ -1,4 +1,4 @@
-//! What comes through driver and double is what the simulation says itself.
+//! Checks that results through the driver and the double equal the simulation's own.
 
 use std::ops::ControlFlow;
 
@@ -28,7 +28,7 @@ pub(crate) fn rich(profile: Profile) -> Rig {
     rig
 }
 
-/// The answers of the driver and of the simulation.
+/// Runs `ask` through the driver and directly on the simulation, and returns both results.
 fn both<T>(rig: &Rig, more: &[(&str, &str)], ask: impl Fn(&mut dyn Session) -> T) -> (T, T) {
     (ask(&mut *rig.session(more).unwrap()), ask(&mut rig.simulation.session()))
 }
@@ -131,7 +131,7 @@ fn the_where_of_a_step_selects_what_the_engine_asks_for() {
     }
 }
 
-/// A table, seven rows at a time; numbers in one spelling, and in the order of their values.
+/// Reads a table seven rows at a time. Returns the rows sorted, with numbers normalized.
 pub(crate) fn table(
     session: &mut dyn Session,
     layout: &TableLayout,
@@ -175,7 +175,7 @@ fn a_table_is_read_whole_and_once_by_its_key_and_by_row_id() {
         let column =
             |name: &String| layout.columns.iter().find(|it| it.name == *name).unwrap().clone();
         let key: Vec<_> = layout.primary_key.iter().map(column).collect();
-        // The first column of a key of two need not tell rows apart.
+        // The first column of a composite key need not be unique.
         let reversed: Vec<_> = key.iter().rev().cloned().collect();
         let owed = table(&mut rig.simulation.session(), &layout, &key).unwrap();
         let has_row_ids = layout.name.table != "PRICES";

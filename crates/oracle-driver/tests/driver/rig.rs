@@ -1,4 +1,5 @@
-//! A simulated database behind a listener, and sessions and tasks with it.
+//! Test support: a simulated database behind a listener, with sessions and tasks that connect to
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use highwater_oracle_driver::{Driver, Platform, Setup};
 use highwater_oracle_sim::{Simulation, SimulationSettings};
 use serde_json::Value;
 
-/// For what must come, however slow the machine.
+/// Timeout for events that must occur, long enough for a slow machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) struct Rig {
@@ -27,7 +28,8 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// The user has exactly the privileges that `highwater oracle setup-sql` grants.
+    /// Creates a database whose user has exactly the privileges that `highwater oracle setup-sql`
+    /// grants.
     pub(crate) fn new(settings: SimulationSettings, listening: Listening) -> Self {
         let script = script(Platform::OnPremises, settings.pdbs > 0 && !settings.is_in_pdb);
         let simulation = Simulation::at(settings, 300);
@@ -71,7 +73,7 @@ impl Rig {
         open(&self.settings(more))
     }
 
-    /// At its first start; it finds these signals, too, once it runs.
+    /// Starts a task without a stored offset. It receives `signals` once it is running.
     pub(crate) async fn task(
         &self,
         more: &[(&str, &str)],
@@ -141,7 +143,8 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// The first record that is wanted; the database goes on until it has come.
+    /// Runs the database and polls the task until a record matches `is_wanted`, and returns that
+    /// record.
     pub(crate) async fn until(&mut self, is_wanted: impl Fn(&Value) -> bool) -> Value {
         let began = Instant::now();
         loop {

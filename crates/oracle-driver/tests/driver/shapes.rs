@@ -1,4 +1,4 @@
-//! A task with databases of several shapes, and what it sends them.
+//! Tests of a task against different database topologies, and of the statements that it sends.
 
 use highwater_oracle::ErrorClass;
 use highwater_oracle_sim::{Quirk, SimulationSettings};
@@ -60,7 +60,7 @@ async fn a_misspelt_pluggable_database_and_a_missing_grant_stop_the_start() {
     assert!(error.code == "CDC-5002" && error.what.contains("GV$TRANSACTION"), "{error}");
 }
 
-/// As a tenant database of RDS is.
+/// An RDS tenant database works this way.
 #[tokio::test(flavor = "multi_thread")]
 async fn inside_of_a_pluggable_database_no_log_is_named() {
     let rig = Rig::of(SimulationSettings { is_in_pdb: true, ..of_pdbs(1) });

@@ -50,7 +50,7 @@ fn invalid_sql_gets_oracles_error() {
     assert_eq!(Grants::of_script("GRANT SELECT ON V$LOG TO U;").unwrap_err().number, 2030);
 }
 
-/// Mines a log and reads a table as a user who was set up by this script.
+/// Mines a log and reads a table as a user set up by `script`.
 fn capture(rig: &Rig, script: &str) -> Result<(), SessionError> {
     rig.instance.shape().grants = Some(Grants::of_script(script).unwrap());
     let session = &mut *rig.session(&[])?;

@@ -1,10 +1,12 @@
-//! Small transactions of the database share one of the log: each of those costs a commit and an offset.
+//! Batching of small database transactions into one Kafka transaction, because each of those costs
+//! a commit and an offset.
 
 use highwater_connector::SourceItem;
 
 use super::emission::size;
 
-/// How much one transaction of the log takes before it ends with the next commit of the database.
+/// Size limits of a Kafka transaction. Once one is reached, the transaction ends at the next
+/// database commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchLimits {
     /// `cdc.eos.batch.max.records`.
@@ -14,7 +16,8 @@ pub struct BatchLimits {
 }
 
 impl BatchLimits {
-    /// Takes boundaries out of what a poll yields. The last one stays, so that nothing waits for more to come.
+    /// Merges the transactions of one poll by clearing their boundaries. The last boundary is kept,
+    /// so that no record waits for a later poll.
     pub fn join(self, items: &mut [SourceItem]) {
         let (mut records, mut bytes) = (0, 0);
         let mut spare: Option<&mut bool> = None;

@@ -12,42 +12,43 @@ use super::source::{Source, Transaction};
 use crate::schema::Layouts;
 use crate::{OracleError, RedoPoint, TableName, TransactionKey};
 
-/// What a DDL did to a table.
+/// The effect of a DDL statement on a table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DdlEffect {
-    /// All rows are gone.
+    /// The table was truncated.
     Truncated,
-    /// Its definition is another, or it is new or gone.
+    /// The table was created, altered or dropped.
     Defined,
 }
 
 /// A DDL on a captured table.
 #[derive(Clone, Copy, Debug)]
 pub struct DdlEvent<'a> {
-    /// The DDL row.
+    /// Redo position of the DDL row.
     pub at: RedoPoint,
-    /// Its transaction.
+    /// The transaction of the DDL.
     pub transaction: TransactionKey,
     /// Time of the row, in microseconds since 1970.
     pub time_us: i64,
-    /// Who ran it, where the redo says it.
+    /// The user who ran the DDL, if the redo records it.
     pub user: Option<&'a str>,
     /// The table.
     pub table: &'a Arc<TableName>,
-    /// A version of its layout that is known: that behind the DDL, or before it where the table is gone.
+    /// A known version of the table's layout: the one after the DDL, or the one before it if the
+    /// table no longer exists.
     pub version: u32,
-    /// See [`DdlEffect`].
+    /// The effect on the table.
     pub effect: DdlEffect,
     /// The statement.
     pub sql: &'a str,
 }
 
 impl Delivery {
-    /// Adds the records of a DDL to `out`. The topic of a table bears its TRUNCATE and no other DDL: its
-    /// readers expect rows, and the descriptions tell the rest.
+    /// Appends the records of a DDL to `out`. A per-table topic receives only TRUNCATE, because its
+    /// consumers expect rows. Table descriptions report other DDL.
     ///
     /// # Errors
-    /// When the version of the table is not known, or it has no topic.
+    /// Fails if the table version is unknown or the table has no topic.
     pub fn ddl(
         &mut self,
         ddl: &DdlEvent<'_>,

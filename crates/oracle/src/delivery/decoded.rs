@@ -1,5 +1,4 @@
-//! A change decoded and no more: what stands between its statement and its values, apart from the record
-//! around them.
+//! Decoding of a change into its row values, without the enclosing record.
 
 use std::sync::Arc;
 
@@ -13,11 +12,11 @@ use crate::schema::Layouts;
 use crate::{Change, OracleError};
 
 impl Delivery {
-    /// The row before and after a change, as members of a JSON object, byte for byte as they stand in its
-    /// record.
+    /// Returns the before and after rows of a change as JSON object members, byte for byte as they
+    /// appear in its record.
     ///
     /// # Errors
-    /// When it cannot be decoded.
+    /// Fails if the change cannot be decoded.
     pub fn decode(&mut self, change: &Change, layouts: &Layouts) -> Result<Bytes, OracleError> {
         let version = (&change.table, change.table_version);
         let nowhere = || Arc::new(SourceOffset::default()) as _;

@@ -1,5 +1,5 @@
-//! A committed transaction on its way into records, change by change, so that one of any size needs no more
-//! room than a change.
+//! Conversion of a committed transaction into records, one change at a time, so that memory use
+//! does not grow with its size.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,20 +22,21 @@ use super::split::Split;
 use crate::schema::Layouts;
 use crate::{Change, Code, Committed, OracleError, TableName};
 
-/// Gives the position that holds once so many changes of a transaction are delivered; all of it with
-/// their count.
+/// Maps a number of delivered changes to the position after them. The transaction's total count
+/// gives the position after the whole transaction.
 pub type PositionAt = Box<dyn Fn(u64) -> Arc<dyn Position> + Send>;
 
-/// Whether a transaction has been delivered whole.
+/// Delivery progress of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Delivered {
     /// There are more changes.
     Partly,
-    /// That was the last one.
+    /// The last change has been delivered.
     Whole,
 }
 
-/// How many changes of each table there were. Most are of the table of the one before.
+/// Number of changes per table. The last table is cached, because consecutive changes usually
+/// affect the same table.
 #[derive(Debug, Default)]
 struct TableCounts {
     last: Option<(Arc<TableName>, u64)>,
@@ -43,7 +44,7 @@ struct TableCounts {
 }
 
 impl TableCounts {
-    /// Takes note of a change of a table; gives how many there were with it.
+    /// Counts a change to `table` and returns the table's new total.
     fn count(&mut self, table: &Arc<TableName>) -> u64 {
         if let Some((last, count)) = &mut self.last
             && Arc::ptr_eq(last, table)
@@ -68,14 +69,14 @@ pub struct Emission {
     lane: Option<String>,
     position: String,
     xid: String,
-    /// Changes that were read.
+    /// Number of changes read so far.
     index: u64,
-    /// Changes at its beginning that are safe already.
+    /// Number of leading changes that were already delivered.
     skip: u64,
-    /// Changes of each table that were read.
+    /// Number of changes read so far, per table.
     tables: TableCounts,
     split: Split,
-    /// The next change, where it was looked at.
+    /// The next change, if it has been peeked at.
     upcoming: Option<Change>,
     /// Counts the events, if transaction metadata is on.
     metadata: Option<side::Transaction>,
@@ -94,21 +95,23 @@ impl Emission {
         (self.positions)(changes.min(most).max(self.skip))
     }
 
-    /// Changes that were read, with those that were skipped.
+    /// Returns the number of changes read, including skipped ones.
     pub const fn index(&self) -> u64 {
         self.index
     }
 
-    /// The change that is delivered next, to be completed before; none where that one is skipped.
+    /// Peeks at the next change, so that the caller can complete it before delivery. Returns `None`
+    /// if that change will be skipped.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the change cannot be read.
     pub fn upcoming(&mut self) -> Result<Option<&mut Change>, OracleError> {
         self.upcoming = self.next()?;
         Ok(self.upcoming.as_mut().filter(|_| self.index >= self.skip))
     }
 
-    /// The next change. That there is one too many is said before the last one is out.
+    /// Returns the next change. A surplus change is reported before the last expected change is
+    /// returned.
     fn next(&mut self) -> Result<Option<Change>, OracleError> {
         if self.upcoming.is_some() {
             return Ok(self.upcoming.take());
@@ -138,7 +141,7 @@ impl Emission {
 }
 
 impl Delivery {
-    /// Begins to deliver a transaction whose first `skip` changes are safe already.
+    /// Starts delivering a transaction whose first `skip` changes were already delivered.
     pub fn begin(&mut self, committed: Committed, skip: u64, positions: PositionAt) -> Emission {
         let xid = committed.key.xid.to_string();
         let (lane, position) = position_text::place(&committed.commit, &committed.key);
@@ -159,10 +162,12 @@ impl Delivery {
         }
     }
 
-    /// Adds the records of the next change of a transaction to `out`. `now_ms` is when they are made.
+    /// Appends the records of the transaction's next change to `out`. `now_ms` is their creation
+    /// time.
     ///
     /// # Errors
-    /// When the change cannot be read or delivered; nothing of it is in `out` then.
+    /// Fails if the change cannot be read or delivered. `out` then contains no record of that
+    /// change.
     pub fn deliver(
         &mut self,
         emission: &mut Emission,
@@ -179,7 +184,8 @@ impl Delivery {
             made.or_else(|error| self.refused(emission, &change, (error, layouts), now_ms, out))
                 .map_err(|error| error::at(error, &change.at, &emission.committed.key))?;
         } else if is_wanted && emission.metadata.is_some() {
-            // The metadata also counts what was delivered before the restart. An error was a dead letter then.
+            // The metadata must also count changes delivered before the restart. An error is
+            // ignored, because that change already became a dead letter.
             let mut again = Vec::new();
             drop(self.change(emission, &change, layouts, (in_table, now_ms), &mut again));
             out.extend(again.into_iter().filter(|it| it.kind == RecordKind::TableDescription));
@@ -274,7 +280,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Says of the last record of a change whether one of the log's transactions may end with it.
+    /// Marks whether a Kafka transaction may end after the last record of a change, and reports the
+    /// first split.
     fn end(
         &self,
         emission: &mut Emission,
@@ -296,7 +303,8 @@ impl Delivery {
         }
     }
 
-    /// A change that cannot be decoded goes to the topic of dead letters, where that was asked for.
+    /// Sends an undecodable change to the dead letter topic if that is configured. Otherwise
+    /// returns the error.
     fn refused(
         &self,
         emission: &mut Emission,
@@ -324,9 +332,9 @@ impl Delivery {
     }
 }
 
-/// Bytes of key, value and headers.
+/// Returns the approximate size of a record's key, value and headers in bytes.
 pub(super) fn size(record: &SourceRecord) -> u64 {
-    /// What header `hw` and the lengths between take, about.
+    /// Approximate size of the `hw` header and the length prefixes, in bytes.
     const REST: usize = 200;
     let key = match &record.values {
         Some(values) => estimated_size(&values.key.value),

@@ -1,4 +1,4 @@
-//! Errors of rows that cannot be delivered: they name table and column, never a value.
+//! Errors for rows that cannot be delivered. They name the table and column, but never a value.
 
 use highwater_cdc::ValueError;
 
@@ -16,12 +16,12 @@ fn of_row(what: String) -> OracleError {
     OracleError::new(Code::Decode, what, remedy)
 }
 
-/// A text that is no statement as LogMiner writes it.
+/// Returns the error for redo SQL that cannot be parsed.
 pub(crate) fn unreadable(shape: &Shape, error: &StatementError) -> OracleError {
     of_row(format!("cannot parse the redo SQL for a row of {}: {error}", shape.table))
 }
 
-/// A row change without `SQL_REDO`.
+/// Returns the error for a row change without `SQL_REDO`.
 pub(crate) fn no_statement(shape: &Shape, of: Verb) -> OracleError {
     of_row(format!(
         "LogMiner returned no redo SQL for the {} of a row of {}",
@@ -30,7 +30,7 @@ pub(crate) fn no_statement(shape: &Shape, of: Verb) -> OracleError {
     ))
 }
 
-/// A text that does something else than its operation code says.
+/// Returns the error for redo SQL that contradicts its operation code.
 pub(crate) fn other_verb(shape: &Shape, said: Verb, found: Verb) -> OracleError {
     of_row(format!(
         "a row of {} has the operation code for {}, but its redo SQL is {}",
@@ -40,12 +40,13 @@ pub(crate) fn other_verb(shape: &Shape, said: Verb, found: Verb) -> OracleError 
     ))
 }
 
-/// A text about a large object that does not say of which row.
+/// Returns the error for large object redo SQL that does not identify a row.
 pub(crate) fn no_row(shape: &Shape) -> OracleError {
     of_row(format!("the redo SQL for a large object in {} does not identify a row", shape.table))
 }
 
-/// A column that the layout does not have, such as `COL 2` where the dictionary is of another time.
+/// Returns the error for a column that is not in the layout, such as `COL 2` when the dictionary
+/// does not match the redo.
 pub(crate) fn unknown_column(shape: &Shape, column: &str) -> OracleError {
     let (table, version) = (&shape.table, shape.schema.version());
     let column: String = column.chars().take(128).collect();
@@ -64,12 +65,12 @@ pub(crate) fn unknown_column(shape: &Shape, column: &str) -> OracleError {
     )
 }
 
-/// A text that gives one column two values.
+/// Returns the error for redo SQL that contains a column twice.
 pub(crate) fn named_twice(shape: &Shape, column: &str) -> OracleError {
     of_row(format!("a row of {} contains column {column:?} twice", shape.table))
 }
 
-/// A value that is none of its column's type.
+/// Returns the error for a value that does not fit its column's type.
 pub(crate) fn misfit(shape: &Shape, column: usize, misfit: &Misfit) -> OracleError {
     decode(format!(
         "cannot decode column {} in a row of {}: {misfit}",
@@ -78,7 +79,7 @@ pub(crate) fn misfit(shape: &Shape, column: usize, misfit: &Misfit) -> OracleErr
     ))
 }
 
-/// A key that the redo does not have whole.
+/// Returns the error for redo that lacks some key columns.
 pub(crate) fn half_a_key(shape: &Shape) -> OracleError {
     OracleError::new(
         Code::Decode,
@@ -94,7 +95,7 @@ pub(crate) fn half_a_key(shape: &Shape) -> OracleError {
     )
 }
 
-/// A large object above its limit.
+/// Returns the error for a large object that exceeds `cdc.lob.max.bytes`.
 pub(crate) fn too_large(shape: &Shape, column: usize) -> OracleError {
     OracleError::new(
         Code::LobTooLarge,
@@ -107,7 +108,7 @@ pub(crate) fn too_large(shape: &Shape, column: usize) -> OracleError {
     )
 }
 
-/// A large object whose redo is not understood.
+/// Returns the error for a large object whose redo cannot be decoded.
 pub(crate) fn lob(shape: &Shape, column: usize, why: &str) -> OracleError {
     decode(format!(
         "cannot decode the large object in column {} of a row of {}: {why}",
@@ -116,7 +117,7 @@ pub(crate) fn lob(shape: &Shape, column: usize, why: &str) -> OracleError {
     ))
 }
 
-/// The same error with the place of its row.
+/// Appends the row's redo position and transaction to an error.
 pub(crate) fn at(error: OracleError, at: &RedoPoint, transaction: &TransactionKey) -> OracleError {
     let RedoPoint { thread, scn, address } = at;
     let address = address.map_or_else(|| "no address".to_owned(), |address| address.to_string());
@@ -142,7 +143,7 @@ fn decode(what: String) -> OracleError {
     OracleError::new(Code::Decode, what, EXCLUDE)
 }
 
-/// A verb as SQL has it.
+/// Returns the SQL keyword of a verb.
 pub(crate) const fn verb(verb: Verb) -> &'static str {
     match verb {
         Verb::Insert => "INSERT",

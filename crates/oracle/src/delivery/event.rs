@@ -1,4 +1,4 @@
-//! Reads a change's text, and presents it as an operation of the change model.
+//! Parses a change's redo SQL and presents it as an operation of the change model.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use super::shape::Shape;
 use crate::statement::{Columns, Quoting, RowStatement, WrittenRow, read_lob, read_row};
 use crate::{Change, Image, OracleError, Verb};
 
-/// What a change says of its row, read from its text.
+/// The columns and ROWID parsed from a change's redo SQL.
 #[derive(Debug)]
 pub(super) struct Read<'a> {
     pub(super) before: Columns<'a>,
@@ -20,10 +20,10 @@ pub(super) struct Read<'a> {
     pub(super) row_id: Option<Cow<'a, str>>,
 }
 
-/// Reads the text of a change.
+/// Parses the redo SQL of a change.
 ///
 /// # Errors
-/// When it is no text as LogMiner writes it, or does something else than its operation code says.
+/// Fails if the SQL is not in LogMiner's format or contradicts the operation code.
 pub(super) fn read<'a>(
     shape: &Shape,
     change: &'a Change,
@@ -52,16 +52,17 @@ pub(super) fn read<'a>(
     Ok(Read { before, after, row_id: is_real_row_id(&row_id).then_some(row_id) })
 }
 
-/// Whether a row's id is one of the database, and neither the placeholder of a row with large objects nor
-/// a name that was made up for it.
+/// Returns true for a real ROWID, and false for a synthetic ID or the placeholder of a row with
+/// large objects.
 pub(crate) fn is_real_row_id(row_id: &str) -> bool {
     row_id.bytes().all(|byte| byte != b'#') && row_id.bytes().any(|byte| byte != b'A')
 }
 
-/// Returns the operation of a statement. `images` is reused space.
+/// Returns the operation of a statement. `images` is a reusable buffer.
 ///
 /// # Errors
-/// When the statement does not fit the table, or a per-table topic needs a key that the redo lacks.
+/// Fails if the statement does not fit the table, or if a per-table topic needs a key that the redo
+/// lacks.
 pub(super) fn operation<'a>(
     (shape, statement): (&'a Shape, &'a Statement<'a>),
     images: &'a mut Images,

@@ -51,7 +51,7 @@ pub(crate) fn marked(digits: &str) -> String {
     format!("{MARK}{digits}')")
 }
 
-/// Returns the hash in that form.
+/// Extracts the hash from text produced by `marked`.
 pub(super) fn unmarked(text: &str) -> Option<String> {
     text.strip_prefix(MARK)?.strip_suffix("')").map(str::to_owned)
 }

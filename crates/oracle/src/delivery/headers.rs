@@ -1,5 +1,5 @@
-//! Headers that say where a change stands, by the names that readers of other LogMiner connectors know. The
-//! numbers are decimal text, as Kafka Connect's `SimpleHeaderConverter` writes them.
+//! Headers that give a change's position, under the names that other LogMiner connectors use.
+//! Numbers are decimal text, as Kafka Connect's `SimpleHeaderConverter` writes them.
 
 use bytes::Bytes;
 use highwater_connector::Json;
@@ -7,10 +7,10 @@ use highwater_connector::Json;
 use super::shape::Shape;
 use crate::{Committed, Scn};
 
-/// A header.
+/// A record header's name and value.
 pub(crate) type Header = (&'static str, Bytes);
 
-/// What all records of a transaction have alike.
+/// Header values shared by all records of a transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct TransactionHeaders {
     commit_scn: Bytes,
@@ -29,7 +29,7 @@ impl TransactionHeaders {
         }
     }
 
-    /// Headers of the records of a change.
+    /// Returns the headers for the records of a change.
     pub(crate) fn change(
         &self,
         json: &mut Json,
@@ -54,7 +54,7 @@ impl TransactionHeaders {
     }
 }
 
-/// Headers of a row of a snapshot at this SCN.
+/// Returns the headers for a snapshot row read at `scn`.
 pub(crate) fn snapshot(json: &mut Json, shape: &Shape, scn: Scn) -> Vec<Header> {
     vec![
         ("cdc.scn", number(json, scn.0)),
@@ -63,7 +63,7 @@ pub(crate) fn snapshot(json: &mut Json, shape: &Shape, scn: Scn) -> Vec<Header> 
     ]
 }
 
-/// A number as text, out of the writer's buffer.
+/// Formats a number as decimal text, using the JSON writer's buffer.
 fn number(json: &mut Json, number: u64) -> Bytes {
     json.discard();
     json.int(i128::from(number));

@@ -1,4 +1,4 @@
-//! The row before and after a change: which column has its value where, and which has none.
+//! The before and after images of a row, as a map from each column to its value in the change.
 
 use highwater_cdc::columns::Hash;
 use highwater_cdc::{Cell, Row, Scratch};
@@ -13,36 +13,36 @@ use crate::schema::is_system_column;
 use crate::statement::{Columns, Literal};
 use crate::{LobColumn, LobValue, OracleError, Verb};
 
-/// Where in a change a column's value is.
+/// The location of a column's value within a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Slot {
-    /// Nowhere: the image lacks the column.
+    /// The image does not contain the column.
     Absent,
-    /// In the WHERE clause, at this place.
+    /// At this index in the WHERE clause.
     Before(usize),
-    /// In SET, or among the values of an INSERT.
+    /// At this index in the SET clause or the values of an INSERT.
     After(usize),
-    /// Among the large objects that the change wrote.
+    /// At this index among the large objects that the change wrote.
     Large(usize),
-    /// Nowhere: a column that the statement did not change, such as a large object.
+    /// No value, because the statement did not change the column, such as a large object.
     Unchanged,
-    /// Nowhere: a large object that changed, or may have.
+    /// No value, although the large object changed or may have changed.
     Unavailable,
 }
 
-/// How large objects are shown.
+/// The representation of large objects in records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LargeObjects {
-    /// Not at all (`cdc.lob.mode=skip`).
+    /// Large objects are omitted (`cdc.lob.mode=skip`).
     LeftOut,
-    /// With their values where redo has them, else with this text in their place.
+    /// Large objects have their value if the redo contains it, and a placeholder otherwise.
     Shown {
         /// `cdc.unavailable.placeholder`.
         placeholder: String,
     },
 }
 
-/// What a change says of a row: the parts of its statement, and its large objects.
+/// The parsed clauses of a change's statement, and the large objects that it wrote.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Statement<'a> {
     pub(crate) verb: Verb,
@@ -197,23 +197,23 @@ impl Row for RowImage<'_> {
     }
 }
 
-/// Both images of a row, one cell a column, in the table's order. One value serves all changes.
+/// The before and after images of a row, with one slot per column in table order. One instance is
+/// reused for all changes.
 #[derive(Debug, Default)]
 pub(crate) struct Images {
-    /// The row as it was; all absent for an INSERT.
+    /// The before image. All slots are absent for an INSERT.
     pub(crate) before: Vec<Slot>,
-    /// The row as it is; all absent for a DELETE.
+    /// The after image. All slots are absent for a DELETE.
     pub(crate) after: Vec<Slot>,
     /// Whether SET names a column of the key.
     pub(crate) sets_key: bool,
 }
 
 impl Images {
-    /// Finds the columns of a change.
+    /// Fills both images from a statement.
     ///
     /// # Errors
-    /// When it names a column that the shape does not have, or one twice, or a large object is too large
-    /// or cannot be read.
+    /// Fails if the statement names an unknown column, or names a column twice.
     pub(crate) fn read(&mut self, shape: &Shape, row: &Statement<'_>) -> Result<(), OracleError> {
         for image in [&mut self.before, &mut self.after] {
             image.clear();
@@ -244,7 +244,8 @@ impl Images {
         Ok(())
     }
 
-    /// An XMLTYPE column is stored in a hidden column. A write to such a column may have changed it.
+    /// Marks XMLTYPE columns as unavailable if the statement wrote a hidden column, because hidden
+    /// columns store their values.
     fn outdate_documents(&mut self, shape: &Shape, row: &Statement<'_>) {
         let written = row.after.iter().map(|(name, _)| &**name);
         let written = written.chain(row.lobs.iter().map(|lob| lob.column.as_str()));
@@ -256,7 +257,7 @@ impl Images {
         }
     }
 
-    /// Fills the row as it is: what an UPDATE did not set is as it was.
+    /// Completes the after image. Columns that an UPDATE did not set keep their old values.
     fn complete(&mut self, shape: &Shape, is_update: bool) {
         let cells = self.before.iter().zip(&mut self.after);
         for (form, (before, after)) in shape.forms.iter().zip(cells) {

@@ -1,4 +1,4 @@
-//! What delivery is told by the configuration, and what it keeps between transactions.
+//! Delivery settings, and the state that delivery keeps between transactions.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,23 +21,23 @@ use crate::statement::Quoting;
 use crate::transaction::journal::record::JournalRecord;
 use crate::{OracleError, TableName, Verb};
 
-/// What becomes of a row that cannot be decoded (`cdc.on.decode.error`).
+/// Policy for a row that cannot be decoded (`cdc.on.decode.error`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OnDecodeError {
-    /// The task stops before its transaction.
+    /// The task stops, and its position stays before the row.
     #[default]
     Fail,
-    /// It goes to the topic of dead letters, and the task goes on.
+    /// The row goes to the dead letter topic, and the task continues.
     DeadLetter,
 }
 
-/// What becomes of a large object above `cdc.lob.max.bytes` (`cdc.lob.oversize.action`).
+/// Policy for a large object that exceeds `cdc.lob.max.bytes` (`cdc.lob.oversize.action`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OversizedLob {
     /// The task stops.
     #[default]
     Fail,
-    /// The placeholder stands for it.
+    /// The placeholder replaces the value.
     Placeholder,
 }
 
@@ -52,7 +52,7 @@ pub struct DebeziumSettings {
     pub has_legacy_decimals: bool,
     /// Whether `skipped.operations` contains `t`.
     pub skips_truncate: bool,
-    /// The other operations that it contains.
+    /// The row operations listed in `skipped.operations`.
     pub skipped: Vec<Verb>,
     /// The service in upper case, by which Debezium names a database without containers.
     pub catalog: Option<String>,
@@ -69,28 +69,28 @@ impl DebeziumSettings {
     }
 }
 
-/// How records are made.
+/// Settings for building records.
 #[derive(Clone, Debug)]
 pub struct Output {
     /// `cdc.topic.prefix`.
     pub server: String,
-    /// Name of the database, for tables outside of pluggable ones.
+    /// Database name, used for tables that are not in a PDB.
     pub database: String,
     /// Generation of this run (rule P4).
     pub generation: Generation,
-    /// Where records go.
+    /// The destination topics.
     pub topics: TopicNames,
     /// Whether a tombstone follows a DELETE on the topic of a table (`cdc.tombstones.on.delete`).
     pub has_tombstones: bool,
-    /// How large objects are shown.
+    /// The representation of large objects.
     pub large: LargeObjects,
-    /// See [`OversizedLob`].
+    /// The policy for oversized large objects.
     pub oversized: OversizedLob,
-    /// How LogMiner of this release quotes.
+    /// The quoting rules of this Oracle release's LogMiner.
     pub quoting: Quoting,
-    /// See [`OnDecodeError`].
+    /// The policy for undecodable rows.
     pub on_decode_error: OnDecodeError,
-    /// When a transaction is split.
+    /// The limits above which a transaction is split.
     pub split: SplitLimits,
     /// The settings that Debezium's keys select.
     pub debezium: DebeziumSettings,
@@ -107,21 +107,21 @@ impl Output {
     }
 }
 
-/// Makes the records of one connector.
+/// Builds the records of one connector.
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) output: Output,
     pub(super) records: RecordFactory,
-    /// Reused space for header values.
+    /// Reusable buffer for header values.
     pub(super) headers: Json,
     pub(super) shapes: Shapes,
     pub(super) images: Images,
-    /// When the last heartbeat in Debezium's format was written.
+    /// Time of the last heartbeat in Debezium's format.
     pub(super) last_heartbeat: Option<Instant>,
 }
 
 impl Delivery {
-    /// A delivery beside the descriptions that earlier runs `stored`.
+    /// Creates a delivery. `stored` holds the table descriptions that earlier runs wrote.
     pub fn new(output: Output, stored: &[TableDescription]) -> Self {
         let placeholder = match &output.large {
             LargeObjects::Shown { placeholder } => Some(placeholder.clone()),
@@ -140,21 +140,21 @@ impl Delivery {
         Self { output, records, headers, shapes, images: Images::default(), last_heartbeat: None }
     }
 
-    /// Topics of the engine's own records.
+    /// Returns the connector's internal topics.
     pub const fn own_topics(&self) -> &OwnTopics {
         self.output.topics.own()
     }
 
-    /// `cdc.topic.prefix`.
+    /// Returns `cdc.topic.prefix`.
     pub fn server(&self) -> &str {
         &self.output.server
     }
 
-    /// The shape of a version of a table, which is described first if that is not stored: in `out`, under
-    /// `position`.
+    /// Returns the shape of a table version. If its description is not yet stored, appends it to
+    /// `out` with `position`.
     ///
     /// # Errors
-    /// When the version is not known, or the table has no topic or no key.
+    /// Fails if the version is unknown, or the table has no valid topic or key.
     pub(super) fn shape(
         &mut self,
         (table, version): (&Arc<TableName>, u32),
@@ -172,8 +172,8 @@ impl Delivery {
         Ok(shape)
     }
 
-    /// Describes a version of a table ahead of its first row, if that is not stored. What cannot be described
-    /// cannot be delivered, which that row says, if there ever is one.
+    /// Appends the description of a table version before its first row, unless it is already
+    /// stored. Errors are ignored here, because the first row of that version reports them.
     pub fn describe(
         &mut self,
         version: (&Arc<TableName>, u32),
@@ -184,14 +184,14 @@ impl Delivery {
         drop(self.shape(version, layouts, ("", 0), || Arc::clone(position), out));
     }
 
-    /// The record of a chunk of the journal, or the one that removes it.
+    /// Builds the record that writes a journal chunk, or the tombstone that deletes it.
     pub fn journal(&self, record: JournalRecord, position: Arc<dyn Position>) -> SourceRecord {
         let journal = &self.own_topics().journal;
         let own = plain_record(journal, record.key.into(), Bytes::new(), position);
         SourceRecord { value: record.value.map(Bytes::from), ..own }
     }
 
-    /// Forgets a table that is captured no more; its topic is free.
+    /// Forgets a table that is no longer captured and releases its topic name.
     pub fn forget(&mut self, table: &TableName) {
         self.output.topics.release(table);
         self.shapes.forget(table);

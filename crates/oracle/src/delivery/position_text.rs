@@ -1,13 +1,13 @@
-//! The position that the `hw` header gives: text whose byte order is the redo order of a thread.
+//! The position in the `hw` header: text whose byte order equals the redo order within a thread.
 
 use std::fmt::Write as _;
 
 use crate::{RedoAddress, RedoPoint, RedoThread, TransactionKey};
 
-/// A position in the order of its thread.
+/// Formats a redo address as text that sorts in redo order within its thread.
 ///
-/// The thread stands in front since the addresses of two threads may be equal, and a record must have a
-/// name of its own.
+/// The thread is the prefix, because two threads may have equal addresses and each record needs a
+/// unique identity.
 pub(crate) fn ordered(thread: RedoThread, address: RedoAddress) -> String {
     let RedoAddress { sequence, block, byte, ssn } = address;
     let mut text = String::with_capacity(40);
@@ -20,16 +20,17 @@ pub(crate) fn ordered(thread: RedoThread, address: RedoAddress) -> String {
         if value >> (4 * width) == 0 {
             let _ = write!(text, "{value:0width$x}");
         } else {
-            // Oracle's fields are not so wide; if one grows, `g` sorts behind every digit.
+            // Oracle's fields are never this wide. If one grows, `g` sorts after every hex digit.
             let _ = write!(text, "g{value:016x}");
         }
     }
     text
 }
 
-/// Where something stands: its lane (rule P5), and its position there.
+/// Returns the lane (rule P5) and the position text of a redo point.
 ///
-/// A row without an address has no lane, as there is no order to put it into: nothing is suppressed by it.
+/// A row without an address cannot be ordered. It has no lane, so it never causes duplicate
+/// suppression.
 pub(crate) fn place(at: &RedoPoint, transaction: &TransactionKey) -> (Option<String>, String) {
     let RedoPoint { thread, scn, address } = at;
     match address {
@@ -61,7 +62,7 @@ mod tests {
         assert_eq!(place(&at, &key), (Some("2".to_owned()), expected.to_owned()));
     }
 
-    /// Numbers at and around the width of their field.
+    /// Generates numbers near the limits of the field widths.
     fn number() -> impl Strategy<Value = u64> {
         prop_oneof![0..40_u64, 0xfff0..0x1_0010_u64, 0xffff_fff0..0x1_0000_0010_u64, any::<u64>()]
     }

@@ -1,4 +1,4 @@
-//! A table, its layouts and its changes, for tests.
+//! Test fixtures: a table, its layouts and its changes.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::{
     SupplementalLogging, TableName, TransactionKey, Verb, Xid,
 };
 
-/// Columns that a layout may have: name, type, precision and scale.
+/// The columns available to a test layout: name, type, precision and scale.
 const COLUMNS: [(&str, &str, Option<u32>, Option<i32>); 16] = [
     ("ID", "NUMBER", Some(10), Some(0)),
     ("PART", "NUMBER", Some(5), Some(0)),
@@ -28,13 +28,13 @@ const COLUMNS: [(&str, &str, Option<u32>, Option<i32>); 16] = [
     ("PLACE", "SDO_GEOMETRY", None, None),
 ];
 
-/// `HR.EMP`.
+/// Returns the table name `HR.EMP`.
 pub(crate) fn table() -> Arc<TableName> {
     let (owner, table) = ("HR".to_owned(), "EMP".to_owned());
     Arc::new(TableName { pdb: None, owner, table })
 }
 
-/// Version 1 of it with these columns, of which the first is the key.
+/// Returns layout version 1 of `HR.EMP` with these columns. The first column is the key.
 pub(crate) fn version(columns: &[&str]) -> LayoutVersion {
     let column = |name: &&str| {
         let (name, type_name, precision, scale) =
@@ -64,7 +64,7 @@ pub(crate) fn key(source: KeySource, columns: &[&str]) -> Key {
     Key { source, columns: columns.iter().map(|name| (*name).to_owned()).collect() }
 }
 
-/// Layouts with these versions, whose column SECRET is left out.
+/// Returns layouts with these versions, in which the column `SECRET` is excluded.
 pub(crate) fn layouts(versions: Vec<LayoutVersion>) -> Layouts {
     let is_excluded = |_: &TableName, column: &str| column == "SECRET";
     let mut layouts = Layouts::new(KeyRules::default(), Arc::new(is_excluded));
@@ -74,10 +74,10 @@ pub(crate) fn layouts(versions: Vec<LayoutVersion>) -> Layouts {
     layouts
 }
 
-/// The row that every change of [`change`] is of.
+/// The ROWID of every change that [`change`] creates.
 pub(crate) const ROW_ID: &str = "AAAR9zAAHAAAACrAAB";
 
-/// A change of the table at this byte of block 8 of log 7, read under its first version.
+/// Returns a change to `HR.EMP`, version 1, at this byte of block 8 in log 7.
 pub(crate) fn change(verb: Verb, byte: u32, sql: &str, lobs: Vec<LobColumn>) -> Change {
     Change {
         at: at(byte),

@@ -15,7 +15,7 @@ use super::value::form::Form;
 use crate::schema::{KeySource, LayoutVersion};
 use crate::{Code, ColumnLayout, OracleError, TableName};
 
-/// One version of a table.
+/// A table version with everything precomputed that decoding its rows needs.
 #[derive(Debug)]
 pub(crate) struct Shape {
     pub(crate) table: Arc<TableName>,
@@ -34,10 +34,10 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Prepares a version of a table of this database.
+    /// Prepares a table version for decoding.
     ///
     /// # Errors
-    /// When a key column is missing or excluded.
+    /// Fails if a key column is missing, excluded or masked.
     pub(crate) fn new(
         (table, topic): (Arc<TableName>, Arc<str>),
         database: &str,

@@ -1,4 +1,4 @@
-//! Shapes of tables by version, each compiled once.
+//! Cache of table shapes by version. Each shape is compiled once.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -11,41 +11,42 @@ use super::topic_names::TopicNames;
 use crate::schema::Layouts;
 use crate::{OracleError, TableName};
 
-/// A table at the version that its rows were staged under.
+/// Cache key: a table and the layout version under which its rows were buffered.
 type Known = (Arc<TableName>, u32);
 
-/// Shapes that were needed so far.
+/// Cache of the shapes compiled so far.
 #[derive(Debug)]
 pub(crate) struct Shapes {
     known: HashMap<Known, Arc<Shape>>,
-    /// The one that was asked for last; most rows have that of the row before.
+    /// The most recently used shape. Consecutive rows usually share it.
     last: Option<(Known, Arc<Shape>)>,
     /// Versions whose descriptions are stored (rule R4).
     described: HashSet<TableKey>,
 }
 
-/// What a shape is compiled with.
+/// The inputs for compiling a shape.
 pub(crate) struct Compiling<'a> {
     pub(crate) layouts: &'a Layouts,
     pub(crate) topics: &'a mut TopicNames,
-    /// Name of the database, for tables outside of pluggable ones.
+    /// Database name, used for tables that are not in a PDB.
     pub(crate) database: &'a str,
     pub(crate) debezium: &'a DebeziumSettings,
-    /// Position text and event index of the row that needs it.
+    /// Position text and event index of the row that needs the shape.
     pub(crate) at: (&'a str, u64),
 }
 
 impl Shapes {
-    /// None yet; these descriptions are stored.
+    /// Creates an empty cache. `stored` holds the descriptions that are already in the schema
+    /// topic.
     pub(crate) fn new(stored: &[TableDescription]) -> Self {
         let described = stored.iter().map(TableDescription::key).collect();
         Self { known: HashMap::new(), last: None, described }
     }
 
-    /// The shape of a version of a table, and its description if that has to be stored first.
+    /// Returns the shape of a table version, with its description if that must be stored first.
     ///
     /// # Errors
-    /// When the version is not known, or the table has no topic or no key.
+    /// Fails if the version is unknown, or the table has no valid topic or key.
     pub(crate) fn shape(
         &mut self,
         table: &Arc<TableName>,

@@ -1,4 +1,5 @@
-//! Rows of a snapshot, and on a trail the marks around those of a table (rule R2).
+//! Records for snapshot rows, and the begin and end markers around a table's rows on a trail (rule
+//! R2).
 
 use std::sync::Arc;
 
@@ -20,16 +21,16 @@ use crate::{
     ColumnLayout, ColumnValue, LobColumn, OracleError, RedoPoint, RedoThread, Scn, TableName, Verb,
 };
 
-/// What the records of a table's snapshot have alike.
+/// Fields shared by all records of a table's snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotTable<'a> {
     /// The table.
     pub table: &'a Arc<TableName>,
-    /// Version of its layout.
+    /// The table's layout version.
     pub version: u32,
-    /// SCN that it is read at.
+    /// The SCN at which the table is read.
     pub point: Scn,
-    /// When it is read, in microseconds since 1970.
+    /// Time of the read, in microseconds since 1970.
     pub time_us: i64,
 }
 
@@ -38,19 +39,20 @@ pub struct SnapshotTable<'a> {
 pub struct SnapshotRow<'a> {
     /// The columns that were read.
     pub columns: &'a [ColumnLayout],
-    /// One for each.
+    /// One value per column.
     pub values: Vec<ColumnValue>,
-    /// Its id.
+    /// The row's ROWID, if known.
     pub row_id: Option<&'a str>,
-    /// Whether it is the first or the last.
+    /// Marks the first and the last row of the snapshot.
     pub mark: SnapshotMark,
 }
 
 impl Delivery {
-    /// Adds the record of a row of a snapshot to `out`. `index` counts the records of the snapshot.
+    /// Appends the record of a snapshot row to `out`. `index` is the record's number within the
+    /// snapshot.
     ///
     /// # Errors
-    /// When a value has no form, or the table no topic.
+    /// Fails if a value cannot be decoded or the table has no topic.
     pub fn snapshot_row(
         &mut self,
         (table, row): (&SnapshotTable<'_>, SnapshotRow<'_>),
@@ -77,10 +79,11 @@ impl Delivery {
         Ok(())
     }
 
-    /// Adds the mark before or behind a table's rows to `out`, if they go to a trail.
+    /// Appends the begin or end marker of a table's snapshot to `out`. Only a trail receives
+    /// markers.
     ///
     /// # Errors
-    /// When the version of the table is not known.
+    /// Fails if the table version is unknown.
     pub fn snapshot_edge(
         &mut self,
         (table, edge): (&SnapshotTable<'_>, SnapshotEdge),
@@ -154,7 +157,8 @@ impl<'a> SnapshotTable<'a> {
     }
 }
 
-/// Values as LogMiner would give them, so that a row reads the same from its table and from redo.
+/// Converts values to the form that LogMiner gives, so that a snapshot row and a mined row are
+/// encoded identically.
 fn as_in_redo<'a>(
     shape: &Shape,
     columns: &'a [ColumnLayout],
@@ -194,7 +198,7 @@ fn literal(form: Form, value: ColumnValue) -> Literal<'static> {
     }
 }
 
-/// The position that rows of a snapshot at an SCN bear.
+/// Returns the position text for rows of a snapshot at SCN `point`.
 fn place(point: Scn) -> String {
     format!("snapshot.{:016x}", point.0)
 }

@@ -54,7 +54,7 @@ pub(super) struct Transaction<'a> {
     pub(super) index: u64,
 }
 
-/// Where a change is in the redo. A snapshot row has only an SCN.
+/// The location of a change in the redo. A snapshot row has only an SCN.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source<'a> {
     pub(super) scn: Scn,

@@ -1,15 +1,16 @@
-//! Where a transaction is split, so that none of the log's own transactions grows without bound.
+//! Splitting of large database transactions, so that Kafka transactions stay bounded.
 
-/// When a transaction is split (`cdc.eos.split.max.records`, `cdc.eos.split.max.bytes`).
+/// The limits above which a transaction is split (`cdc.eos.split.max.records`,
+/// `cdc.eos.split.max.bytes`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SplitLimits {
-    /// Above so many changes.
+    /// Limit on the number of records in one part.
     pub records: u64,
-    /// Above so many bytes of keys, values and headers.
+    /// Limit on the bytes of keys, values and headers in one part.
     pub bytes: u64,
 }
 
-/// What has gathered since the last cut of a transaction.
+/// Counts of the records and bytes since a transaction's last split.
 #[derive(Clone, Debug)]
 pub(crate) struct Split {
     limits: SplitLimits,
@@ -20,24 +21,24 @@ pub(crate) struct Split {
 }
 
 impl Split {
-    /// Of a transaction with so many changes. That it is above the limit of bytes is known only on the
-    /// way.
+    /// Creates the counters for a transaction with `changes` changes. Whether it exceeds the byte
+    /// limit is known only during delivery.
     pub(crate) const fn new(limits: SplitLimits, changes: u64) -> Self {
         Self { limits, records: 0, bytes: 0, cuts: 0, is_split: changes > limits.records }
     }
 
-    /// Whether the transaction is one that is split, as far as that is known.
+    /// Returns true if the transaction is known so far to be split.
     pub(crate) const fn is_split(&self) -> bool {
         self.is_split
     }
 
-    /// How often it was cut.
+    /// Returns the number of splits so far.
     pub(crate) const fn cuts(&self) -> u64 {
         self.cuts
     }
 
-    /// Takes note of the records of a change, and says whether to cut behind it. A transaction is not cut
-    /// behind its last change.
+    /// Counts the records of a change, and returns true if the transaction must be split after it.
+    /// It is never split after its last change.
     pub(crate) const fn cuts_behind(&mut self, records: u64, bytes: u64, is_last: bool) -> bool {
         self.records = self.records.saturating_add(records);
         self.bytes = self.bytes.saturating_add(bytes);

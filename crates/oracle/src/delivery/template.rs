@@ -2,7 +2,7 @@
 
 use crate::TableName;
 
-/// What a template is made of.
+/// One part of a parsed template: literal text or a variable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Piece {
     Text(String),
@@ -11,16 +11,16 @@ enum Piece {
     Table,
 }
 
-/// A template of topic names, read once.
+/// A parsed topic name template.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Template(Vec<Piece>);
 
 impl Template {
-    /// Reads `cdc.topic.template`; without one, names are made of prefix, pluggable database (where the
-    /// database `has_containers`), schema and table.
+    /// Parses `cdc.topic.template`. The default joins the prefix, the PDB (if `has_containers`),
+    /// the schema and the table.
     ///
     /// # Errors
-    /// What is wrong with the text.
+    /// Returns a message if a variable is unknown or has no closing brace.
     pub fn new(
         template: Option<&str>,
         prefix: &str,
@@ -53,7 +53,7 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    /// The name of a table's topic, before characters are replaced that Kafka does not take.
+    /// Returns a table's topic name, before characters that Kafka rejects are replaced.
     pub(crate) fn fill(&self, table: &TableName) -> String {
         let piece = |piece: &'_ Piece| match piece {
             Piece::Text(text) => text.clone(),

@@ -1,4 +1,4 @@
-//! Records of committed transactions, from the text of their changes.
+//! Tests that turn the redo SQL of committed transactions into records.
 
 use std::sync::Arc;
 
@@ -22,16 +22,16 @@ mod routing;
 mod snapshots;
 mod splits;
 
-/// Microseconds of the commit of every transaction: 2024-05-06 07:08:09.123456.
+/// Commit time of every test transaction in microseconds: 2024-05-06 07:08:09.123456.
 const COMMIT_US: i64 = 1_714_979_289_123_456;
 const NOW_MS: i64 = 1_714_979_290_000;
 
-/// All into the trail `shop`.
+/// Returns settings that route all tables to the trail `shop`.
 fn trail() -> Output {
     output(TableTopics::Trail("shop".into()))
 }
 
-/// Those of a table into `shop.<schema>.<table>`.
+/// Returns settings that route each table to `shop.<schema>.<table>`.
 fn per_table() -> Output {
     output(TableTopics::PerTable(Template::new(None, "shop", "ORCL", false).unwrap()))
 }
@@ -52,7 +52,7 @@ fn output(tables: TableTopics) -> Output {
     }
 }
 
-/// A position that says how many changes are safe.
+/// Returns positions that hold only the number of delivered changes.
 fn positions() -> PositionAt {
     Box::new(|changes| {
         let mut offset = SourceOffset::default();
@@ -77,7 +77,7 @@ fn committed(changes: Vec<Change>) -> Committed {
     }
 }
 
-/// What a transaction of these changes gives, without the descriptions, and its error.
+/// Delivers a transaction, and returns its records without table descriptions, and the result.
 fn delivered(
     output: Output,
     layouts: &Layouts,
@@ -104,7 +104,7 @@ fn records(output: Output, version: LayoutVersion, changes: Vec<Change>) -> Vec<
     records
 }
 
-/// The one record of a change on a trail.
+/// Returns the single record that a change produces on a trail.
 fn record(columns: &[&str], verb: Verb, sql: &str) -> SourceRecord {
     let changes = vec![change(verb, 0x20, sql, Vec::new())];
     let mut records = records(trail(), sample::version(columns), changes);
@@ -126,7 +126,7 @@ fn value(record: &SourceRecord) -> Value {
     json(&record.value)
 }
 
-/// The bytes of one member of the envelope.
+/// Returns the JSON text of one member of the envelope.
 fn member(record: &SourceRecord, name: &str) -> String {
     value(record)[name].to_string()
 }

@@ -1,5 +1,5 @@
-//! Which topic a record goes to: the trail, or the topic of its table, named by a template; and the topics
-//! of the engine's own records.
+//! Topic names: the trail, per-table topics named by a template, and the connector's internal
+//! topics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,34 +10,34 @@ use highwater_connector::{Keeps, SideTopic, Writers, schema_topic};
 use super::template::Template;
 use crate::{Code, OracleError, TableName};
 
-/// Where the records of tables go.
+/// The routing of table records to topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TableTopics {
-    /// All into this trail (rule R2).
+    /// All tables go to this trail (rule R2).
     Trail(Arc<str>),
-    /// Those of a table into a topic of its own, named by this template.
+    /// Each table goes to its own topic, named by this template.
     PerTable(Template),
 }
 
-/// Topics of the engine's own records, each of one partition.
+/// The connector's internal topics. Each has one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnTopics {
-    /// What happened to the connector (`cdc.ops.topic`).
+    /// Operational events (`cdc.ops.topic`).
     pub ops: Arc<str>,
-    /// Positions of a quiet database (`cdc.heartbeat.topic`).
+    /// Heartbeats, which carry positions while the database is idle (`cdc.heartbeat.topic`).
     pub heartbeat: Arc<str>,
     /// Rows that could not be delivered (`cdc.dlq.topic`).
     pub dead_letters: Arc<str>,
     /// Open transactions (`cdc.txjournal.topic`).
     pub journal: Arc<str>,
-    /// What operators ask of it (`cdc.signals.topic`).
+    /// Signals from operators (`cdc.signals.topic`).
     pub signals: Arc<str>,
     /// Table descriptions (rule R4).
     pub schema: Arc<str>,
 }
 
 impl OwnTopics {
-    /// The topics of a connector with this topic prefix, where no setting names another.
+    /// Returns the default topic names for a topic prefix.
     pub fn of(prefix: &str) -> Self {
         let own = |name: &str| Arc::from(format!("{prefix}.cdc.{name}"));
         Self {
@@ -50,7 +50,7 @@ impl OwnTopics {
         }
     }
 
-    /// Those that the connector keeps beside its records, with what each keeps.
+    /// Returns the side topics that the worker must create, each with its retention.
     pub fn side(&self) -> Vec<SideTopic> {
         let days = |days: u64| Keeps::For(Duration::from_secs(days * 86_400));
         let topic = |name: &Arc<str>, keeps| SideTopic {
@@ -77,14 +77,15 @@ pub struct TopicNames {
 }
 
 impl TopicNames {
-    /// Names of a connector with these topics.
+    /// Creates the topic names of a connector. The internal topics are reserved, so no table can
+    /// use them.
     pub fn new(tables: TableTopics, own: OwnTopics) -> Self {
         let OwnTopics { ops, heartbeat, dead_letters, journal, signals, schema } = own.clone();
         let reserved = vec![ops, heartbeat, dead_letters, journal, signals, schema];
         Self { tables, own, registry: TopicRegistry::new(TopicRule::Template, reserved) }
     }
 
-    /// Topics of the engine's own records.
+    /// Returns the connector's internal topics.
     pub const fn own(&self) -> &OwnTopics {
         &self.own
     }
@@ -94,11 +95,12 @@ impl TopicNames {
         matches!(self.tables, TableTopics::PerTable(_))
     }
 
-    /// The topic of a table's records.
+    /// Returns the topic for a table's records.
     ///
     /// # Errors
-    /// CDC-6004 when Kafka takes no such name, when it is a topic of the engine, or when it is another
-    /// table's only because characters were replaced; a template that gives two tables one topic means it.
+    /// Fails with CDC-6004 if the name is invalid in Kafka, is an internal topic, or collides with
+    /// another table's only because characters were replaced. A template may deliberately give two
+    /// tables the same topic.
     pub fn topic(&mut self, table: &Arc<TableName>) -> Result<Arc<str>, OracleError> {
         let template = match &self.tables {
             TableTopics::Trail(trail) => return Ok(Arc::clone(trail)),
@@ -111,7 +113,7 @@ impl TopicNames {
         })
     }
 
-    /// Gives up the topic of a table that is captured no more.
+    /// Releases the topic of a table that is no longer captured.
     pub fn release(&mut self, table: &TableName) {
         self.registry.release(&table.described());
     }

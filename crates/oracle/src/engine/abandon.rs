@@ -1,4 +1,4 @@
-//! Open transactions whose end is not waited for any more: those that are too old, and orphans.
+//! Abandonment of open transactions that are too old or orphaned.
 
 use std::time::{Duration, Instant};
 
@@ -41,7 +41,8 @@ impl<O: Outlet> Engine<O> {
         }
         let open = self.ask(|session| session.open_transactions())?;
         let transactions = open.into_iter().map(|open| open.key).collect();
-        // After the list: what is not in it ended at or below this SCN.
+        // Read after the list, so that any transaction missing from the list ended at or below this
+        // SCN.
         let scn = self.ask(|session| session.current_scn())?;
         let database = OpenInDatabase { transactions: &transactions, scn };
         let mined = self.miner.cursor().scn;
@@ -72,8 +73,8 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    /// Drops a transaction. The ledger names it from here on, so that its COMMIT is not taken for that of
-    /// a whole one.
+    /// Drops a transaction and records it as released, so that a later COMMIT is not mistaken for
+    /// that of a complete transaction.
     fn release(&mut self, key: TransactionKey) {
         self.lobs.forget(key);
         self.buffer.rollback(key);

@@ -1,4 +1,4 @@
-//! A commit: its transaction is taken out of the buffer and delivered.
+//! Commit handling: the transaction is removed from the buffer and delivered.
 
 use highwater_connector::SourceRecord;
 
@@ -39,10 +39,12 @@ impl<O: Outlet> Engine<O> {
         self.deliver(committed, skip, positions)
     }
 
-    /// Passes a commit whose `size` changes begin at `first`, which is `None` for one in the journal: how
-    /// many of them are safe already, and the positions of the others. `None` where nothing is to be
-    /// delivered. One in the journal is passed even so: its chunks go once a position with its commit
-    /// is stored.
+    /// Advances the progress to a commit with `size` changes. `first` is its first change, or
+    /// `None` if the transaction is journaled.
+    ///
+    /// Returns the number of changes already acknowledged and the positions for the rest, or `None`
+    /// if nothing remains to deliver. A journaled transaction advances the progress even if it is
+    /// empty, because its chunks are deleted only after a position with its commit is stored.
     pub(super) fn passed(
         &mut self,
         commit: CommitPoint,

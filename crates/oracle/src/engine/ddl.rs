@@ -1,4 +1,4 @@
-//! A DDL at its place in the redo.
+//! Handling of DDL rows in redo order.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::snapshot::SnapshotMode;
 use crate::{Code, Cursor, Marks, OracleError, RedoRow, TableLayout, TableName};
 
 impl<O: Outlet> Engine<O> {
-    /// Reads the layouts of tables that are captured since the last step.
+    /// Reads the layouts of tables that became captured since the last step.
     pub(super) fn meet_tables(&mut self) -> Result<(), Stopped> {
         let changes = self.miner.take_table_changes();
         for table in &changes.added {
@@ -27,8 +27,8 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    /// Reads the layout of a table, and describes it at once: if its first row and a DDL both come while no
-    /// task runs, the dictionary does not know that layout any more.
+    /// Reads a table's layout and describes it immediately. If its first row and a DDL both occur
+    /// while no task runs, the dictionary no longer has that layout.
     pub(super) fn meet(
         &mut self,
         table: &TableName,
@@ -84,8 +84,8 @@ impl<O: Outlet> Engine<O> {
         overdue.iter().try_for_each(|table| self.adopt_layout(table))
     }
 
-    /// Returns true if the stored version differs from a layout only in invisible columns, which release 46d8793
-    /// did not store.
+    /// Returns true if the stored version differs from a layout only in invisible columns, which
+    /// version 0.1.0 did not store.
     fn lacks_only_invisible(&mut self, layout: &TableLayout) -> Result<bool, Stopped> {
         let stored = self.layouts.current(&layout.name).filter(|it| it.columns != layout.columns);
         let Some(stored) = stored.cloned() else { return Ok(false) };
@@ -125,7 +125,8 @@ impl<O: Outlet> Engine<O> {
         self.apply_ddl(row, &table, &class, sql)
     }
 
-    /// A table has a name from here on, and rows that no redo under this name tells of.
+    /// Handles a table that appears under a new name with existing rows. No redo under that name
+    /// describes those rows, so it may need a snapshot.
     fn joins_with_rows(
         &mut self,
         row: &RedoRow,
@@ -141,14 +142,14 @@ impl<O: Outlet> Engine<O> {
         self.apply_ddl(row, table, &DdlClass::Create, sql)
     }
 
-    /// Whether a DDL is only read again.
+    /// Returns true if a DDL was already acknowledged and is only being read again.
     fn was_acknowledged(&self, ddl: &RedoRow) -> Result<bool, OracleError> {
         let commit = CommitPoint { key: ddl.transaction, at: ddl.at };
         Ok(self.progress.skip(&commit, 1)? == Skip::Whole)
     }
 
-    /// Objects are looked up by the names that they have now. Of a table that had lost its captured name by
-    /// then, no row was asked for.
+    /// Fails if a renamed table's earlier rows were not mined. Objects are looked up by their
+    /// current names, so a table that had already lost its captured name was not in the query.
     fn check_was_read(&self, rename: &RedoRow, table: &TableName) -> Result<(), OracleError> {
         let was_read = rule!("objects.renamed", self.miner.objects().holds(rename.object) => true);
         if was_read || self.was_acknowledged(rename)? {
@@ -168,7 +169,8 @@ impl<O: Outlet> Engine<O> {
         ))
     }
 
-    /// An index may be the key of tables that the statement does not name.
+    /// Applies an index DDL to the tables whose key it may affect. The statement need not name
+    /// those tables.
     fn index_ddl(&mut self, row: &RedoRow, class: &DdlClass, sql: &str) -> Result<(), Stopped> {
         let DdlClass::Index { index, on } = class else { return Ok(()) };
         let own = named(row);
@@ -219,7 +221,8 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    /// A DDL commits by itself: its row is the commit of a transaction of one change.
+    /// Publishes a DDL. A DDL commits implicitly, so its row counts as the commit of a transaction
+    /// with one change.
     fn publish_ddl(
         &mut self,
         row: &RedoRow,
@@ -260,12 +263,13 @@ impl<O: Outlet> Engine<O> {
     }
 }
 
-/// Whether a table that a statement makes may have rows: it is made of a query, or comes back from the recycle bin.
+/// Returns true if a created table may already have rows, because it comes from a query or from the
+/// recycle bin.
 fn may_bring_rows(sql: &str) -> bool {
     words(sql).any(|word| word.is_any(&["SELECT", "DROP"]))
 }
 
-/// The table that a row names.
+/// Returns the table that a row names.
 fn named(row: &RedoRow) -> Option<TableName> {
     Some(TableName { pdb: row.pdb.clone(), owner: row.owner.clone()?, table: row.table.clone()? })
 }

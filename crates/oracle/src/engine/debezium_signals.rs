@@ -11,7 +11,7 @@ use super::output::Outlet;
 use crate::statement::{Literal, read_row};
 use crate::{Change, LobValue, TableName, Verb};
 
-/// The most snapshots that may wait. Each is stored in the offset.
+/// Maximum number of queued snapshots. Each is stored in the offset.
 const MAX_QUEUED: usize = 32;
 
 impl<O: Outlet> Engine<O> {
@@ -126,7 +126,8 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    /// As in Debezium, this leaves the first snapshot alone, on which consumers rely.
+    /// Stops the requested snapshots of these tables. As in Debezium, the initial snapshot
+    /// continues, because consumers rely on it.
     fn stop_requested(&mut self, id: &str, tables: &Patterns) {
         let all = self.captured().map(|it| &it.table);
         let stopped: Vec<String> = all

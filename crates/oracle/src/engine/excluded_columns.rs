@@ -1,5 +1,5 @@
-//! Values of columns that are left out (`cdc.columns.exclude`) go before a change waits: its text is spilled to
-//! files, and written to the journal.
+//! Removes the values of excluded columns (`cdc.columns.exclude`) before a change is buffered,
+//! because its SQL may be spilled to disk or written to the journal.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -13,17 +13,18 @@ use crate::schema::Layouts;
 use crate::statement::{Columns, Literal, Quoting, WrittenColumn, read_lob, read_row};
 use crate::{Change, Image, LobColumn, LobValue, OracleError, TableName};
 
-/// Stands for a text that cannot be read, and cannot be read either: it is an error if it commits.
+/// Replacement for SQL that cannot be parsed. It is unparsable too, so it causes an error if its
+/// transaction commits.
 const WITHHELD: &str = "(withheld)";
 
 /// The columns whose values are kept, each with its hash if only that may be kept.
 type Captured = HashMap<String, Option<Hash>>;
 
-/// See the module.
+/// Removes or hashes the values of excluded and masked columns in redo SQL.
 pub(super) struct Withholding {
     filter: ColumnFilter,
     quoting: Quoting,
-    /// The columns that are captured of each version of a table; `None` where all are.
+    /// The captured columns of each table version. `None` if all columns are captured.
     captured: HashMap<(Arc<TableName>, u32), Option<Captured>>,
 }
 
@@ -32,7 +33,7 @@ impl Withholding {
         Self { filter, quoting, captured: HashMap::new() }
     }
 
-    /// Writes the text of a change anew, if its table has columns that are left out.
+    /// Rewrites a change's SQL if its table has excluded or masked columns.
     pub(super) fn apply(
         &mut self,
         change: &mut Change,

@@ -1,4 +1,4 @@
-//! Heartbeats: the position goes on while nothing is delivered.
+//! Heartbeats, which advance the position while no changes are delivered.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -6,7 +6,7 @@ use super::output::Outlet;
 use super::{Engine, Stopped};
 use crate::delivery::{Heartbeat, HeartbeatReason};
 
-/// How often a position is offered to be stored while nothing is delivered (rule P1).
+/// Interval at which a position is offered for storage while nothing is delivered (rule P1).
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<O: Outlet> Engine<O> {
@@ -49,7 +49,7 @@ impl<O: Outlet> Engine<O> {
     }
 }
 
-/// Milliseconds since 1970.
+/// Returns the current time in milliseconds since 1970.
 pub(super) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

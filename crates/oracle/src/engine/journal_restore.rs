@@ -1,4 +1,4 @@
-//! What the journal gives back at a start.
+//! Restores journaled transactions at startup.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -12,26 +12,27 @@ use crate::transaction::journal::record::JournalRecord;
 use crate::transaction::spill::frame::Frame;
 use crate::{OracleError, RedoPoint, TransactionKey};
 
-/// The topic of the journal, as it is at a start.
+/// Read access to the journal topic at startup.
 pub trait JournalTopic {
-    /// Gives all records, in their order, each with its offset.
+    /// Passes every record and its offset to `take`, in order.
     ///
     /// # Errors
-    /// When the log cannot be read.
+    /// Fails if the topic cannot be read.
     fn read(&self, take: &mut (dyn FnMut(u64, JournalRecord) + Send)) -> Result<(), OracleError>;
 }
 
-/// The journal with what is open, and tombstones of what does not count.
+/// The restored journal of open transactions, and tombstones for stale chunks.
 pub(super) struct Restored {
     pub(super) journal: Journal,
     pub(super) stale: Vec<JournalRecord>,
-    /// What the position relies on the journal for, and that does not have.
+    /// Transactions that the stored position lists as journaled, but that are missing or incomplete
+    /// in the journal.
     pub(super) missing: Journaled,
     /// The first row of each restored chunk.
     pub(super) chunks: BTreeMap<TransactionKey, Vec<RedoPoint>>,
 }
 
-/// Fills the buffer with the transactions that are in the journal, as the stored position wants them.
+/// Fills the buffer with the journaled transactions that the stored position needs.
 pub(super) fn restore(
     topic: &dyn JournalTopic,
     stored: &Position,
@@ -85,7 +86,7 @@ fn plan(
     index.plan(stored, now)
 }
 
-/// Reads the topic; after an error nothing more is taken.
+/// Passes each record of the topic to `take`, until `take` returns an error.
 fn each(
     topic: &dyn JournalTopic,
     mut take: impl FnMut(u64, JournalRecord) -> Result<(), OracleError> + Send,

@@ -1,4 +1,4 @@
-//! Long transactions: what of them is written to the journal, and what is removed from it.
+//! Writes long transactions to the journal, and removes them after they end.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,11 +11,12 @@ use crate::transaction::journal::load::StoredPosition as _;
 use crate::transaction::journal::record::JournalRecord;
 use crate::{Code, OracleError, RedoPoint, Scn, TransactionKey};
 
-/// Each offset lists the transactions of the journal. Further ones hold the position, as short ones do.
+/// Maximum number of journaled transactions, because every offset lists them all. Further
+/// transactions hold the position back, as short ones do.
 const MOST_JOURNALED: usize = 1_024;
 
 impl<O: Outlet> Engine<O> {
-    /// Writes what has become long, and removes what ended once that is stored.
+    /// Journals the transactions that have become long, and removes those whose end is stored.
     pub(super) fn keep_journal(&mut self) -> Result<(), Stopped> {
         self.remove_ended()?;
         let now = Instant::now();
@@ -24,7 +25,8 @@ impl<O: Outlet> Engine<O> {
         due.into_iter().try_for_each(|key| self.write_to_journal(key, now))
     }
 
-    /// All chunks carry the position from before the transaction counts as journaled.
+    /// Writes a transaction's new chunks. They all carry the position from before the transaction
+    /// counts as journaled.
     fn write_to_journal(&mut self, key: TransactionKey, now: Instant) -> Result<(), Stopped> {
         let has_room = self.journal.contains(key) || self.journal.len() < MOST_JOURNALED;
         if !has_room || self.missing(key).is_some() {
@@ -44,7 +46,7 @@ impl<O: Outlet> Engine<O> {
                 );
             }
             self.records.push(self.delivery.journal(chunk, Arc::clone(&position)));
-            // One chunk is held at a time.
+            // Flush after each chunk, so that only one is in memory.
             put(&mut self.outlet, &mut self.records, &mut self.put)?;
         }
         self.progress.add_chunks(key, chunks.into_firsts());
@@ -53,14 +55,15 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    /// The first change of a transaction that the position lists and the journal does not have.
+    /// Returns the first change of a transaction that the position lists as journaled but the
+    /// journal lacks.
     fn missing(&self, key: TransactionKey) -> Option<RedoPoint> {
         let listed = self.progress.position().base.journaled.get(&key);
         listed.filter(|_| !self.journal.contains(key)).copied()
     }
 
-    /// Stops where a transaction would be published without what the journal had of it. A start cannot tell: the
-    /// chunks of one that has ended are gone by right.
+    /// Fails if a committing transaction has lost its journaled changes. This cannot be checked at
+    /// startup, because the chunks of an ended transaction are legitimately gone.
     pub(super) fn check_journal(&self, commit: &CommitPoint) -> Result<(), OracleError> {
         let missing = self.missing(commit.key).filter(|first| first.scn <= commit.at.scn);
         let Some(first) = rule!("journal.missing", missing => None) else { return Ok(()) };
@@ -83,7 +86,8 @@ impl<O: Outlet> Engine<O> {
         ))
     }
 
-    /// Positions from here on do not rely on the journal for a transaction that has ended by this SCN.
+    /// Removes a transaction that ended at SCN `end` from the journaled transactions that later
+    /// positions list.
     pub(super) fn unlist(&mut self, key: TransactionKey, end: Scn) {
         let listed = self.progress.position().base.journaled.get(&key);
         if listed.is_some_and(|first| first.scn <= end) {
@@ -110,7 +114,7 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    /// Removes the chunks of a transaction before its ROLLBACK row counts.
+    /// Deletes a transaction's chunks before the position passes its ROLLBACK row.
     pub(super) fn remove_rolled_back(&mut self, key: TransactionKey) {
         if self.journal.contains(key) {
             let position = self.safe();

@@ -1,4 +1,5 @@
-//! Large objects that redo does not hold are read from their table, as of the commit (`cdc.lob.mode=reselect`).
+//! Reads large objects that the redo lacks from their table, as of the commit
+//! (`cdc.lob.mode=reselect`).
 
 use std::ops::ControlFlow;
 
@@ -12,11 +13,12 @@ use crate::{
     TableRead, TableRow, TableRows, Verb,
 };
 
-/// The table or a column is gone since.
+/// ORA codes meaning that the column or table has since been dropped.
 const GONE: [Option<u32>; 2] = [Some(904), Some(942)];
 
 impl<O: Outlet> Engine<O> {
-    /// Gives a change the large objects that it lacks. Those that cannot be read stay as they are, marked.
+    /// Fills in the large objects that a change lacks. Those that cannot be read remain marked as
+    /// having no value.
     pub(super) fn reselect(&mut self, change: &mut Change, commit: Scn) -> Result<(), Stopped> {
         let version = self.layouts.numbered(&change.table, change.table_version)?.clone();
         let is_shown = |column: &&ColumnLayout| {
@@ -26,7 +28,7 @@ impl<O: Outlet> Engine<O> {
         if change.verb == Verb::Delete || columns.is_empty() {
             return Ok(());
         }
-        // What cannot be decoded is said by the delivery.
+        // Delivery reports SQL that cannot be decoded.
         let Some((before, after)) = images(change, self.settings.output.quoting) else {
             return Ok(());
         };
@@ -55,7 +57,7 @@ impl<O: Outlet> Engine<O> {
     }
 }
 
-/// The columns of its WHERE, and those that it sets.
+/// Returns the columns of a change's WHERE clause, and the columns that it sets.
 fn images(change: &Change, quoting: Quoting) -> Option<(Columns<'_>, Columns<'_>)> {
     match change.image {
         Image::Statement => read_row(&change.sql, quoting).ok().map(|row| (row.before, row.after)),
@@ -70,7 +72,7 @@ fn is_lacking(column: &ColumnLayout, change: &Change, after: &Columns<'_>) -> bo
     }
 }
 
-/// The key of the row after the change, where it has one to ask by.
+/// Returns the row's key after the change, or `None` if it has no key that a query can use.
 fn key(
     version: &LayoutVersion,
     before: &Columns<'_>,
@@ -91,7 +93,7 @@ fn key(
     (!key.is_empty()).then_some(key)
 }
 
-/// The row, if there is exactly one and it can still be read as it was.
+/// Returns the row if exactly one matches and it is still readable at the requested SCN.
 fn the_row(
     session: &mut dyn Session,
     read: &TableRead<'_>,

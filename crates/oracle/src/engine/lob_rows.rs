@@ -32,8 +32,8 @@ impl<O: Outlet> Engine<O> {
         version.is_ok_and(|version| version.columns.iter().any(test))
     }
 
-    /// Takes a row of a table with large objects. One that cannot be read waits as it is: it is an error
-    /// if it commits.
+    /// Processes a row of a table with large objects. An unparsable row is buffered unchanged, and
+    /// causes an error if it commits.
     pub(super) fn row_piece(&mut self, key: TransactionKey, change: Change) -> Result<(), Stopped> {
         let quoting = self.settings.output.quoting;
         let version = self.layouts.numbered(&change.table, change.table_version)?;
@@ -109,7 +109,7 @@ impl<O: Outlet> Engine<O> {
         self.hold(key, change).map(|()| true)
     }
 
-    /// What a transaction has open for its large objects is whole now.
+    /// Completes a transaction's pending large object change and buffers it.
     pub(super) fn close_large_objects(&mut self, key: TransactionKey) -> Result<(), Stopped> {
         let whole = self.lobs.close(key);
         self.add_all(key, whole)
@@ -239,7 +239,7 @@ fn edit(piece: statement::LobPiece<'_>) -> LobEdit {
     }
 }
 
-/// Of hexadecimal digits that were checked when the literal was read.
+/// Decodes hexadecimal digits that were validated when the literal was parsed.
 fn bytes(hex: &str) -> Vec<u8> {
     let digit = |digit: u8| (digit as char).to_digit(16).unwrap_or_default() as u8;
     hex.as_bytes()

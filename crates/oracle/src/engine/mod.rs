@@ -1,8 +1,8 @@
-//! The engine: mines redo step by step, keeps open transactions, and delivers those that commit.
+//! The engine: mines redo step by step, buffers open transactions, and delivers those that commit.
 //!
-//! It runs on a thread of its own and does one thing after the other. A step is read whole and then
-//! applied, so a failure while reading leaves nothing half done; what is asked of the database while a
-//! step is applied is asked again until it answers.
+//! The engine runs sequentially on its own thread. A step is read completely before it is applied,
+//! so a failed read leaves no partial state. Database queries made while a step is applied are
+//! retried until they succeed.
 
 mod abandon;
 mod commit;
@@ -53,40 +53,40 @@ pub(crate) use signals::SignalTopic;
 pub use startup::EngineStart;
 pub use table_check::{is_too_long_for_logminer, is_unsupported};
 
-/// How an engine works.
+/// Settings of the engine.
 #[derive(Clone, Debug)]
 pub struct EngineSettings {
-    /// How redo is mined.
+    /// Settings for mining redo.
     pub mining: MiningSettings,
-    /// How much open transactions may hold.
+    /// Memory and disk limits for open transactions.
     pub buffer: BufferSettings,
-    /// How large objects are handled.
+    /// Settings for large objects.
     pub lobs: LobSettings,
-    /// How tables are read.
+    /// Settings for snapshots.
     pub snapshot: SnapshotSettings,
-    /// How keys are chosen.
+    /// Rules for choosing record keys.
     pub keys: KeyRules,
-    /// Which tables are captured.
+    /// Filter that selects the captured tables.
     pub tables: TableFilter,
-    /// Which columns are left out.
+    /// Filter that excludes and masks columns.
     pub columns: ColumnFilter,
-    /// How long transactions may be open.
+    /// Maximum age of an open transaction.
     pub age: AgeLimit,
-    /// When orphans are looked for.
+    /// Settings for detecting orphaned transactions.
     pub orphans: OrphanSettings,
-    /// Which transactions are journaled.
+    /// Settings that decide which transactions are journaled.
     pub journal: JournalSettings,
-    /// How records are made.
+    /// Settings for building records.
     pub output: Output,
-    /// How long nothing may be delivered before a heartbeat is (`cdc.heartbeat.interval.ms`); `None`
-    /// for none.
+    /// Idle time after which a heartbeat is written (`cdc.heartbeat.interval.ms`). `None` disables
+    /// heartbeats.
     pub heartbeat_interval: Option<Duration>,
 }
 
-/// Why an engine does not go on.
+/// The reason why the engine stopped.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Stopped {
-    /// An error that a person or a restart has to cure.
+    /// An error that needs an operator or a restart.
     #[error(transparent)]
     Failed(#[from] OracleError),
     /// The task was stopped.
@@ -94,41 +94,41 @@ pub enum Stopped {
     Closed(#[from] Closed),
 }
 
-/// What a turn of the engine did.
+/// The outcome of one iteration of the engine's loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Turn {
-    /// A step was applied; more redo may be there.
+    /// The engine made progress, and more redo may be available.
     Moved,
-    /// There was nothing to read, or it cannot be read now: wait a little.
+    /// No redo is available or readable now. The caller should pause briefly.
     Idle,
 }
 
-/// How far an engine is.
+/// The engine's progress, for status reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineProgress {
     /// First SCN that was not read.
     pub mined_to: Scn,
-    /// The least SCN that a restart reads from, once what was delivered is safe.
+    /// The lowest SCN from which a restart reads, once the delivered records are acknowledged.
     pub resume: Scn,
-    /// Open transactions with captured changes.
+    /// Number of open transactions with captured changes.
     pub open_transactions: usize,
-    /// How many of them are in the journal.
+    /// Number of transactions in the journal.
     pub journaled_transactions: usize,
-    /// What they take in memory, bytes.
+    /// Memory used by open transactions, in bytes.
     pub buffered_bytes: u64,
-    /// What they take on disk, bytes.
+    /// Disk space used by open transactions, in bytes.
     pub spilled_bytes: u64,
-    /// Whether the database cannot be asked now.
+    /// Whether the database is currently unreachable.
     pub is_lost: bool,
     /// Whether any table is captured.
     pub has_tables: bool,
-    /// A snapshot that is not complete, in a sentence.
+    /// One-sentence description of the running snapshot, if any.
     pub snapshot: Option<String>,
     /// Problems that do not stop the task.
     pub warnings: Vec<String>,
 }
 
-/// Mines one database and puts what commits into an outlet.
+/// Mines one database and writes the committed changes to an `Outlet`.
 pub struct Engine<O> {
     settings: EngineSettings,
     session: Box<dyn Session>,
@@ -145,11 +145,11 @@ pub struct Engine<O> {
     /// Dictionary layouts that differ from the current version, each with the SCN by which its DDL is due.
     pending_layouts: BTreeMap<TableName, (crate::TableLayout, Scn)>,
     progress: Progress,
-    /// What was stored last, as far as it is known.
+    /// The last position known to be stored.
     stored: Position,
     delivery: Delivery,
     outlet: O,
-    /// Made, and not put into the outlet so far.
+    /// Records that have not yet been passed to the outlet.
     records: Vec<SourceRecord>,
     /// Set while a transaction is delivered: the reports that wait for its end.
     deferred: Option<Vec<SourceRecord>>,
@@ -158,36 +158,39 @@ pub struct Engine<O> {
     /// The problems of captured tables and of settings, by their subject.
     warnings: BTreeMap<String, String>,
     put: LastPut,
-    /// When something was delivered last.
+    /// Time of the last delivered record or idle position.
     said: Instant,
     backoff: Backoff,
-    /// Since when the database is lost.
+    /// Time at which the database became unreachable. `None` while it is reachable.
     lost: Option<Instant>,
     /// Tables whose rows in the present step have an earlier layout than the dictionary's.
     lagging: BTreeSet<TableName>,
 }
 
-/// Records that are put into the outlet at once, about.
+/// Approximate number of records passed to the outlet in one batch.
 pub(crate) const BATCH: usize = 256;
 
-/// A record of more bytes ends its batch, so that batches are bounded in bytes, too.
+/// Value size in bytes above which a record ends its batch, so that batches are also bounded in
+/// bytes.
 const LARGE: usize = 8 << 10;
 
-/// Any source's position, as records carry it.
+/// A type-erased source position, as carried by records.
 type RecordPosition = Arc<dyn highwater_connector::Position>;
 
-/// Position of the last record that was put out, and whether a transaction of the log may end with it.
+/// Position of the last record passed to the outlet, and whether a Kafka transaction may end after
+/// it.
 type LastPut = Option<(RecordPosition, bool)>;
 
 impl<O: Outlet> Engine<O> {
-    /// Reads one step and applies it, and chunks of a snapshot before it.
-    /// After an error the engine is of no use any more: the step may be half
-    /// applied, and a new one goes on from the stored position.
+    /// Reads any due snapshot chunks, then reads and applies one mining step.
+    ///
+    /// After an error, the engine must be discarded, because the step may be partly applied. A new
+    /// engine resumes from the stored position.
     ///
     /// # Errors
     /// See [`Stopped`].
     pub fn turn(&mut self) -> Result<Turn, Stopped> {
-        // What is told at the start does not wait for the first step, which may be long.
+        // Startup records must not wait for the first step, which may take long.
         self.flush()?;
         self.read_chunks()?;
         let read = self.read();
@@ -224,7 +227,7 @@ impl<O: Outlet> Engine<O> {
         !self.miner.is_caught_up() || self.is_reading_chunks()
     }
 
-    /// How far it is.
+    /// Returns the engine's current progress.
     pub fn progress(&self) -> EngineProgress {
         EngineProgress {
             mined_to: self.miner.cursor().scn,
@@ -271,7 +274,7 @@ impl<O: Outlet> Engine<O> {
         Ok(())
     }
 
-    /// Asks the database, again and again while it is lost.
+    /// Runs a database query, reconnecting and retrying after transient errors.
     fn ask<T>(
         &mut self,
         mut question: impl FnMut(&mut dyn Session) -> Result<T, SessionError>,
@@ -284,7 +287,7 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// Waits and connects again, after an error that this may cure.
+    /// Backs off and reconnects after a transient error. Any other error stops the engine.
     fn recover(&mut self, error: &SessionError) -> Result<(), Stopped> {
         if !matches!(error.class, ErrorClass::Transient | ErrorClass::StepRetry) {
             return Err(crate::mining::ora::stop(error).into());
@@ -304,7 +307,7 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// Points at or before all open work.
+    /// Returns the redo points at or before all open work, which the position must not pass.
     fn open_work(&self) -> OpenBounds {
         let large =
             self.lobs.open().map(|(_, at)| at).take(rule!("resume.lob_held", usize::MAX => 0));
@@ -312,7 +315,7 @@ impl<O: Outlet> Engine<O> {
         self.buffer.open_bounds().chain(large).chain(ended).collect()
     }
 
-    /// The position of a record outside of transactions.
+    /// Returns the position for a record that belongs to no source transaction.
     fn safe(&mut self) -> RecordPosition {
         let open = rule!("heartbeat.open_work", self.open_work() => OpenBounds::default());
         self.progress.safe(&open, self.miner.cursor())
@@ -323,14 +326,14 @@ impl<O: Outlet> Engine<O> {
     }
 
     fn flush_if_full(&mut self) -> Result<(), Closed> {
-        // The parts of one change.
+        // One change yields at most three records.
         let mut newest = self.records.iter().rev().take(3).map(crate::delivery::value_size);
         let is_full = self.records.len() >= BATCH || newest.any(|size| size > LARGE);
         if is_full { self.flush() } else { Ok(()) }
     }
 }
 
-/// Puts all records out, and notes the last one.
+/// Passes all records to the outlet, and remembers the last one's position and boundary.
 fn put<O: Outlet>(
     outlet: &mut O,
     records: &mut Vec<SourceRecord>,
@@ -341,7 +344,8 @@ fn put<O: Outlet>(
     outlet.put(records)
 }
 
-/// Open transactions, those whose only change waits for its large objects among them.
+/// Returns the keys of open transactions, including those whose only change still waits for its
+/// large objects.
 fn open_keys<'a>(
     buffer: &'a Buffer,
     lobs: &'a LobAssembler,
@@ -349,7 +353,8 @@ fn open_keys<'a>(
     buffer.entries().map(|entry| entry.key()).chain(lobs.open().map(|(key, _)| key))
 }
 
-/// Some number, so that tasks which lost one database do not all come back at once.
+/// Returns a pseudo-random number, so that tasks that lost the same database do not all reconnect
+/// at once.
 fn jitter(since: Instant) -> u32 {
     since.elapsed().subsec_nanos().wrapping_mul(2_654_435_761)
 }

@@ -1,4 +1,4 @@
-//! What operators are told through the ops topic.
+//! Events written to the ops topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::mining::objects::TableChanges;
 use crate::session::SessionError;
 
 impl<O: Outlet> Engine<O> {
-    /// Tells operators of an event.
+    /// Reports an event on the ops topic.
     pub(super) fn say(&mut self, event: &OpsEvent) {
         let position = self.safe();
         let resume = Some(self.progress.resume_scn());
@@ -59,11 +59,11 @@ impl<O: Outlet> Engine<O> {
         self.say(&OpsEvent::new(OpsKind::Startup, details));
     }
 
-    /// Tells why it stops, as the last record of all. Whole transactions that were made go out before it,
-    /// half a one does not; the event has the position of the record before it.
+    /// Writes the stop event as the last record. Complete pending transactions are flushed first,
+    /// and a partial one is dropped. The event carries the previous record's position.
     ///
     /// # Errors
-    /// When the outlet is closed.
+    /// Fails if the outlet is closed.
     pub fn say_stop(&mut self, why: &Stopped) -> Result<(), Closed> {
         let Stopped::Failed(error) = why else { return Ok(()) };
         let whole = self.records.iter().rposition(|record| record.boundary);
@@ -71,13 +71,13 @@ impl<O: Outlet> Engine<O> {
         self.flush()?;
         let Some((position, boundary)) = self.put.clone() else { return Ok(()) };
         let mut event = self.delivery.ops(&OpsEvent::stop(error), None, position, now_ms());
-        // One inside of a source's transaction must not end the log's.
+        // An event inside a source transaction must not end the Kafka transaction.
         event.boundary = boundary;
         self.records.push(event);
         self.flush()
     }
 
-    /// Tells what came of a build of a dictionary.
+    /// Reports the outcome of a dictionary build.
     pub fn say_build(&mut self, outcome: &Result<(), SessionError>) {
         let details = match outcome {
             Ok(()) => vec![("outcome", "built".to_owned())],

@@ -1,4 +1,4 @@
-//! Where the engine puts its records.
+//! The destination of the engine's records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,32 +6,32 @@ use std::time::Duration;
 use highwater_connector::{Position, SourceOffset, SourceRecord};
 use thiserror::Error;
 
-/// Nobody takes records any more: the task was stopped.
+/// Error returned when the task has stopped and accepts no more records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("the task was stopped")]
 pub struct Closed;
 
-/// Takes the engine's records, in order. It waits where it is full, so that the engine never runs ahead of
-/// what can be stored.
+/// Receives the engine's records in order. It blocks when full, so that the engine never runs ahead
+/// of storage.
 pub trait Outlet {
-    /// Takes records out of a list, from the first on.
+    /// Drains `records`, starting with the first.
     ///
     /// # Errors
-    /// [`Closed`] when nobody takes them any more.
+    /// Returns [`Closed`] if the task has stopped.
     fn put(&mut self, records: &mut Vec<SourceRecord>) -> Result<(), Closed>;
 
-    /// Takes a position that holds once all records before it are safe.
+    /// Offers a position that may be stored once all earlier records are acknowledged.
     ///
     /// # Errors
-    /// [`Closed`] when nobody takes it any more.
+    /// Returns [`Closed`] if the task has stopped.
     fn idle(&mut self, position: Arc<dyn Position>) -> Result<(), Closed>;
 
-    /// The offset that was stored last, if one was since this was asked.
+    /// Returns the latest stored offset, or `None` if none was stored since the previous call.
     fn stored(&mut self) -> Option<SourceOffset>;
 
-    /// Waits, until it is closed at most.
+    /// Sleeps for `time`, or until the outlet is closed.
     ///
     /// # Errors
-    /// [`Closed`] when it was.
+    /// Returns [`Closed`] if the outlet was closed.
     fn wait(&mut self, time: Duration) -> Result<(), Closed>;
 }

@@ -1,4 +1,4 @@
-//! A row of a staged step, applied at its place in the redo.
+//! Applies the rows of a staged step in redo order.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -47,7 +47,7 @@ impl<O: Outlet> Engine<O> {
             Operation::Rollback => self.rollback(&row),
             Operation::Ddl => return self.ddl(&row),
             Operation::Unsupported => return self.unsupported(&row),
-            // The miner has stopped at one.
+            // The miner has already stopped at a MISSING_SCN row.
             Operation::MissingScn | Operation::Other(_) => {}
         }
         Ok(())
@@ -122,13 +122,13 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// Lets a change wait for the end of its transaction.
+    /// Buffers a change until its transaction ends.
     pub(super) fn hold(&mut self, key: TransactionKey, mut change: Change) -> Result<(), Stopped> {
         rule!("columns.withheld", self.withholding.apply(&mut change, &self.layouts) => Ok(()))?;
         Ok(self.buffer.add(key, change, Instant::now())?)
     }
 
-    /// The change that a row is, under the version of its table that holds here.
+    /// Converts a row to a change, under the table version that applies at the row's position.
     pub(super) fn changed(
         &self,
         row: RedoRow,
@@ -173,8 +173,9 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// Whether an end is that of an earlier transaction of the same key. Rows without an address are
-    /// read again with each step of their log, and keys are used again.
+    /// Returns true if a COMMIT or ROLLBACK row belongs to an earlier transaction with the same
+    /// key. Rows without an address are reread in each step of their log, and transaction keys are
+    /// reused.
     pub(super) fn is_of_earlier(&self, end: &RedoRow) -> bool {
         let key = end.transaction;
         let buffered = self.buffer.get(key).map(|entry| entry.first().scn);
@@ -185,14 +186,15 @@ impl<O: Outlet> Engine<O> {
 
     fn partial_rollback(&mut self, row: &RedoRow) -> Result<(), Stopped> {
         let key = row.transaction;
-        // Such a row is read again with each step of its log, and what is open for large objects may have
-        // begun since: it stands, so the transaction is not taken back whole.
+        // Such a row is reread in each step of its log. A pending large object change may have
+        // begun after it and is still valid, so the transaction was not fully rolled back.
         let is_held = self.lobs.open().any(|(open, _)| open == key);
         if rule!("slots.earlier", is_held || self.is_of_earlier(row) => false) {
             return Ok(());
         }
         self.close_large_objects(key)?;
-        // The chunks of one in the journal cannot be removed at once: it waits for its own end.
+        // The chunks of a journaled transaction cannot be removed atomically, so it waits for its
+        // own end.
         if !self.journal.contains(key) {
             self.buffer.partial_rollback(key)?;
         }
@@ -205,7 +207,7 @@ impl<O: Outlet> Engine<O> {
             return Err(unsupported(row, &table).into());
         }
         let version = self.layouts.current(&table);
-        // Of a table without a layout, columns may be left out.
+        // Without a layout, assume that the table has excluded columns.
         let has_excluded = version.is_none_or(|version| self.layouts.has_excluded(version));
         let position = self.safe();
         let letter = DeadLetter::unsupported(row, &table, has_excluded);

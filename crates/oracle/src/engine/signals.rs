@@ -1,4 +1,4 @@
-//! Signals: each is followed once, and answered in the ops topic.
+//! Operator signals. Each is executed once and answered on the ops topic.
 
 use std::ops::ControlFlow;
 
@@ -10,23 +10,23 @@ use crate::delivery::{OpsEvent, OpsKind};
 use crate::snapshot::SnapshotMode;
 use crate::{ErrorClass, TableName, TableRead, TableRows};
 
-/// Open transactions that an answer names, at most.
+/// Maximum number of open transactions listed in an answer.
 const LARGEST: usize = 20;
 
-/// What was done, in words, or why nothing was.
+/// A description of what a signal did, or the reason it was rejected.
 type Outcome = Result<String, Refusal>;
 
-/// How far a topic of signals has been handled.
+/// The read position in a signal topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SignalTopic {
-    /// Identifies the topic. `None` until the task has looked at it.
+    /// The topic's ID. `None` until the task has read it.
     pub(crate) id: Option<String>,
     /// The offset of the last record that was handled.
     pub(crate) handled: Option<u64>,
 }
 
 impl<O: Outlet> Engine<O> {
-    /// Returns how far the connector's own topic has been handled, and how far Debezium's.
+    /// Returns the read positions in the connector's own signal topic and in Debezium's.
     pub(crate) fn signal_topics(&self) -> [SignalTopic; 2] {
         let base = &self.progress.position().base;
         [
@@ -38,23 +38,23 @@ impl<O: Outlet> Engine<O> {
         ]
     }
 
-    /// Sets both, after a topic was seen for the first time or replaced.
+    /// Sets the read positions of both signal topics, after a topic was first seen or was replaced.
     pub(crate) fn set_signal_topics(&mut self, [own, debezium]: [SignalTopic; 2]) {
         let base = self.progress.base();
         (base.signal_topic, base.signal_offset) = (own.id, own.handled);
         (base.debezium_signal_topic, base.debezium_signal_offset) = (debezium.id, debezium.handled);
     }
 
-    /// The offset in the topic of signals from which they are not handled.
+    /// Returns the offset of the first unhandled record in the signal topic.
     pub fn next_signal(&self) -> u64 {
         self.progress.position().base.signal_offset.map_or(0, |last| last.saturating_add(1))
     }
 
-    /// Handles the record at an offset of the topic of signals; `None` is one for somebody else. That it was
-    /// handled, and what came of it, are in the same position.
+    /// Handles the record at `offset` in the signal topic. `value` is `None` for a record addressed
+    /// to another connector. One position stores both the signal's offset and its effect.
     ///
     /// # Errors
-    /// As [`turn`](Self::turn).
+    /// Same as [`turn`](Self::turn).
     pub fn signal(&mut self, offset: u64, value: Option<&[u8]>) -> Result<(), Stopped> {
         let Some(Signal { id, kind, request }) = value.map(Signal::read) else {
             self.progress.set_signal_offset(Some(offset));
@@ -79,7 +79,7 @@ impl<O: Outlet> Engine<O> {
 
     fn follow(&mut self, request: Request) -> Result<Outcome, Stopped> {
         if matches!(request, Request::Pause | Request::Stop) {
-            // It may have been asked for in the same look.
+            // The snapshot may have been requested in the same batch of signals.
             self.begin_pending();
         }
         let done = match request {
@@ -102,7 +102,8 @@ impl<O: Outlet> Engine<O> {
         Ok(Ok(done))
     }
 
-    /// One of whole tables waits for a running one: whoever has moved a position past a gap relies on it.
+    /// Requests a snapshot. One without a predicate is queued behind a running snapshot instead of
+    /// rejected, because an operator who skipped a gap relies on it.
     fn ask_for(&mut self, names: &[String], predicate: Option<String>) -> Result<Outcome, Stopped> {
         let tables: Vec<_> = match names.iter().map(|name| self.captured_as(name)).collect() {
             Ok(tables) => tables,
@@ -130,7 +131,7 @@ impl<O: Outlet> Engine<O> {
         Ok(Ok(done))
     }
 
-    /// The captured table of this name, in its own case or else in any.
+    /// Finds a captured table by name. An exact match is preferred to a case-insensitive one.
     fn captured_as(&self, name: &str) -> Result<TableName, Refusal> {
         let tables = self.captured().map(|version| &version.table);
         let alike = tables.filter(|table| table.to_string().eq_ignore_ascii_case(name));
@@ -138,7 +139,8 @@ impl<O: Outlet> Engine<O> {
         found.ok_or_else(|| Refusal::Invalid(format!("table {name} is not captured")))
     }
 
-    /// What the database has against a predicate. Once it is in the offset, that would stop the task.
+    /// Returns the database's error for a predicate, if any. An invalid predicate must be caught
+    /// here, because it would stop the task once it is in the offset.
     fn fault_of(&mut self, table: &TableName, predicate: &str) -> Result<Option<String>, Stopped> {
         let never = format!("1 = 0 AND ({predicate})");
         let rows = TableRows::Meeting(&never);

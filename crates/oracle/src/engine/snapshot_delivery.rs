@@ -35,7 +35,8 @@ impl<O: Outlet> Engine<O> {
             has_joined = true;
             match self.layouts.current(&chunk.context.table) {
                 Some(version) if version.number == chunk.context.version => self.join(chunk)?,
-                // A DDL came between, and the later chunks continue from this one's rows.
+                // A DDL changed the table after the read. The later chunks continue from this one,
+                // so they are discarded too.
                 _ => self.snapshots.discard(),
             }
         }

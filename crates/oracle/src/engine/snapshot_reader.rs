@@ -1,4 +1,4 @@
-//! Which chunk of a snapshot is read next, and what is done where it cannot be.
+//! Reads snapshot chunks and handles read failures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,11 @@ use crate::{
     TableRead, TableRow, TableRows,
 };
 
-/// A table cannot be read as of an SCN for three seconds behind a DDL on it (ORA-01466).
+/// Delay before retrying after ORA-01466. A table cannot be read as of an SCN within three seconds
+/// after a DDL on it.
 const BEHIND_DDL: Duration = Duration::from_millis(3_500);
 
-/// What is needed to deliver a chunk's rows.
+/// The table, version and columns needed to deliver a chunk's rows.
 #[derive(Debug)]
 pub(super) struct ChunkLayout {
     pub(super) table: Arc<TableName>,
@@ -31,7 +32,7 @@ pub(super) type Chunk = highwater_cdc::snapshot::Chunk<Scn, ChunkLayout, TableRo
 pub(super) type Snapshots = SnapshotEngine<Scn, ChunkLayout, TableRow>;
 
 impl<O: Outlet> Engine<O> {
-    /// Reads chunks, if any are wanted: one, or those of several tables that are small.
+    /// Reads the next snapshot chunk if one is wanted, or several chunks if their tables are small.
     pub(super) fn read_chunks(&mut self) -> Result<(), Stopped> {
         self.begin_pending();
         if !self.snapshots.is_active() || self.lost.is_some() {
@@ -52,18 +53,18 @@ impl<O: Outlet> Engine<O> {
         self.snapshots.is_active() && !self.snapshots.is_failing() && self.awaited_ddl.is_none()
     }
 
-    /// The table whose rows a snapshot wants next.
+    /// Returns the next table that a snapshot must read.
     pub(super) fn next_table(&self, snapshot: &Progress) -> Option<Arc<LayoutVersion>> {
         let tables = self.captured().map(|version| (version.table.to_string(), version));
         self.snapshots.next_table(snapshot, tables).cloned()
     }
 
-    /// The tables that are captured where the stream stands, by name.
+    /// Returns the current versions of the tables captured at the cursor, ordered by name.
     pub(super) fn captured(&self) -> impl Iterator<Item = &Arc<LayoutVersion>> {
         self.layouts.all_current().filter(|version| self.settings.tables.captures(&version.table))
     }
 
-    /// Says whether the table is through.
+    /// Reads one chunk of a table, and returns true if the table is finished.
     fn read_chunk(
         &mut self,
         version: &LayoutVersion,
@@ -72,7 +73,7 @@ impl<O: Outlet> Engine<O> {
     ) -> Result<bool, Stopped> {
         let table = &version.table;
         let Some(layout) = self.ask(|session| session.layout(table))? else {
-            // It may have been renamed, which the stream is yet to tell.
+            // The table may have been renamed by a DDL that has not been mined yet.
             if self.awaits_ddl(table, until) {
                 return Ok(false);
             }
@@ -101,7 +102,7 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// The columns whose values records have.
+    /// Returns the columns whose values appear in records.
     pub(super) fn read_columns(&self, version: &LayoutVersion) -> Vec<ColumnLayout> {
         let has_large = self.settings.lobs.mode != LobMode::Skip;
         let is_read = |column: &&ColumnLayout| {
@@ -120,7 +121,7 @@ impl<O: Outlet> Engine<O> {
         until: Scn,
     ) -> Result<Chunk, SessionError> {
         let table = &version.table;
-        // A frontier stands in offsets, where no value of a column that is left out may.
+        // The frontier is stored in offsets, which must not contain values of excluded columns.
         let mut order = order_of(layout);
         if order.iter().any(|it| !columns.contains(it) || self.layouts.is_excluded(table, &it.name))
         {
@@ -167,7 +168,8 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// The chunk is read again in a later turn, as of a later SCN.
+    /// Handles a failed chunk read. Unless retries are exhausted, a later turn reads the chunk
+    /// again at a later SCN.
     fn failed(&mut self, table: &TableName, error: &SessionError) -> Result<(), Stopped> {
         use ErrorClass::{OutOfMemory, SnapshotTooOld, TableChanged, Timeout, Transient, Unknown};
         let has_predicate = self.snapshots.progress.condition().is_some();
@@ -175,7 +177,8 @@ impl<O: Outlet> Engine<O> {
             self.snapshots.fail(matches!(error.class, SnapshotTooOld | Timeout | OutOfMemory));
         tracing::warn!(%table, class = ?error.class, ?retry, "could not read a snapshot chunk");
         match (retry, error.class) {
-            // A predicate may fail on some rows only. Whoever may send a signal must not stop the capture by it.
+            // A predicate may fail on only some rows. A signal's sender must not be able to stop
+            // the capture that way.
             (Retry::Exhausted(_), Unknown) if has_predicate => {
                 self.skip_table(
                     table,
@@ -196,7 +199,8 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// The dictionary has a table otherwise than the stream knows it: whether the DDL may still come.
+    /// Returns true if a DDL may still arrive that explains why the dictionary's table differs from
+    /// the mined layout.
     fn awaits_ddl(&mut self, table: &TableName, until: Scn) -> bool {
         let awaited = &mut self.awaited_ddl;
         awaited.take_if(|(other, _)| **other != *table);
@@ -204,7 +208,8 @@ impl<O: Outlet> Engine<O> {
         self.settings.snapshot.mode != SnapshotMode::Only && self.miner.cursor().scn <= *by
     }
 
-    /// A DDL on a table was read. One that alters it may have moved its rows.
+    /// Updates the snapshot for a DDL on a table. An ALTER may have moved rows, which invalidates
+    /// progress by ROWID.
     pub(super) fn snapshot_ddl(&mut self, table: &TableName, may_move_rows: bool) {
         self.awaited_ddl.take_if(|(awaited, _)| **awaited == *table);
         if rule!("snapshot.moved", may_move_rows => false) && self.snapshots.progress.is_running() {
@@ -212,7 +217,8 @@ impl<O: Outlet> Engine<O> {
         }
     }
 
-    /// Snapshots go by names: what was still to be read under the old one is read under the new one.
+    /// Transfers a renamed table's unfinished snapshot to its new name, because snapshots identify
+    /// tables by name.
     pub(super) fn snapshot_rename(&mut self, from: &TableName, to: &TableName) {
         if !self.settings.tables.captures(to) {
             return;
@@ -241,13 +247,13 @@ impl<O: Outlet> Engine<O> {
         ))
     }
 
-    /// Positions from here on have the change.
+    /// Changes the snapshot state and records the result in all later positions.
     pub(super) fn change_snapshot(&mut self, change: impl FnOnce(&mut Snapshots)) {
         change(&mut self.snapshots);
         self.progress.set_snapshot(Some(self.snapshots.progress.write()));
     }
 
-    /// Lets tables wait for a snapshot of their own.
+    /// Adds tables to those waiting for a snapshot.
     pub(super) fn add_pending(&mut self, tables: impl IntoIterator<Item = String>) {
         let mut pending = self.pending();
         pending.0.extend(tables);

@@ -1,4 +1,4 @@
-//! The start of an engine: at the stored position, or at the first one.
+//! Engine startup, from the stored position or from an initial one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,24 +28,23 @@ use crate::{OracleError, RedoThread};
 const STANDBY_WARNING: &str = "a standby does not list the primary's open transactions, so one that was \
     open at this first start arrives without its earlier changes; request a snapshot after such transactions have ended";
 
-/// What an engine begins with.
+/// The stored state from which an engine starts.
 #[derive(Clone, Debug, Default)]
 pub struct EngineStart {
     /// The stored offset; `None` at the first start.
     pub offset: Option<SourceOffset>,
     /// All table descriptions that are stored.
     pub tables: Vec<TableDescription>,
-    /// Offset of the last record in the topic of signals.
+    /// Offset of the last record in the signal topic.
     pub last_signal: Option<u64>,
 }
 
 impl<O: Outlet> Engine<O> {
-    /// Opens an engine where the stored offset says. Its first records have the position that it starts
-    /// from.
+    /// Opens an engine at the stored offset. Its first records carry the starting position.
     ///
     /// # Errors
-    /// When the database is another one or cannot be captured, a table cannot be captured, the offset
-    /// cannot be read, or redo is missing.
+    /// Fails if the database is not the offset's, the database or a table cannot be captured, the
+    /// offset is invalid, or redo is missing.
     pub fn open(
         settings: EngineSettings,
         mut session: Box<dyn Session>,
@@ -103,7 +102,8 @@ impl<O: Outlet> Engine<O> {
             miner,
             settings,
         };
-        // They come before anything of this generation, under the position as it was loaded.
+        // The tombstones precede all records of this generation, and carry the position as it was
+        // loaded.
         let loaded: RecordPosition = Arc::new(engine.stored.clone());
         engine.say_to_journal(stale, &loaded);
         engine.meet_captured(&loaded)?;
@@ -119,9 +119,11 @@ impl<O: Outlet> Engine<O> {
         Ok(engine)
     }
 
-    /// The position that it starts from, before any turn. At a first start it has to be stored by then:
-    /// without it, a restart would be a first one again, and what lies between be lost. It is of the
-    /// generation before: what an earlier life left in the journal does not count by it.
+    /// Returns the starting position. Call it before the first turn.
+    ///
+    /// On a first start, it must be stored before mining begins. Otherwise a restart would be a
+    /// first start again and lose the changes in between. The position has the previous generation,
+    /// so it does not validate chunks that an earlier run left in the journal.
     pub fn position(&self) -> SourceOffset {
         self.stored.write()
     }
@@ -135,7 +137,7 @@ impl<O: Outlet> Engine<O> {
     }
 }
 
-/// The position to begin at.
+/// Returns the stored position, or the initial one on a first start.
 fn begin(
     settings: &EngineSettings,
     session: &mut dyn Session,
@@ -149,7 +151,8 @@ fn begin(
         let resume = ResumePoint { scn: first.cursor.scn, address: None };
         let mut position = Position::first(identity, resume, first.floor, &threads(&topology));
         let base = Arc::make_mut(&mut position.base);
-        // What was asked of an earlier life of the connector, such as to stop its snapshot, is not meant for this.
+        // Skip signals sent to an earlier incarnation of the connector, such as one that stops its
+        // snapshot.
         base.signal_offset = start.last_signal;
         base.snapshot = (settings.snapshot.mode != SnapshotMode::OnSignal).then(|| {
             let mut snapshot = Snapshot::default();
@@ -160,7 +163,8 @@ fn begin(
     };
     let mut position = Position::read(offset)?;
     position.check_identity(identity)?;
-    // The topic is another than the position's, as after a take-over: its signals are all new.
+    // The position refers to a different topic, as after a takeover, so all signals in this one are
+    // new.
     if position.base.signal_offset > start.last_signal {
         Arc::make_mut(&mut position.base).signal_offset = None;
     }

@@ -166,8 +166,8 @@ impl<O: Outlet> Engine<O> {
             && self.settings.output.on_decode_error != OnDecodeError::DeadLetter
     }
 
-    /// Only a session in the table's container knows whether it can read national text, so it is asked for no
-    /// rows. Other errors are left to the real read, which retries them.
+    /// Checks that national text columns can be read, with a query for no rows. Only a session in
+    /// the table's container can tell. Other errors are left to the real read, which retries them.
     fn check_national_text(&mut self, version: &LayoutVersion) -> Result<(), Stopped> {
         let table = &version.table;
         let (in_snapshot, reselects) = (

@@ -1,21 +1,24 @@
-//! How the cursor moves.
+//! Advances the mining cursor.
 
 use std::collections::BTreeSet;
 
 use crate::session::{RedoLog, RowMark};
 use crate::{Cursor, Marks, RedoAddress, RedoPoint, RedoThread, Scn};
 
-/// Whose marks name a row that is still to be applied.
+/// The marks that point at a row that has not been applied yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Unread {
-    /// The mark that names no thread.
+    /// The single mark that has no thread.
     Any,
     /// The marks of these threads.
     Threads(BTreeSet<RedoThread>),
 }
 
-/// A cursor, and which of its marks are inclusive. After a restart the row at a mark is wanted, too; it
-/// may come only some steps later, so a mark stays inclusive until a row of its thread was applied.
+/// A cursor, and the set of its marks that are inclusive. A mark is the redo address reached in a
+/// thread.
+///
+/// After a restart, the row at a mark must be read too. That row may arrive several steps later, so
+/// a mark stays inclusive until a row of its thread has been applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Advance {
     cursor: Cursor,
@@ -23,7 +26,7 @@ pub struct Advance {
 }
 
 impl Advance {
-    /// After a restart: the rows at the marks are wanted.
+    /// Resumes at a cursor after a restart. All marks start as inclusive.
     pub fn resume(cursor: Cursor) -> Self {
         let unread = match &cursor.marks {
             Marks::None => Unread::Threads(BTreeSet::new()),
@@ -33,12 +36,12 @@ impl Advance {
         Self { cursor, unread }
     }
 
-    /// How far redo was read.
+    /// Returns the cursor up to which redo has been read.
     pub const fn cursor(&self) -> &Cursor {
         &self.cursor
     }
 
-    /// The marks of a query.
+    /// Returns the marks that the next query uses as lower bounds.
     pub fn row_marks(&self) -> Vec<RowMark> {
         match &self.cursor.marks {
             Marks::None => Vec::new(),
@@ -57,9 +60,11 @@ impl Advance {
         }
     }
 
-    /// Whether a row was applied before: it lies at or before the mark of its thread, or, where no mark
-    /// decides, below the SCN. Of a row without an address that is never known; such rows only begin
-    /// and end transactions, which may be applied twice.
+    /// Returns true if a row was already applied: it is at or before its thread's mark, or below
+    /// the cursor's SCN if the thread has no mark.
+    ///
+    /// Returns false for a row without an address. Such rows only begin and end transactions, and
+    /// applying them twice is harmless.
     pub fn is_applied(&self, at: &RedoPoint) -> bool {
         let Some(address) = at.address else {
             return rule!("zero_address.read_again", false => at.scn < self.cursor.scn);
@@ -83,8 +88,8 @@ impl Advance {
         }
     }
 
-    /// A row is applied with the step: raises the mark of its thread. The mark is the greatest address
-    /// and not that of the last row, as LogMiner may give the pieces of a row after others.
+    /// Raises the thread's mark for an applied row. The mark is the greatest address, not the last
+    /// one, because LogMiner may return the pieces of a row after other rows.
     pub fn apply(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         if let Unread::Threads(unread) = &mut self.unread {
@@ -95,7 +100,8 @@ impl Advance {
         self.raise(at.thread, address);
     }
 
-    /// A row lies before where reading begins. The mark goes behind it, as a restart reads the row at a mark.
+    /// Skips a row that precedes the start of reading. The mark moves just past the row, because a
+    /// restart reads the row at a mark.
     pub fn pass(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         self.raise(at.thread, RedoAddress { ssn: address.ssn.saturating_add(1), ..address });
@@ -113,9 +119,11 @@ impl Advance {
         }
     }
 
-    /// The step was read up to `end`: of each thread, the logs that end at or below it are done with. So
-    /// its mark is at least where the next one begins. A thread without rows is marked like this, too:
-    /// without a mark its rows would be selected by SCN, and a late one would be lost when it wakes.
+    /// Completes a step that was read up to `end`. Logs that end at or below `end` are finished, so
+    /// each thread's mark is raised to the start of its next log.
+    ///
+    /// Idle threads get a mark too. Without one, their rows would be selected by SCN, and a late
+    /// row would be lost.
     pub fn complete(&mut self, end: Scn, logs: &[RedoLog]) {
         self.cursor.scn = self.cursor.scn.max(end);
         let threads: BTreeSet<_> = logs.iter().map(|log| log.thread).collect();
@@ -130,7 +138,8 @@ impl Advance {
         }
     }
 
-    /// A mark at the start of a log names no row. An inclusive mark that is above it stays so.
+    /// Raises a thread's mark to the start of a log, where it points at no row. An inclusive mark
+    /// beyond that point stays inclusive.
     fn mark_log(&mut self, thread: RedoThread, sequence: u64) {
         let start = RedoAddress::start_of_log(sequence);
         let is_unread = self.unread == Unread::Any;
@@ -252,7 +261,7 @@ mod tests {
         advance.complete(Scn(110), &logs);
         let expected = threads(&[(ONE, address(5, 9)), (TWO, RedoAddress::start_of_log(3))]);
         assert_eq!(*advance.cursor(), Cursor { scn: Scn(110), marks: expected });
-        // It wakes with a change from before, whose redo was held back.
+        // The idle thread later writes an older change whose redo was delayed.
         assert!(!advance.is_applied(&at(TWO, 101, address(3, 1))));
     }
 

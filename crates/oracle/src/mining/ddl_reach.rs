@@ -1,20 +1,21 @@
-//! What a DDL statement may change, as far as mining is concerned.
+//! Classifies DDL statements by their effect on mining.
 
 use crate::schema::{DdlClass, classify, refreshes_objects};
 
-/// What a DDL statement may change.
+/// The scope of the changes that a DDL statement may make.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DdlReach {
-    /// Neither which objects there are nor the columns of a table.
+    /// Neither the set of objects nor any table's columns.
     Nothing,
     /// The columns or keys of the table it names.
     Layout,
-    /// Which objects belong to which table.
+    /// The mapping of objects to tables.
     Objects,
 }
 
-/// What a statement may change. Only what is known to be harmless is taken for it: a step that is cut
-/// without need costs a moment, one that is not cut loses rows of objects that nobody asked for.
+/// Returns the scope of a statement. Only statements known to be harmless count as harmless. Ending
+/// a step needlessly costs little, but failing to end it loses the rows of objects that the query
+/// did not include.
 pub fn reach(sql: &str) -> DdlReach {
     if refreshes_objects(sql) {
         return DdlReach::Objects;

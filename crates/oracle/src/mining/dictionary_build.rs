@@ -1,4 +1,4 @@
-//! Which dictionary in the redo decodes a step that the present one does not.
+//! Selects a dictionary in the redo logs for a step that the online catalog cannot decode.
 
 use highwater_connector::CONNECTOR_NAME;
 
@@ -10,11 +10,12 @@ use super::logs::inventory::{self, Need};
 use super::logs::plan::Plan;
 use super::settings::CaptureMode;
 
-/// The logs from the newest dictionary that was complete when the step begins up to the step's end.
-/// `listed` holds every log that the catalog knows.
+/// Returns the logs from the newest dictionary build completed before the step up to the step's
+/// end. `listed` holds every log in the catalog.
 ///
 /// # Errors
-/// CDC-6001 if there is no such dictionary, or a log between it and the step's end is gone.
+/// Fails with CDC-6001 if there is no such build, or a log between it and the step's end is
+/// missing.
 pub fn logs_with_dictionary(
     listed: &[RedoLog],
     plan: &Plan,
@@ -43,8 +44,8 @@ pub fn logs_with_dictionary(
     Ok(inventory.logs().filter(|log| log.first < plan.mined_until).cloned().collect())
 }
 
-/// First SCN of the newest build that was complete at `start` and whose ends can still be read. A build
-/// may lie in several logs of one thread.
+/// Returns the first SCN of the newest build that was complete at `start` and whose first and last
+/// logs are readable. A build may span several logs of one thread.
 fn newest_build(listed: &[RedoLog], start: Scn) -> Option<Scn> {
     let is_readable = |log: &&RedoLog| log.place == LogPlace::Archived { is_purged: false };
     let complete = listed.iter().filter(|log| log.ends_dictionary && log.next <= start);
@@ -70,19 +71,19 @@ fn unavailable(what: &str) -> OracleError {
     )
 }
 
-/// CDC-6001 where logs cannot be named, so that none with a dictionary can be.
+/// Returns CDC-6001 for range mode, in which logs that contain a dictionary cannot be added.
 pub fn unavailable_in_range_mode() -> OracleError {
     unavailable(
         "a session in a pluggable database cannot read a dictionary from the redo logs (ORA-01371)",
     )
 }
 
-/// CDC-6001 for rows that not even the dictionary in the redo decodes.
+/// Returns CDC-6001 for rows that even the dictionary in the redo cannot decode.
 pub fn still_generic(table: &str) -> OracleError {
     unavailable(&format!("the dictionary in the redo logs does not contain the columns of {table}"))
 }
 
-/// CDC-6001 for a row whose table not even the dictionary in the redo knows.
+/// Returns CDC-6001 for a row whose table is missing even from the dictionary in the redo.
 pub fn still_unnamed(row: &RedoRow) -> OracleError {
     unavailable(&format!(
         "the dictionary in the redo logs has no table for object {} in container {}, which has a row at SCN {}",
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
     use crate::RedoThread;
 
-    /// Archived logs 1 to 6 of thread 1, ten SCNs each from 100 on.
+    /// Returns archived logs 1 to 6 of thread 1, with ten SCNs each, starting at SCN 100.
     fn logs(builds: &[(u64, u64)]) -> Vec<RedoLog> {
         let log = |sequence: u64| RedoLog {
             thread: RedoThread(1),
@@ -110,7 +111,7 @@ mod tests {
         (1..=6).map(log).collect()
     }
 
-    /// A step over log 6.
+    /// Returns a step over log 6.
     fn plan() -> Plan {
         Plan { until: Scn(155), mined_until: Scn(160), start: Scn(150), logs: Vec::new() }
     }

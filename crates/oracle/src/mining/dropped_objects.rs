@@ -97,7 +97,8 @@ fn drops_tables(sql: &str) -> bool {
         && rest.next().is_some_and(|kind| kind.is_any(&["USER", "TABLESPACE", "CLUSTER"]))
 }
 
-/// Adding or truncating a partition keeps all object numbers.
+/// Returns true if a partition DDL may change object numbers. Adding or truncating a partition
+/// keeps them all.
 fn replaces_partitions(sql: &str) -> bool {
     words(sql)
         .any(|word| word.is_any(&["DROP", "MERGE", "SPLIT", "EXCHANGE", "COALESCE", "MODIFY"]))

@@ -1,4 +1,4 @@
-//! What keeps redo from being mined.
+//! Errors that prevent mining.
 
 use thiserror::Error;
 
@@ -7,21 +7,20 @@ use crate::{Code, OracleError};
 
 use super::ora;
 
-/// What keeps redo from being mined.
+/// An error that prevents mining.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum MiningError {
-    /// The task stops.
+    /// A fatal error that stops the task.
     #[error(transparent)]
     Stop(#[from] OracleError),
-    /// The database failed. What the parts of mining return beyond themselves is of
-    /// [`ErrorClass::Transient`]: open the session again, see
-    /// [`Backoff`](super::reconnect::Backoff), and go on.
+    /// A database error. Outside the mining module its class is always [`ErrorClass::Transient`]:
+    /// reconnect with [`Backoff`](super::reconnect::Backoff) and continue.
     #[error(transparent)]
     Session(#[from] SessionError),
 }
 
 impl MiningError {
-    /// A stop, unless the connection is to be opened again.
+    /// Converts any session error that is not transient into a fatal error.
     pub(super) fn settle(self) -> Self {
         match self {
             Self::Session(error) if error.class != ErrorClass::Transient => {
@@ -32,7 +31,8 @@ impl MiningError {
     }
 }
 
-/// Of a task that does not run yet: a lost database stops it, and it is tried again by itself.
+/// Converts an error during startup. An unreachable database stops the task, which then retries
+/// automatically.
 impl From<MiningError> for OracleError {
     fn from(error: MiningError) -> Self {
         match error {
@@ -50,7 +50,8 @@ impl From<MiningError> for OracleError {
     }
 }
 
-/// A stop that names the log, where the database says which one it cannot read.
+/// Converts a session error. If it reports an unreadable log, the result is a fatal error that
+/// names the log.
 pub(super) fn unreadable(error: SessionError, logs: &[RedoLog]) -> MiningError {
     let named = |log: &&RedoLog| !log.name.is_empty() && error.message.contains(&log.name);
     let named = logs.iter().find(named).filter(|_| error.class == ErrorClass::LogPurged);

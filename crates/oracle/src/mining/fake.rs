@@ -1,5 +1,5 @@
-//! A small database for tests: redo threads whose logs are written, switched and archived, and a
-//! LogMiner that hides what lies outside of its range, as the worst one would.
+//! A small fake database for tests. Its redo threads write, switch and archive logs. Its LogMiner
+//! hides every row outside the requested range, which is the worst case.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -23,7 +23,7 @@ pub(crate) fn table(name: &str) -> TableName {
     TableName { pdb: None, owner: "HR".to_owned(), table: name.to_owned() }
 }
 
-/// A row in block `block` of log 1 of its thread.
+/// Returns a row in block `block` of log 1 of its thread.
 pub(crate) fn row(
     thread: u32,
     scn: u64,
@@ -73,18 +73,18 @@ struct Lane {
     records: Vec<Record>,
 }
 
-/// What is to fail, and when.
+/// A failure to inject.
 #[derive(Clone, Debug)]
 pub(crate) enum Fault {
-    /// The next read, after so many rows.
+    /// The next read fails after this many rows.
     AfterRows(usize, SessionError),
-    /// The next start of LogMiner.
+    /// The next start of LogMiner fails.
     AtStart(SessionError),
-    /// The next look at the clock.
+    /// The next query of the current SCN fails.
     AtClock(SessionError),
 }
 
-/// See the module. What a test wants to look at or to change is open to it.
+/// A fake database that implements `Session`. Tests inspect and modify its fields directly.
 pub(crate) struct Fake {
     pub(crate) about: Database,
     pub(crate) scn: u64,
@@ -100,7 +100,7 @@ pub(crate) struct Fake {
 }
 
 impl Fake {
-    /// A primary with so many open threads, at SCN 100; each writes its log 1.
+    /// Creates a primary at SCN 100 with `threads` open threads, each writing its log 1.
     pub(crate) fn new(threads: u32) -> Self {
         let mut fake = Self {
             about: about(),
@@ -134,7 +134,7 @@ impl Fake {
         &mut self.lanes.get_mut(&RedoThread(thread)).unwrap().state
     }
 
-    /// The next SCN.
+    /// Increments the SCN and returns it.
     pub(crate) fn tick(&mut self) -> u64 {
         self.scn += 1;
         self.scn
@@ -167,7 +167,7 @@ impl Fake {
         self.lanes[&RedoThread(thread)].block + 1
     }
 
-    /// Writes a row as it is, but for the sequence of its address.
+    /// Writes a row unchanged, except that its address gets the current log sequence.
     pub(crate) fn write_row(&mut self, mut row: RedoRow) -> RedoRow {
         let lane = self.lanes.get_mut(&row.at.thread).unwrap();
         lane.block += 1;
@@ -178,14 +178,14 @@ impl Fake {
         row
     }
 
-    /// Ends a thread's log and archives it; the thread goes on in the next one.
+    /// Archives a thread's current log and switches to the next one.
     pub(crate) fn switch(&mut self, thread: u32) {
         let next = self.end_log(thread);
         self.list_log(thread, next);
     }
 
-    /// Ends a thread's log and archives it. What the thread writes next is in a log that is not in the
-    /// catalog yet; its first SCN is returned.
+    /// Archives a thread's current log, and returns the first SCN of the next log. That log is not
+    /// in the catalog yet.
     pub(crate) fn end_log(&mut self, thread: u32) -> u64 {
         let next = self.tick();
         let lane = self.lanes.get_mut(&RedoThread(thread)).unwrap();
@@ -199,7 +199,7 @@ impl Fake {
         next
     }
 
-    /// Lists the log that a thread writes.
+    /// Adds a thread's current log to the catalog.
     pub(crate) fn list_log(&mut self, thread: u32, first: u64) {
         let sequence = self.lanes[&RedoThread(thread)].sequence;
         self.logs.push(online(RedoThread(thread), sequence, first));
@@ -210,7 +210,7 @@ impl Fake {
         self.logs.iter_mut().find(is_it).unwrap()
     }
 
-    /// All rows of a thread in the order of its log.
+    /// Returns all rows of a thread in log order.
     pub(crate) fn written(&self, thread: u32) -> Vec<RedoRow> {
         let lane = &self.lanes[&RedoThread(thread)];
         lane.records.iter().map(|record| record.row.clone()).collect()
@@ -344,7 +344,7 @@ impl Session for Fake {
     }
 }
 
-/// The records of a thread that LogMiner shows.
+/// The rows of a thread that are visible to LogMiner.
 struct Reading<'a> {
     records: VecDeque<&'a RedoRow>,
     /// The highest SCN so far, by which threads are merged.

@@ -1,4 +1,4 @@
-//! Where capture begins when no position is stored.
+//! Chooses the starting point of capture when no position is stored.
 
 use std::collections::BTreeSet;
 
@@ -11,27 +11,30 @@ use super::logs::topology::Topology;
 use super::settings::MiningSettings;
 use super::start_floor::StartFloor;
 
-/// Where capture begins when no position is stored.
+/// The starting point of capture when no position is stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FirstStart {
-    /// Where mining begins.
+    /// The cursor at which mining begins.
     pub cursor: Cursor,
-    /// What is kept of what lies before the floor; `None` where nothing does.
+    /// The start SCN and the transactions still captured below it. `None` if mining begins at the
+    /// start SCN.
     pub floor: Option<StartFloor>,
 }
 
 impl FirstStart {
-    /// Takes the current SCN, lists the open transactions, and takes the current SCN again: that, or
-    /// `cdc.start.scn`, is the floor. A transaction that is open at the floor was listed, or began after
-    /// the first SCN was taken. Mining begins with the oldest of them. Every open transaction counts,
-    /// whether or not it will touch a captured table: nothing tells before its rows are read.
+    /// Chooses the starting point. Reads the current SCN, lists the open transactions, and reads
+    /// the SCN again. The second SCN, or `cdc.start.scn`, is the floor.
     ///
-    /// On a standby no transaction is listed, as they are open on the primary; one that is open at the
-    /// floor arrives without what it did before.
+    /// A transaction that is open at the floor either was listed or began after the first SCN.
+    /// Mining begins at the oldest of them. Every open transaction counts, because its tables are
+    /// unknown until its rows are read.
+    ///
+    /// A standby lists no transactions, because they are open on the primary. One that is open at
+    /// the floor is delivered without its earlier changes.
     ///
     /// # Errors
-    /// CDC-5001 for a `cdc.start.scn` ahead of the database, CDC-2002 if redo back to the oldest open
-    /// transaction is gone; else the session's.
+    /// Fails with CDC-5001 if `cdc.start.scn` is ahead of the database, with CDC-2002 if redo back
+    /// to the oldest open transaction is gone, or with the session's error.
     pub fn take(
         session: &mut dyn Session,
         settings: &MiningSettings,
@@ -69,7 +72,8 @@ fn ahead(floor: Scn, current: Scn) -> OracleError {
     )
 }
 
-/// A start later than the oldest open transaction would lose its rows, so none is chosen.
+/// Fails if the redo from the start is missing. Starting after the oldest open transaction instead
+/// would lose its rows.
 fn check_redo(
     session: &mut dyn Session,
     settings: &MiningSettings,

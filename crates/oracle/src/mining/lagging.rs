@@ -1,19 +1,21 @@
-//! Rows that the present dictionary does not decode, because a DDL has changed their table since.
+//! Detects rows that the online catalog cannot decode because a later DDL changed their table.
 
 use super::objects::is_of_table;
 use crate::model::row::{Operation, RedoRow};
 
-/// `STATUS` of a row whose statement cannot be run.
+/// `STATUS` of a row whose SQL is not executable.
 const NOT_EXECUTABLE: u32 = 2;
 
-/// Whether a row names columns only by their place, as `"COL 1"`: the present dictionary has another
-/// layout than the row. Rows that take something back do not tell. Those of large objects do: a step may
-/// have no others of their table.
+/// Returns true if a row names columns by position, as in `"COL 1"`, which means that the online
+/// catalog has a different layout.
+///
+/// Undo rows are not conclusive. Large object rows are checked, because they may be a step's only
+/// rows for their table.
 pub(super) fn is_lagging(row: &RedoRow) -> bool {
     let sql = row.sql_redo.as_deref().unwrap_or_default();
     let is_generic = || match row.operation {
         Operation::Unsupported | Operation::XmlWrite | Operation::StringWrite => false,
-        // Its statement is inside a literal, with its quotes doubled.
+        // The statement is inside a literal, with its quotes doubled.
         Operation::StringBegin => {
             sql.split_once('\'').is_some_and(|(_, update)| names_places(&update.replace("''", "'")))
         }
@@ -22,10 +24,10 @@ pub(super) fn is_lagging(row: &RedoRow) -> bool {
     !row.is_undo && row.status == NOT_EXECUTABLE && is_generic()
 }
 
-/// Whether a quoted name of the form `COL n` stands outside of a literal.
+/// Returns true if a quoted name of the form `COL n` appears outside a literal.
 fn names_places(sql: &str) -> bool {
-    // Text between quotes of a literal is left out: every second part, as a doubled quote inside one
-    // only ends and begins it again.
+    // Every second part is inside a literal and is skipped. A doubled quote only closes and reopens
+    // the literal.
     sql.split('\'').step_by(2).any(|part| part.split("\"COL ").skip(1).any(begins_with_place))
 }
 

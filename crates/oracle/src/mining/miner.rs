@@ -27,25 +27,26 @@ use super::step::{StagedStep, Step, StepEnd};
 use super::step_reader::{ReadWith, StepReader};
 use super::table_filter::TableFilter;
 
-/// After so many failures of one step in a row the task stops.
+/// Maximum number of consecutive retries of a step before the task stops.
 const RETRIES: u32 = 20;
 
-/// Where mining begins.
+/// The starting point of mining.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MiningFrom {
-    /// How far redo was read.
+    /// The cursor up to which redo has already been read.
     pub cursor: Cursor,
-    /// What is kept of what lies before a first start.
+    /// The filter for rows that precede the start SCN of a first start.
     pub floor: Option<StartFloor>,
     /// The database that the position belongs to; `None` at a first start.
     pub identity: Option<Identity>,
 }
 
-/// Transactions that are open in the buffer, by which rows that name only a slot are told.
+/// The keys of the transactions open in the buffer. They identify the transaction of rows that name
+/// only an undo slot.
 pub type OpenKeys<'a> = &'a mut dyn Iterator<Item = TransactionKey>;
 
-/// Reads redo step by step. A step is read whole, then applied by the caller; only then does the cursor
-/// move. So whatever fails while a step is read, the same rows come again, and no other ones.
+/// Reads redo step by step. A step is read completely and then applied by the caller, and only then
+/// does the cursor move. After a failed read, the same rows are therefore read again.
 #[derive(Debug)]
 pub struct Miner {
     settings: MiningSettings,
@@ -56,17 +57,18 @@ pub struct Miner {
     floor: Option<StartFloor>,
     window: Window,
     retries: u32,
-    /// The session was opened then.
+    /// Time at which the session was opened.
     opened: Instant,
-    /// The session has to be opened anew, see [`ErrorClass::OutOfMemory`].
+    /// Whether the session must be reopened; see [`ErrorClass::OutOfMemory`].
     is_exhausted: bool,
-    /// A DDL ended the step before, and the objects have to be looked up again.
+    /// The DDL that ended the previous step, if the objects must be looked up again.
     refresh: Option<RedoRow>,
-    /// What has to be read by the dictionary in the redo.
+    /// The step that must be reread with a dictionary from the redo.
     lagging: Option<Plan>,
-    /// Objects of its rows whose table is not known.
+    /// Objects in that step whose table is unknown.
     unnamed: BTreeSet<ObjectId>,
-    /// No dictionary names those objects, so the redo ahead is being scanned for DDL statements.
+    /// Whether the redo ahead is being scanned for DDL statements, because no dictionary names the
+    /// `unnamed` objects.
     is_scanning: bool,
     /// First SCN that no step may read.
     limit: Scn,
@@ -75,10 +77,10 @@ pub struct Miner {
 }
 
 impl Miner {
-    /// Checks the database and looks up the objects that are captured.
+    /// Checks the database and looks up the captured objects.
     ///
     /// # Errors
-    /// CDC-5001 for a database that does not fit; see [`MiningError`].
+    /// Fails with CDC-5001 if the database cannot be captured; see [`MiningError`].
     pub fn new(
         session: &mut dyn Session,
         settings: MiningSettings,
@@ -111,7 +113,7 @@ impl Miner {
         Ok(miner)
     }
 
-    /// How far redo was read and applied.
+    /// Returns the cursor up to which redo has been read and applied.
     pub const fn cursor(&self) -> &Cursor {
         self.at.cursor()
     }
@@ -121,17 +123,17 @@ impl Miner {
         self.cursor().scn >= self.redo_end
     }
 
-    /// The database that is mined.
+    /// Returns the properties of the mined database.
     pub const fn topology(&self) -> &Topology {
         &self.topology
     }
 
-    /// The objects that are captured, and their tables. They stay as they are while a step is applied.
+    /// Returns the captured objects and their tables. They do not change while a step is applied.
     pub const fn objects(&self) -> &CapturedObjects {
         &self.objects
     }
 
-    /// Tables that came and went since this was asked before.
+    /// Returns the tables added and removed since the previous call.
     pub fn take_table_changes(&mut self) -> TableChanges {
         std::mem::take(&mut self.changes)
     }
@@ -144,7 +146,7 @@ impl Miner {
         }
     }
 
-    /// No step reads this SCN or beyond; [`Scn::MAX`] for no such limit.
+    /// Prevents steps from reading at or beyond `until`. [`Scn::MAX`] removes the limit.
     pub const fn limit(&mut self, until: Scn) {
         self.limit = until;
     }
@@ -152,7 +154,8 @@ impl Miner {
     /// Reads the next step.
     ///
     /// # Errors
-    /// [`MiningError::Stop`], or a lost connection: then [`Miner::reconnect`], and the step again.
+    /// Returns [`MiningError::Stop`], or a session error if the connection is lost. In that case,
+    /// call [`Miner::reconnect`] and repeat the step.
     pub fn step(
         &mut self,
         session: &mut dyn Session,
@@ -229,7 +232,8 @@ impl Miner {
         Ok(Step::Scanned)
     }
 
-    /// A LogMiner session takes ever more memory of the server, which only its end gives back.
+    /// Reopens an old or exhausted session. A LogMiner session's server memory keeps growing and is
+    /// released only when the session ends.
     fn renew(&mut self, session: &mut dyn Session) -> Result<(), MiningError> {
         if self.is_exhausted || self.opened.elapsed() >= self.settings.session_max_age {
             session.end_mining();
@@ -247,7 +251,8 @@ impl Miner {
         Ok(())
     }
 
-    /// Takes in what the dictionary listed before an SCN, behind a DDL or by itself.
+    /// Updates the captured objects from a dictionary listing taken before SCN `asked`. `ddl` is
+    /// the DDL that prompted the lookup, if any.
     pub fn take_objects(
         &mut self,
         (listed, asked): (Vec<TableObject>, Scn),
@@ -306,7 +311,8 @@ impl Miner {
         Ok(step)
     }
 
-    /// What has no address, and reached its log late, is found by SCN in the logs that are read anyway.
+    /// Builds the row query for a step. Late rows without an address are selected by SCN, from the
+    /// logs that the step reads anyway.
     fn query(&self, plan: &Plan) -> RowQuery {
         RowQuery {
             marks: self.at.row_marks(),
@@ -322,7 +328,7 @@ impl Miner {
         }
     }
 
-    /// The one thread that may be met; `None` where all may.
+    /// Returns the only thread that may appear in the redo, or `None` if any may.
     fn only_thread(&self) -> Option<RedoThread> {
         match self.settings.is_rac_enabled {
             true => None,
@@ -330,7 +336,7 @@ impl Miner {
         }
     }
 
-    /// Logs of the threads that may be met: others get no mark.
+    /// Returns the step's logs of the permitted threads. Other threads get no mark.
     fn own_logs(&self, plan: &Plan) -> Vec<RedoLog> {
         let only = self.only_thread();
         let is_own = |log: &&RedoLog| only.is_none_or(|only| only == log.thread);
@@ -347,11 +353,11 @@ impl Miner {
         Ok(())
     }
 
-    /// Reads the step that was found lagging, by the newest dictionary in the redo before it.
+    /// Rereads a lagging step with the newest dictionary that precedes it in the redo.
     ///
     /// # Errors
-    /// CDC-6001 without such a dictionary, or if that does not decode the rows either; else as
-    /// [`Miner::step`].
+    /// Fails with CDC-6001 if there is no such dictionary or it cannot decode the rows either.
+    /// Otherwise fails like [`Miner::step`].
     pub fn replay(
         &mut self,
         session: &mut dyn Session,
@@ -377,7 +383,7 @@ impl Miner {
         self.read(session, plan, &start, open)
     }
 
-    /// A step was applied: the cursor moves.
+    /// Moves the cursor past a step that has been applied.
     pub fn applied(&mut self, step: StagedStep) {
         self.at = step.after;
         self.lagging = None;
@@ -387,11 +393,11 @@ impl Miner {
         }
     }
 
-    /// Opens the session again and checks that it is the same database, of a shape that is captured.
-    /// What was read and not applied is read again.
+    /// Reopens the session, and checks that the database is the same and can still be captured.
+    /// Rows that were read but not applied are read again.
     ///
     /// # Errors
-    /// CDC-5001 for another database or incarnation; see [`MiningError`].
+    /// Fails with CDC-5001 for a different database or incarnation; see [`MiningError`].
     pub fn reconnect(&mut self, session: &mut dyn Session) -> Result<(), MiningError> {
         self.try_reconnect(session).map_err(|error| match error {
             MiningError::Session(SessionError { class: ErrorClass::StepRetry, .. }) => error,
@@ -410,7 +416,7 @@ impl Miner {
         Ok(())
     }
 
-    /// Says what an error of the database means for the step.
+    /// Maps a step's result to a retry, a timeout, a DDL scan or a fatal error.
     fn settle(&mut self, step: Result<Step, MiningError>) -> Result<Step, MiningError> {
         match step {
             Ok(Step::Retry(reason)) => self.retry(reason),

@@ -1,8 +1,8 @@
-//! From the logs of a database to the rows of a step: which logs, how far, which rows, each one once and
-//! whole.
+//! Mining: selects the logs and the SCN range of a step, and returns each row once and complete.
 //!
-//! A cursor is the greatest redo byte address applied, one a thread. Of each thread a step takes what
-//! follows in the order of its log, up to the first row above the step's end, and leaves nothing out.
+//! The cursor holds the greatest applied redo byte address of each thread, called its mark. From
+//! each thread, a step takes all following rows in log order, up to the first row beyond the step's
+//! end.
 
 pub mod advance;
 pub mod ddl_reach;

@@ -1,4 +1,4 @@
-//! The objects whose rows are read, and the tables that they belong to.
+//! The captured database objects, and the tables that they belong to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,39 +12,40 @@ use super::ddl_reach::{DdlReach, reach};
 use super::dropped_objects::DroppedObjects;
 use super::table_filter::TableFilter;
 
-/// The container of the root, whose tables are never captured.
+/// ID of the root container, whose tables are never captured.
 const ROOT: u32 = 1;
 
-/// Tables that came and went.
+/// Changes to the set of captured tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TableChanges {
-    /// Captured from now on.
+    /// Tables that are now captured.
     pub added: Vec<TableName>,
-    /// Captured no more.
+    /// Tables that are no longer captured.
     pub removed: Vec<TableName>,
 }
 
-/// The objects whose rows are read, and the tables that they belong to.
+/// The captured database objects, and the tables that they belong to.
 ///
-/// The dictionary tells the present, and redo is of the past: a table that is gone from the dictionary
-/// may have rows ahead. So an object that was captured stays, under the table it had, until the DDL that
-/// changes that table comes by in the redo. Numbers are not given twice, so that it harms nobody.
+/// The dictionary shows the present, while redo describes the past, so a table that is gone from
+/// the dictionary may still have unread rows. A captured object therefore keeps its table until the
+/// DDL that changes that table is mined. This is harmless, because object numbers are never reused.
 ///
-/// An object that came and went before the dictionary was asked is in neither. Its rows have no name, as
-/// those of dropped tables of others have. A dictionary in the redo tells whose they are; without one, the DDL
-/// statements ahead may show that they are not of a captured table.
+/// An object that was created and dropped before the dictionary lookup is unknown. Its rows have no
+/// table name, like those of any dropped table. A dictionary in the redo identifies their table.
+/// Without one, the DDL statements ahead may show that the table is not captured.
 #[derive(Clone, Debug, Default)]
 pub struct CapturedObjects {
     filter: TableFilter,
     tables: BTreeMap<ObjectId, Arc<TableName>>,
-    /// When the dictionary was asked: from there on no row has an object that was gone by then.
+    /// SCN of the dictionary lookup. No later row can belong to an object that was dropped before
+    /// it.
     asked: Scn,
     dropped: DroppedObjects,
     work_tables: BTreeSet<String>,
 }
 
 impl CapturedObjects {
-    /// None yet, see [`CapturedObjects::refresh`].
+    /// Creates an empty set; see [`CapturedObjects::refresh`].
     pub const fn new(filter: TableFilter) -> Self {
         Self {
             filter,
@@ -55,19 +56,20 @@ impl CapturedObjects {
         }
     }
 
-    /// Objects of captured tables may have come and gone before the dictionary was asked, which was
-    /// before this SCN: rows of objects that it does not know may be theirs.
+    /// Records that objects of captured tables may have been created and dropped before the
+    /// dictionary lookup, which preceded SCN `asked`. Earlier rows of unknown objects may then
+    /// belong to captured tables.
     pub const fn may_have_missed(&mut self, asked: Scn) {
         self.asked = asked;
     }
 
-    /// First SCN whose rows can only be of objects that are known here, if they are captured.
+    /// Returns the first SCN from which all rows of captured tables belong to known objects.
     pub const fn unnamed_until(&self) -> Scn {
         self.asked
     }
 
-    /// Whether a row is of an object that neither this nor the dictionary knows, so that its table may
-    /// be a captured one.
+    /// Returns true if a row's object is unknown both here and to the dictionary, and may belong to
+    /// a captured table.
     pub fn is_unnamed(&self, row: &RedoRow) -> bool {
         is_of_table(row.operation)
             && rule!("objects.unnamed", row.at.scn < self.asked => false)
@@ -105,27 +107,27 @@ impl CapturedObjects {
             && (row.is_temporary() || named_table(row).is_some_and(|it| !self.filter.captures(&it)))
     }
 
-    /// Whether a row is of a captured table, by its object or by its own name.
+    /// Returns true if a row belongs to a captured table, judged by its object or its table name.
     pub fn is_captured(&self, row: &RedoRow) -> bool {
         self.tables.contains_key(&row.object)
             || named_table(row).is_some_and(|table| self.filter.captures(&table))
     }
 
-    /// Whether an object is known.
+    /// Returns true if the object is known to be captured.
     pub fn holds(&self, object: ObjectId) -> bool {
         self.tables.contains_key(&object)
     }
 
-    /// Whether a DDL may have brought objects to a captured table. Tables of others that come and go do
-    /// not, and there are many of them.
+    /// Returns true if a DDL may have added objects to a captured table. Creating or dropping an
+    /// uncaptured table, which is frequent, does not.
     pub fn may_gain_by(&self, ddl: &RedoRow) -> bool {
         let class = classify(ddl.sql_redo.as_deref().unwrap_or_default());
         let is_of_one_table = matches!(class, DdlClass::Create | DdlClass::Drop);
         !is_of_one_table || named_table(ddl).is_none_or(|table| self.filter.captures(&table))
     }
 
-    /// Takes in what the dictionary lists now. `cause` is the table that a DDL named, at the place of
-    /// the redo where reading stands.
+    /// Updates the objects from the dictionary's current listing. `cause` is the table named by the
+    /// DDL at the cursor, if any.
     pub fn refresh(&mut self, listed: Vec<TableObject>, cause: Option<&TableName>) -> TableChanges {
         let before = self.names();
         let listed: BTreeMap<ObjectId, TableName> =
@@ -161,24 +163,24 @@ impl CapturedObjects {
         self.tables.is_empty()
     }
 
-    /// The objects, for a query.
+    /// Returns the IDs of the captured objects.
     pub fn ids(&self) -> Vec<ObjectId> {
         self.tables.keys().copied().collect()
     }
 
-    /// The captured tables.
+    /// Returns the captured tables.
     pub fn tables(&self) -> BTreeSet<Arc<TableName>> {
         self.names()
     }
 
-    /// The table of a row: that of its object, else the one it names itself. Rows of a segment that was
-    /// dropped since come without a name.
+    /// Returns a row's table: that of its object, or else the one that the row names. Rows of a
+    /// segment that has since been dropped have no name.
     pub fn table_of(&self, row: &RedoRow) -> Option<Arc<TableName>> {
         self.tables.get(&row.object).cloned().or_else(|| named_table(row).map(Arc::new))
     }
 
-    /// Whether a DDL row ends the step: it may change which objects are read, or the layout of a table
-    /// that is captured, and the dictionary has to be asked before the next row is.
+    /// Returns true if a DDL row must end the step. Such a DDL may change the captured objects or a
+    /// captured table's layout, so the dictionary must be queried before the next row is read.
     pub fn is_cut_by(&self, ddl: &RedoRow) -> bool {
         match reach(ddl.sql_redo.as_deref().unwrap_or_default()) {
             DdlReach::Nothing => false,
@@ -188,13 +190,13 @@ impl CapturedObjects {
     }
 }
 
-/// Whether a row of this kind belongs to an object.
+/// Returns true if rows of this operation belong to a table's object.
 pub(super) const fn is_of_table(operation: Operation) -> bool {
     (operation.is_content() && !matches!(operation, Operation::Ddl))
         || matches!(operation, Operation::LobLocator)
 }
 
-/// The table that a row names itself.
+/// Returns the table that a row names.
 pub(super) fn named_table(row: &RedoRow) -> Option<TableName> {
     Some(TableName { pdb: row.pdb.clone(), owner: row.owner.clone()?, table: row.table.clone()? })
 }

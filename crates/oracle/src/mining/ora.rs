@@ -1,4 +1,4 @@
-//! ORA codes: which one an error is, and what can be done about it.
+//! Extracts ORA codes from error messages and classifies them.
 
 use std::collections::BTreeSet;
 
@@ -6,43 +6,45 @@ use crate::error::start_over;
 use crate::session::{ErrorClass, SessionError};
 use crate::{Code, OracleError};
 
-/// An error inside another statement of the server, which says nothing by itself.
+/// ORA-00604, an error in recursive SQL. It only wraps the real error.
 const RECURSIVE: u32 = 604;
 
-/// The connection or the instance is away, or a container is closed for now.
+/// Codes for a lost connection, an unavailable instance or a temporarily closed container.
 const TRANSIENT: [u32; 27] = [
     28, 31, 1001, 1033, 1034, 1089, 1090, 1092, 1109, 2396, 3113, 3114, 3135, 4068, 12_170, 12_514,
     12_516, 12_528, 12_537, 12_541, 12_543, 16_331, 17_002, 17_008, 17_410, 17_800, 25_408,
 ];
 
-/// A log was switched, overwritten or is being archived: the same range can be read in a moment.
+/// Codes for a log that was switched, overwritten or is being archived. The same range can be read
+/// again shortly.
 const STEP_RETRY: [u32; 9] = [310, 334, 1013, 1289, 1291, 1327, 1333, 1343, 1368];
 
-/// A log that the catalog lists cannot be opened or read.
+/// Codes for a log that is in the catalog but cannot be opened or read.
 const LOG_PURGED: [u32; 4] = [308, 1284, 1285, 16_226];
 
 const PRIVILEGE: [u32; 7] = [942, 1017, 1031, 1045, 28_000, 28_001, 41_900];
 
-/// The process, or the PGA of the instance, is out of memory.
+/// Codes for a process or instance PGA that is out of memory.
 const OUT_OF_MEMORY: [u32; 2] = [4030, 4036];
 
 const SNAPSHOT_TOO_OLD: [u32; 2] = [1555, 8181];
 
 const TABLE_CHANGED: [u32; 1] = [1466];
 
-/// What can be done about an ORA code.
+/// Classifier that maps ORA codes to error classes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OraClasses {
     transient: BTreeSet<u32>,
 }
 
 impl OraClasses {
-    /// The known codes, and these as transient ones, too (`cdc.retry.extra.error.codes`).
+    /// Creates a classifier that also treats the `extra` codes as transient
+    /// (`cdc.retry.extra.error.codes`).
     pub fn with_transient(extra: impl IntoIterator<Item = u32>) -> Self {
         Self { transient: extra.into_iter().collect() }
     }
 
-    /// The class of a code.
+    /// Returns the class of a code.
     pub fn class_of(&self, code: u32) -> ErrorClass {
         let classes: [(&[u32], ErrorClass); 7] = [
             (&TRANSIENT, ErrorClass::Transient),
@@ -60,8 +62,8 @@ impl OraClasses {
         known.map_or(ErrorClass::Unknown, |(_, class)| *class)
     }
 
-    /// The error of a message of the database: its first code decides. ORA-00604 is decided by the
-    /// first other code of its stack: a lost log and a lost connection both come wrapped in it.
+    /// Classifies a database error message by its first code. For ORA-00604, the next different
+    /// code decides, because it wraps both missing logs and lost connections.
     pub fn read(&self, message: impl Into<String>) -> SessionError {
         let message = message.into();
         let code = deciding_code(&message);
@@ -82,17 +84,17 @@ fn deciding_code(message: &str) -> Option<u32> {
     }
 }
 
-/// The number of the first `ORA-nnnnn` in a text.
+/// Returns the number of the first `ORA-nnnnn` in a text.
 pub fn first_code(text: &str) -> Option<u32> {
     codes(text).next()
 }
 
-/// The numbers of all `ORA-nnnnn` in a text, in order.
+/// Returns the numbers of all `ORA-nnnnn` in a text, in order.
 pub fn codes(text: &str) -> impl Iterator<Item = u32> {
     text.split("ORA-").skip(1).filter_map(leading_number)
 }
 
-/// Reads a code such as `ORA-01291` of the configuration; `None` for anything else.
+/// Parses a configured code such as `ORA-01291`. Returns `None` for any other text.
 pub fn parse_code(text: &str) -> Option<u32> {
     let digits = text.trim().strip_prefix("ORA-")?;
     let is_number = (1..=5).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
@@ -104,7 +106,7 @@ fn leading_number(text: &str) -> Option<u32> {
     text.get(..end)?.parse().ok()
 }
 
-/// The stop that an error of the database is, where it is not tried again.
+/// Converts a database error that is not retried into the error that stops the task.
 pub fn stop(error: &SessionError) -> OracleError {
     let said = &error.message;
     match error.class {

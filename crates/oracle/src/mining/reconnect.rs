@@ -1,4 +1,4 @@
-//! How long a lost database is waited for.
+//! Backoff for reconnecting to an unreachable database.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::{Code, OracleError};
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// The pauses between attempts to reach a lost database: 1 s, doubling up to 30 s, within a budget. It
-/// begins anew when a step was read again.
+/// The delays between reconnect attempts: 1 s, doubling up to 30 s, within a total time budget. It
+/// is reset after a step is read successfully.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Backoff {
     budget: Duration,
@@ -20,18 +20,18 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Within a budget (`cdc.retry.max.time.ms`).
+    /// Creates a backoff with a total time budget (`cdc.retry.max.time.ms`).
     pub const fn new(budget: Duration) -> Self {
         let delays = highwater_net::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         Self { budget, delays: delays.with_jitter(Jitter::Half), waited: Duration::ZERO }
     }
 
-    /// How long to wait before the next attempt. `spent` is the time since the database was lost.
-    /// `jitter` is any random number; it takes up to a half off the pause, so that tasks do not come all
-    /// at once.
+    /// Returns the delay before the next attempt. `spent` is the time since the database became
+    /// unreachable. `jitter` is a random number that shortens the delay by up to half, so that
+    /// tasks do not all reconnect at once.
     ///
     /// # Errors
-    /// CDC-1001 when the budget is used up.
+    /// Fails with CDC-1001 when the budget is exhausted.
     pub fn next(
         &mut self,
         spent: Duration,
@@ -59,7 +59,7 @@ impl Backoff {
         )
     }
 
-    /// The database is back, and a step was read.
+    /// Resets the backoff after a successful step.
     pub fn reset(&mut self) {
         *self = Self::new(self.budget);
     }

@@ -1,58 +1,60 @@
-//! Settings that say how redo is mined.
+//! Settings for mining redo.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::Scn;
 
-/// Which logs are mined (`cdc.capture.mode`).
+/// The kinds of logs that are mined (`cdc.capture.mode`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum CaptureMode {
     /// Archived logs and online ones.
     #[default]
     Online,
-    /// Archived logs alone.
+    /// Archived logs only.
     ArchiveOnly,
 }
 
-/// How logs reach LogMiner (`cdc.mining.mode`).
+/// The way logs are passed to LogMiner (`cdc.mining.mode`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MiningMode {
-    /// As the session allows it: a range inside a pluggable database, else logs.
+    /// Range mode inside a PDB, and explicit logs otherwise.
     #[default]
     Auto,
-    /// The engine names the logs.
+    /// The engine adds the log files explicitly.
     Logs,
-    /// The engine names a range, and the database finds the logs itself.
+    /// The engine gives an SCN range, and the database finds the logs itself.
     Range,
 }
 
-/// Settings that say how redo is mined.
+/// Settings for mining redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MiningSettings {
-    /// See [`CaptureMode`].
+    /// The kinds of logs that are mined.
     pub capture: CaptureMode,
-    /// See [`MiningMode`].
+    /// The way logs are passed to LogMiner.
     pub mode: MiningMode,
-    /// Where a first start begins (`cdc.start.scn`).
+    /// The SCN at which a first start begins (`cdc.start.scn`). `None` for the current SCN.
     pub start_scn: Option<Scn>,
     /// Name of the archive destination that is read (`cdc.archive.destination`).
     pub archive_destination: Option<String>,
-    /// Steps that took less may be followed by larger ones (`cdc.mining.target.latency.ms`).
+    /// Target duration of a step. A faster step may be followed by a larger one
+    /// (`cdc.mining.target.latency.ms`).
     pub target_latency: Duration,
-    /// Logs that one step reads at most (`cdc.mining.max.logs.per.step`).
+    /// Maximum number of logs in one step (`cdc.mining.max.logs.per.step`).
     pub max_logs_per_step: u32,
-    /// After how long the session is opened anew (`cdc.mining.session.max.age.ms`).
+    /// Age at which the session is reopened (`cdc.mining.session.max.age.ms`).
     pub session_max_age: Duration,
-    /// For how long a lost database is tried again (`cdc.retry.max.time.ms`).
+    /// Total time for retrying an unreachable database (`cdc.retry.max.time.ms`).
     pub retry_max_time: Duration,
     /// Whether several redo threads are mined (`cdc.rac.enabled`).
     pub is_rac_enabled: bool,
     /// Users whose changes and transactions are left out (`cdc.users.exclude`).
     pub excluded_users: Vec<String>,
-    /// Bytes of memory that the rows of a step take at most; what is above goes to a file.
+    /// Memory limit for the rows of a step, in bytes. Further rows go to a file.
     pub stage_max_bytes: usize,
-    /// Where that file is made (`cdc.buffer.spill.dir`); the system's place without it.
+    /// Directory for the rows that exceed the memory limit (`cdc.buffer.spill.dir`). `None` for the
+    /// system's temporary directory.
     pub stage_directory: Option<PathBuf>,
 }
 

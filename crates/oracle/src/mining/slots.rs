@@ -1,4 +1,4 @@
-//! Transactions of rows that name only their undo slot.
+//! Resolves the transaction of rows that name only their undo slot.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ const fn slot(key: &TransactionKey) -> Slot {
     (key.container, key.xid.usn, key.xid.slot)
 }
 
-/// The transaction that is open in each slot, at one place of the redo. Rows that a rollback wrote come
-/// from some servers without the sequence of their transaction; a slot and a place in the redo name it
-/// as well.
+/// The open transaction of each undo slot at the current redo position. Some servers omit the
+/// transaction's sequence from rows written by a rollback. The slot and the redo position then
+/// identify the transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Slots {
     open: BTreeMap<Slot, TransactionKey>,
@@ -24,8 +24,8 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// Of the transactions that are open at the start of a step. Where a slot has several, the one with
-    /// the highest sequence is active.
+    /// Creates the map from the transactions open at the start of a step. If a slot has several,
+    /// the one with the highest sequence is active.
     pub fn new(open: impl IntoIterator<Item = TransactionKey>) -> Self {
         let mut slots = Self::default();
         open.into_iter().for_each(|key| slots.open(key));
@@ -39,8 +39,8 @@ impl Slots {
         }
     }
 
-    /// Gives the next row of the redo its transaction. `None` for a row of a slot without an open
-    /// transaction: nothing of that transaction was captured.
+    /// Assigns the next redo row to its transaction. Returns `None` if the row names only a slot
+    /// that has no open transaction, which means that nothing of that transaction was captured.
     pub fn resolve(&mut self, row: RedoRow) -> Option<StagedRow> {
         if rule!("xid.partial", row.transaction.xid.is_partial() => false) {
             return self.resolve_partial(row);
@@ -79,14 +79,14 @@ impl Slots {
         }
     }
 
-    /// How many rows had no transaction.
+    /// Returns the number of rows dropped for lack of a transaction.
     pub const fn dropped(&self) -> u64 {
         self.dropped
     }
 }
 
 impl Xid {
-    /// This id as rows of a rollback have it from some servers.
+    /// Returns this ID without its sequence, as some servers report it in rollback rows.
     #[cfg(test)]
     pub(super) const fn partial(self) -> Self {
         Self { sequence: Self::UNKNOWN_SEQUENCE, ..self }

@@ -1,14 +1,16 @@
-//! Which rows from before the start of a first start are captured.
+//! Filters the rows that precede the start SCN of a first start.
 
 use std::collections::BTreeSet;
 
 use crate::model::row::{Operation, RedoRow};
 use crate::{Scn, TransactionKey};
 
-/// A first start begins to read before the SCN that it captures from, so that a transaction open then
-/// arrives whole. Below that SCN rows of transactions that were listed as open are kept, and all rows from
-/// `open_scn` on: who is not listed began there, or has ended before the floor, and then its commit is not
-/// captured. It is told by the row alone, so that a restart in between keeps the same rows.
+/// The start SCN (the floor) of a first start, and the filter for rows below it.
+///
+/// Mining begins below the floor, so that transactions open at the floor arrive complete. There,
+/// rows are kept if their transaction was listed as open, or if they are at or after `open_scn`. An
+/// unlisted transaction either began after `open_scn`, or ended before the floor and is not
+/// captured. The decision depends only on the row, so a restart keeps the same rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StartFloor {
     /// First SCN whose commits are captured.
@@ -20,12 +22,13 @@ pub struct StartFloor {
 }
 
 impl StartFloor {
-    /// Whether a row is kept. A DDL from below the floor is not: the dictionary that was read at the start
-    /// knows it.
+    /// Returns true if a row is kept. A DDL below the floor is dropped, because the dictionary read
+    /// at startup already reflects it.
     pub fn keeps(&self, row: &RedoRow) -> bool {
         let is_captured = rule!("start.began_since", row.at.scn >= self.open_scn => false)
             || rule!("start.open", self.open.contains(&row.transaction) => false);
-        // Of who is not captured a commit ends nothing, but the row behind it may need its address.
+        // The commit of an uncaptured transaction has no effect, but the next row may need its
+        // address.
         let is_harmless = row.operation == Operation::Commit;
         row.at.scn >= self.scn
             || is_harmless

@@ -1,38 +1,39 @@
-//! Statements that LogMiner gives in pieces.
+//! Joins statements that LogMiner returns in several rows.
 
 use std::collections::{HashMap, VecDeque};
 
 use crate::{RedoAddress, RedoPoint, RedoRow, RedoThread, TransactionKey};
 
-/// What the pieces of one statement have in common. Pieces of other statements may stand between them.
+/// The key shared by all pieces of one statement. Pieces of other statements may be interleaved
+/// with them.
 type Chain = (RedoThread, TransactionKey, Option<RedoAddress>);
 
 const fn chain(row: &RedoRow) -> Chain {
     (row.at.thread, row.transaction, row.at.address)
 }
 
-/// A statement, or what came of it so far.
+/// A complete or partial statement waiting to be returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Waiting {
     row: RedoRow,
     is_whole: bool,
 }
 
-/// Joins statements of more than 4,000 characters, which come in several rows (`CSF`), and gives rows in
-/// the order of their first piece: what comes behind an unfinished statement waits for it. All but the
-/// text is as in the first piece.
+/// Joins statements of more than 4,000 characters, which span several rows (`CSF`). Rows are
+/// returned in the order of their first piece, so later rows wait for an unfinished statement. All
+/// fields except the SQL come from the first piece.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StatementJoin {
     waiting: VecDeque<Waiting>,
-    /// Number of the first that waits, counted from the start.
+    /// Sequence number of the first waiting statement.
     first: u64,
-    /// The unfinished ones, by their number.
+    /// Sequence numbers of the unfinished statements.
     unfinished: HashMap<Chain, u64>,
     bytes: usize,
 }
 
 impl StatementJoin {
-    /// Takes the next row of LogMiner.
+    /// Adds the next row from LogMiner.
     pub fn push(&mut self, mut row: RedoRow) {
         let goes_on = rule!("statement.join", std::mem::take(&mut row.is_continued) => false);
         match self.unfinished.get(&chain(&row)).copied() {
@@ -41,7 +42,8 @@ impl StatementJoin {
         }
     }
 
-    /// Takes the next row of LogMiner, and gives it back at once where it is whole and nothing waits.
+    /// Returns the row immediately if it is complete and nothing is waiting. Otherwise adds it and
+    /// returns `None`.
     pub fn pass(&mut self, row: RedoRow) -> Option<RedoRow> {
         if self.waiting.is_empty() && !row.is_continued {
             return Some(row);
@@ -71,12 +73,12 @@ impl StatementJoin {
         }
     }
 
-    /// Whether a row is a piece of a statement that has begun.
+    /// Returns true if a row continues an unfinished statement.
     pub fn awaits(&self, row: &RedoRow) -> bool {
         self.unfinished.contains_key(&chain(row))
     }
 
-    /// The next row, unless its statement is unfinished.
+    /// Removes and returns the next row, unless its statement is unfinished.
     pub fn pop(&mut self) -> Option<RedoRow> {
         self.waiting.front().filter(|front| front.is_whole)?;
         let front = self.waiting.pop_front()?;
@@ -85,12 +87,13 @@ impl StatementJoin {
         Some(front.row)
     }
 
-    /// The first statement that is unfinished, once all before it were taken; what is behind it waits.
+    /// Returns the position of the unfinished statement at the front of the queue, which blocks all
+    /// later rows.
     pub fn unfinished(&self) -> Option<&RedoPoint> {
         self.waiting.front().filter(|front| !front.is_whole).map(|front| &front.row.at)
     }
 
-    /// Bytes of memory that waiting rows take.
+    /// Returns the memory used by waiting rows, in bytes.
     pub const fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,4 +1,4 @@
-//! What came of a step.
+//! The result of reading a mining step.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::{RedoRow, TableName};
 use super::advance::Advance;
 use super::stage::StagedRows;
 
-/// What came of a step.
+/// The result of reading a mining step.
 #[derive(Debug)]
 pub enum Step {
     /// There is no new redo.
@@ -17,39 +17,40 @@ pub enum Step {
     Scanned,
     /// Rows to be applied. The cursor stays until [`Miner::applied`](super::Miner::applied).
     Rows(Box<StagedStep>),
-    /// Rows of these tables and objects are from before a DDL, and the present dictionary does not decode
-    /// or name them: the step has to be read by [`Miner::replay`](super::Miner::replay).
+    /// Some rows precede a DDL, so the online catalog cannot decode or name them. The step must be
+    /// reread with [`Miner::replay`](super::Miner::replay).
     Lagging {
-        /// Tables of the rows.
+        /// Tables whose rows could not be decoded.
         tables: BTreeSet<TableName>,
         /// Objects of rows whose table is not known.
         objects: BTreeSet<ObjectId>,
     },
-    /// The range cannot be read now. Nothing was applied; the same step comes again.
+    /// The range cannot be read now. Nothing was applied, and the same step will be retried.
     Retry(String),
-    /// The step was not done in time, or the server's memory did not hold it. Nothing was applied; a
-    /// smaller step comes next.
+    /// The step timed out or exhausted the server's memory. Nothing was applied, and the next step
+    /// is smaller.
     TimedOut,
 }
 
-/// Where a step ended.
+/// The point at which a step ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StepEnd {
     /// At the end of its range.
     End,
-    /// Behind this DDL, its last row: before the next step the objects are looked up again.
+    /// After this DDL, which is the step's last row. The objects are looked up again before the
+    /// next step.
     Cut(Box<RedoRow>),
 }
 
-/// The rows of a step that was read whole.
+/// The rows of a step that was read completely.
 #[derive(Debug)]
 pub struct StagedStep {
     /// The rows in redo order, to be read once.
     pub rows: StagedRows,
-    /// Where the step ended.
+    /// The point at which the step ended.
     pub ended_by: StepEnd,
-    /// How many rows were left out because nothing of their transaction was captured: they name only
-    /// its slot, and none is open in it.
+    /// Number of rows dropped because they name only an undo slot that has no open captured
+    /// transaction.
     pub without_transaction: u64,
     /// Whether the range was read to its planned end.
     pub(super) is_whole: bool,

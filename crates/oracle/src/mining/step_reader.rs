@@ -20,15 +20,15 @@ use super::start_floor::StartFloor;
 use super::statement_join::StatementJoin;
 use super::step::{StagedStep, Step, StepEnd};
 
-/// What the rows of a step are read with.
+/// The inputs for reading a step.
 pub(super) struct ReadWith<'a> {
     pub(super) objects: &'a CapturedObjects,
-    /// The thread that may be met; `None` for all.
+    /// The only thread that may appear in the redo. `None` if any may.
     pub(super) only_thread: Option<RedoThread>,
     /// First SCN that is not read.
     pub(super) until: Scn,
     pub(super) dictionary: Dictionary,
-    /// The cursor, by which rows are told that were applied before.
+    /// The cursor before the step, which identifies rows that were already applied.
     pub(super) before: &'a Advance,
     pub(super) floor: Option<&'a StartFloor>,
     /// Transactions that are open in the buffer.
@@ -36,7 +36,7 @@ pub(super) struct ReadWith<'a> {
     pub(super) settings: &'a MiningSettings,
 }
 
-/// Reads the rows of one step.
+/// Filters, joins and stages the rows of one step.
 pub(super) struct StepReader<'a> {
     objects: &'a CapturedObjects,
     only_thread: Option<RedoThread>,
@@ -44,32 +44,34 @@ pub(super) struct StepReader<'a> {
     dictionary: Dictionary,
     before: &'a Advance,
     after: Advance,
-    /// Threads without a mark that have come to the SCN of the cursor.
+    /// Threads without a mark that have reached the cursor's SCN.
     begun: BTreeSet<RedoThread>,
     join: StatementJoin,
-    /// Bytes that rows may take which wait for the end of a statement.
+    /// Memory limit in bytes for rows that wait for the end of a statement.
     join_max_bytes: usize,
     slots: Slots,
     floor: Option<&'a StartFloor>,
     stage: Stage,
-    /// A row above the end of the step was seen.
+    /// Whether a row beyond the end of the step has been seen.
     is_over: bool,
     lagging: BTreeSet<TableName>,
     /// Objects of rows whose table is not known.
     unnamed: BTreeSet<ObjectId>,
-    /// The same of rows above the end of the step. A dictionary in the redo knows their names, and they have to
-    /// end the step when it is read by that, too: a late row behind them would move the mark over them.
+    /// Objects with an unknown table whose rows are beyond the end of the step. A replay with a
+    /// dictionary from the redo must select those rows too, so that they end the step. Otherwise a
+    /// later, late row would move the mark past them.
     beyond: BTreeSet<ObjectId>,
     /// The DDL that ended the step. It is not staged yet.
     ddl: Option<RedoRow>,
     failure: Option<OracleError>,
 }
 
-/// How far a step was read.
+/// The point up to which a step was read.
 struct Reached {
     scn: Scn,
     ended_by: StepEnd,
-    /// Why it ended before its range did, and whether that passes by itself.
+    /// The result to return if the step ended early without progress. `None` if nothing held it
+    /// back.
     held_back: Option<Step>,
 }
 
@@ -98,7 +100,8 @@ impl<'a> StepReader<'a> {
         }
     }
 
-    /// Takes the next row of LogMiner; breaks when the step is read.
+    /// Processes the next row from LogMiner. Returns `Break` when the step is complete or has
+    /// failed.
     pub(super) fn take(&mut self, row: RedoRow) -> ControlFlow<()> {
         match self.read(row) {
             Ok(flow) => flow,
@@ -121,10 +124,10 @@ impl<'a> StepReader<'a> {
             return Ok(ControlFlow::Continue(()));
         }
         check(&row, self.only_thread)?;
-        // The first row above the end ends the step for all threads: LogMiner merges them by SCN, so
-        // that what the others have below it came before. Only rows that reached their log late are
-        // behind it; they come in the next step, in the order of their log. A statement that has begun
-        // is read to its last piece.
+        // The first row beyond the end ends the step for all threads. LogMiner merges threads by
+        // SCN, so their earlier rows have already arrived. Only rows that reached their log late
+        // follow, and the next step reads them in log order. A statement that has begun is read to
+        // its last piece.
         self.is_over |= rule!("step.end", row.at.scn >= self.until => false);
         if self.is_over && self.objects.is_unnamed(&row) {
             self.beyond.insert(row.object);
@@ -150,9 +153,12 @@ impl<'a> StepReader<'a> {
         })
     }
 
-    /// Turns an SCN into an address, after a first start or a hand edit: a thread without a mark begins with its
-    /// first row from the SCN of the cursor on, and what lies before that is passed. A quiet thread would else be
-    /// marked where its log begins, and the next step bring what was to be left out.
+    /// Returns true if a row precedes the starting SCN and must be skipped.
+    ///
+    /// This converts an SCN into an address after a first start or a manual edit: a thread without
+    /// a mark begins at its first row at or after the cursor's SCN. Skipped rows raise the mark.
+    /// Otherwise an idle thread would be marked at the start of its log, and the next step would
+    /// deliver them.
     fn passes(&mut self, at: &RedoPoint) -> bool {
         let cursor = self.before.cursor();
         if cursor.mark(at.thread).is_some() || self.begun.contains(&at.thread) {
@@ -168,7 +174,8 @@ impl<'a> StepReader<'a> {
         true
     }
 
-    /// A statement whose end does not come within the bound ends the step before it.
+    /// Returns true if the rows waiting for an unfinished statement exceed the memory limit. The
+    /// step then ends before that statement.
     fn is_full(&self) -> bool {
         self.join.bytes() > self.join_max_bytes
     }
@@ -185,12 +192,12 @@ impl<'a> StepReader<'a> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Whether the floor of a first start keeps a row.
+    /// Returns true unless the floor of a first start filters the row out.
     fn keeps(&self, row: &RedoRow) -> bool {
         self.floor.is_none_or(|floor| floor.keeps(row))
     }
 
-    /// Puts a row on the stage.
+    /// Advances the mark past a row, and stages the row if it is wanted.
     pub(super) fn put(&mut self, row: RedoRow) -> Result<(), OracleError> {
         self.after.apply(&row.at);
         let Some(staged) = self.slots.resolve(row) else { return Ok(()) };
@@ -203,7 +210,7 @@ impl<'a> StepReader<'a> {
         if rule!("dictionary.old_layout", is_lagging(staged.row()) => false) {
             self.note_lagging(staged.row())?;
         }
-        // Nothing of a lagging step is applied: what is left of it is read for its tables alone.
+        // A lagging step is not applied. Its remaining rows are read only to collect their tables.
         match self.is_lagging() {
             true => Ok(()),
             false => self.stage.push(staged),
@@ -214,8 +221,8 @@ impl<'a> StepReader<'a> {
         !self.lagging.is_empty() || !self.unnamed.is_empty()
     }
 
-    /// Whether the table of a row is known, and captured where that was asked of the dictionary in the
-    /// redo.
+    /// Returns true if a row's table is known and wanted. Records unnamed objects for a replay, and
+    /// fails if the replay cannot name them either.
     fn is_named(&mut self, row: &RedoRow) -> Result<bool, OracleError> {
         let is_unnamed = self.objects.is_unnamed(row);
         match self.dictionary {
@@ -241,21 +248,21 @@ impl<'a> StepReader<'a> {
         }
     }
 
-    /// Whether a transaction is that of the DDL which ended the step. Until it has ended, too, the dictionary does not
-    /// show what the DDL did, and the step has to end in front of it. (On a standby that is not known,
-    /// and a DDL counts as done.)
+    /// Returns true if `open` is the transaction of the DDL that ended the step. Until that
+    /// transaction ends, the dictionary does not show the DDL's effect, so the step must end before
+    /// the DDL. A standby lists no open transactions, so there a DDL counts as complete.
     pub(super) fn is_ddl_of(&self, open: &OpenTransaction) -> bool {
         let ddl = self.ddl.as_ref();
-        // A key is used again: who began later is another one.
+        // Transaction keys are reused, so one that began after the DDL is a different transaction.
         ddl.is_some_and(|ddl| rule!("step.open_ddl", ddl.transaction == open.key && open.start <= ddl.at.scn => false))
     }
 
-    /// Whether a DDL ended the step.
+    /// Returns true if a DDL ended the step.
     pub(super) const fn is_cut(&self) -> bool {
         self.ddl.is_some()
     }
 
-    /// What came of the step. `logs` are those that were read.
+    /// Returns the step's result. `logs` are the logs that were read.
     pub(super) fn finish(
         mut self,
         logs: &[RedoLog],
@@ -282,8 +289,9 @@ impl<'a> StepReader<'a> {
         }
     }
 
-    /// A statement that is not whole is left for the next step, and so is all that is behind it in the
-    /// order of LogMiner: the marks stay in front of it, and the SCN does not pass it.
+    /// Determines the point that the step reached. An incomplete statement and all rows that
+    /// LogMiner returned after it are left for the next step. Neither the marks nor the SCN pass
+    /// it.
     fn reach(&mut self, is_ddl_open: bool) -> Result<Reached, OracleError> {
         let before = |scn, held_back| Reached { scn, ended_by: StepEnd::End, held_back };
         match (self.ddl.take(), rule!("statement.unfinished", self.join.unfinished() => None)) {
@@ -306,7 +314,8 @@ fn unfinished(at: &RedoPoint) -> Step {
     ))
 }
 
-/// What stops at once, wherever in the range it is.
+/// Checks a row for fatal conditions: missing redo, a data row without an address, or an unexpected
+/// thread.
 pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<(), OracleError> {
     let at = &row.at;
     if rule!("redo.missing", row.operation == Operation::MissingScn => false) {

@@ -1,4 +1,4 @@
-//! Which tables and columns are captured, by patterns.
+//! Pattern filters that select the captured tables and columns.
 
 use highwater_cdc::columns::{ColumnRules, Mask};
 use highwater_cdc::filter::{Engine, NameFilter, Patterns, WorkTable};
@@ -7,8 +7,8 @@ use highwater_connector::{Config, Problem};
 
 use crate::TableName;
 
-/// Which tables are captured. A pattern is a regular expression that has to match the whole of
-/// `PDB.OWNER.TABLE`, or of `OWNER.TABLE` in a database without containers.
+/// Filter that selects the captured tables. Each pattern is a regular expression that must match
+/// all of `PDB.OWNER.TABLE`, or `OWNER.TABLE` in a non-container database.
 #[derive(Clone, Debug, Default)]
 pub struct TableFilter {
     names: NameFilter,
@@ -18,10 +18,10 @@ pub struct TableFilter {
 }
 
 impl TableFilter {
-    /// The filter of these patterns. Without a pattern to include, no table is captured.
+    /// Compiles the patterns. Without an include pattern, no table is captured.
     ///
     /// # Errors
-    /// When a pattern is no regular expression.
+    /// Fails if a pattern is not a valid regular expression.
     pub fn new(
         include: &[String],
         exclude: &[String],
@@ -32,13 +32,14 @@ impl TableFilter {
         Ok(Self { names, pdbs: Vec::new(), includes_view_logs })
     }
 
-    /// Of pluggable databases these alone (`cdc.database.pdbs`); all where none is named.
+    /// Restricts the filter to these PDBs (`cdc.database.pdbs`). An empty list allows all.
     #[must_use]
     pub fn within(self, pdbs: Vec<String>) -> Self {
         Self { pdbs, ..self }
     }
 
-    /// Whether a table is captured. Tables that Oracle creates in a user's schema are not.
+    /// Returns true if a table is captured. Internal tables that Oracle creates in a user's schema
+    /// are not.
     pub fn captures(&self, table: &TableName) -> bool {
         self.selects(table) && !self.is_work_table(table)
     }
@@ -48,7 +49,8 @@ impl TableFilter {
         self.is_work_table(table) && self.selects(table)
     }
 
-    /// A work table holds copies of values that column rules hide in the original (rule R10).
+    /// Returns true for a work table that was not requested explicitly. Such a table holds copies
+    /// of values that column rules hide in the original (rule R10).
     fn is_work_table(&self, table: &TableName) -> bool {
         let is_requested_log = self.includes_view_logs && table.table.starts_with("MLOG$_");
         WorkTable::recognize(Engine::Oracle, &table.owner, &table.table).is_some()
@@ -77,8 +79,8 @@ impl TableFilter {
     }
 }
 
-/// Which columns are left out. A pattern has to match the whole of the table's name with a dot and the
-/// column's name behind it.
+/// Filter that excludes and masks columns. A pattern must match the full table name followed by a
+/// dot and the column name.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnFilter {
     exclude: Patterns,
@@ -87,10 +89,10 @@ pub struct ColumnFilter {
 }
 
 impl ColumnFilter {
-    /// The filter of these patterns.
+    /// Compiles the exclude patterns.
     ///
     /// # Errors
-    /// When a pattern is no regular expression.
+    /// Fails if a pattern is not a valid regular expression.
     pub fn new(exclude: &[String], is_case_sensitive: bool) -> Result<Self, regex::Error> {
         Ok(Self { exclude: Patterns::new(exclude, is_case_sensitive)?, rules: None })
     }
@@ -122,7 +124,7 @@ impl ColumnFilter {
         }
     }
 
-    /// Whether it leaves out nothing.
+    /// Returns true if the filter has no patterns or rules.
     pub const fn is_empty(&self) -> bool {
         self.exclude.is_empty() && self.rules.is_none()
     }

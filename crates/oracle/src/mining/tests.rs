@@ -1,4 +1,4 @@
-//! Tests of the parts of mining together, against the database of [`fake`](super::fake).
+//! Tests of the mining components together, against the [`fake`](super::fake) database.
 
 mod each_row_once;
 mod inventory;
@@ -46,7 +46,7 @@ fn apply(miner: &mut Miner, fake: &mut Fake) -> Vec<RedoRow> {
     rows
 }
 
-/// Texts of rows.
+/// Returns the redo SQL of the rows.
 fn texts(rows: &[RedoRow]) -> Vec<&str> {
     rows.iter().map(|row| row.sql_redo.as_deref().unwrap()).collect()
 }

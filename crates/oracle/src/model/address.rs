@@ -1,11 +1,11 @@
-//! Redo byte addresses: where a redo record stands in the log of its thread.
+//! Redo byte addresses, which locate a redo record in its thread's log.
 
 use std::fmt;
 
 use thiserror::Error;
 
-/// A redo byte address: `RS_ID` and `SSN` of a row. Within one redo thread the log is written in this
-/// order and in no other; addresses of two threads say nothing about each other, since their
+/// A redo byte address: a row's `RS_ID` and `SSN`. Within one thread, addresses follow the order in
+/// which the log is written. Addresses of different threads are not comparable, because their log
 /// sequences overlap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RedoAddress {
@@ -15,21 +15,21 @@ pub struct RedoAddress {
     pub block: u64,
     /// Byte in the block.
     pub byte: u32,
-    /// Place inside the redo record (`SSN`).
+    /// Number of the row within the redo record (`SSN`).
     pub ssn: u64,
 }
 
-/// An `RS_ID` that is not of Oracle's form.
+/// Error for an `RS_ID` that is not in Oracle's format.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{0:?} is not a redo byte address such as 0x00002a.00001f40.0010")]
 pub struct AddressError(String);
 
 impl RedoAddress {
-    /// Reads an `RS_ID` such as `" 0x00002a.00001f40.0010 "` and the `SSN` beside it. `None` for the
-    /// address of all zeros, which is no address: some servers give it for a ROLLBACK row.
+    /// Parses an `RS_ID` such as `" 0x00002a.00001f40.0010 "` with its `SSN`. Returns `None` for
+    /// the all-zero address, which some servers report for ROLLBACK rows.
     ///
     /// # Errors
-    /// When the text is not `0x` and three hexadecimal numbers with dots between them.
+    /// Fails unless the text is `0x` followed by three dot-separated hexadecimal numbers.
     pub fn parse(rs_id: &str, ssn: u64) -> Result<Option<Self>, AddressError> {
         let [sequence, block, byte] =
             parts(rs_id).ok_or_else(|| AddressError(rs_id.chars().take(64).collect()))?;
@@ -38,12 +38,12 @@ impl RedoAddress {
         Ok((!is_zero).then_some(Self { sequence, block, byte, ssn }))
     }
 
-    /// The `RS_ID` as LogMiner writes it, without the spaces around it.
+    /// Returns the `RS_ID` as LogMiner writes it, without the surrounding spaces.
     pub fn rs_id(&self) -> String {
         format!("0x{:06x}.{:08x}.{:04x}", self.sequence, self.block, self.byte)
     }
 
-    /// Where the log of this sequence begins.
+    /// Returns the address of the start of the log with this sequence.
     pub const fn start_of_log(sequence: u64) -> Self {
         Self { sequence, block: 0, byte: 0, ssn: 0 }
     }
@@ -55,7 +55,7 @@ fn parts(rs_id: &str) -> Option<[u64; 3]> {
     parts.next().is_none().then_some(read)
 }
 
-/// `from_str_radix` also takes a sign, which an address has not.
+/// Parses hexadecimal digits only. `from_str_radix` alone would also accept a sign.
 fn hexadecimal(text: &str) -> Option<u64> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_plain.then(|| u64::from_str_radix(text, 16).ok()).flatten()

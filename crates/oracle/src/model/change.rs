@@ -1,22 +1,22 @@
-//! A row change as it waits for the commit of its transaction.
+//! A row change that is buffered until its transaction commits.
 
 use std::sync::Arc;
 
 use crate::{RedoPoint, TableName};
 
-/// What a change does to its row.
+/// The kind of a row change.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Verb {
-    /// The row is new.
+    /// The row was inserted.
     Insert,
-    /// The row is gone.
+    /// The row was deleted.
     Delete,
-    /// Columns of the row have other values.
+    /// The row was updated.
     Update,
 }
 
 impl Verb {
-    /// The verb of the row that takes a change of this one back.
+    /// Returns the verb of the undo row that reverses this verb.
     #[must_use]
     pub const fn inverse(self) -> Self {
         match self {
@@ -27,13 +27,13 @@ impl Verb {
     }
 }
 
-/// What the text of a change is.
+/// The kind of SQL text that a change holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Image {
     /// `SQL_REDO` of an INSERT, UPDATE or DELETE.
     Statement,
-    /// A block that selects the locator of a large object: its WHERE names the row, and what changed
-    /// is in [`Change::lobs`] alone.
+    /// A PL/SQL block that selects a large object's locator. Its WHERE clause identifies the row,
+    /// and the new values are only in [`Change::lobs`].
     Locator,
 }
 
@@ -42,55 +42,56 @@ pub enum Image {
 pub enum LobValue {
     /// NULL.
     Null,
-    /// A CLOB or NCLOB, known whole.
+    /// The complete value of a CLOB or NCLOB.
     Text(String),
-    /// A BLOB, known whole.
+    /// The complete value of a BLOB.
     Bytes(Vec<u8>),
-    /// Changed, and not known whole: consumers keep what they have.
+    /// The value changed but is not completely known. Consumers keep their old value.
     Unavailable,
-    /// Above `cdc.lob.max.bytes`.
+    /// The value exceeds `cdc.lob.max.bytes`.
     TooLarge,
-    /// Its redo is not understood, which is an error if the change commits: what is wrong, without
-    /// the value.
+    /// The redo cannot be decoded, which is an error if the change commits. Holds the reason,
+    /// without the value.
     Undecodable(String),
 }
 
 /// A large object that a change wrote.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobColumn {
-    /// Its column.
+    /// The column's name.
     pub column: String,
-    /// See [`LobValue`].
+    /// The value after the change.
     pub value: LobValue,
-    /// Where the last piece of its redo stands.
+    /// Position of the last redo piece of this value.
     pub last: RedoPoint,
 }
 
-/// A row change. Its values wait as the text that LogMiner gave and are decoded when they are
-/// delivered: most of the cost is never paid for what is rolled back, and what is undecodable stops
-/// the task only if it was committed.
+/// A row change. Its values are buffered as LogMiner's text and decoded only at delivery. Changes
+/// that are rolled back thus cost little, and an undecodable change stops the task only if it
+/// commits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// Where its redo stands.
+    /// Position of the change in the redo.
     pub at: RedoPoint,
-    /// See [`Verb`].
+    /// The kind of change.
     pub verb: Verb,
     /// Table of the row.
     pub table: Arc<TableName>,
-    /// Version of the table's layout that the text was written under.
+    /// The table's layout version under which the SQL was written.
     pub table_version: u32,
-    /// The row's id; names the change that an undo takes back.
+    /// The row's ROWID, by which an undo row finds the change that it reverses.
     pub row_id: Box<str>,
-    /// See [`Image`].
+    /// The kind of text in `sql`.
     pub image: Image,
-    /// The text.
+    /// The redo SQL.
     pub sql: Box<str>,
-    /// Large objects that it wrote.
+    /// Large objects that the change wrote.
     pub lobs: Vec<LobColumn>,
 }
 
 impl Change {
-    /// Where its redo ends: that of its large objects follows that of its row.
+    /// Returns the position of the change's last redo row. Large object pieces follow the row
+    /// itself.
     pub fn last(&self) -> RedoPoint {
         let pieces = self.lobs.iter().map(|lob| lob.last);
         pieces.fold(self.at, |last, piece| if piece.address > last.address { piece } else { last })

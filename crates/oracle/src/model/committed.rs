@@ -3,23 +3,23 @@
 use super::change::Change;
 use crate::{OracleError, RedoPoint, TransactionKey};
 
-/// Changes that survived, in redo order, read once from the first.
+/// The changes of a transaction that were not rolled back, in redo order.
 pub type Changes = Box<dyn Iterator<Item = Result<Change, OracleError>> + Send>;
 
 /// A transaction that has committed, with the changes that survived its rollbacks.
 pub struct Committed {
-    /// Its key.
+    /// The transaction's key.
     pub key: TransactionKey,
-    /// Its COMMIT row.
+    /// Position of the COMMIT row.
     pub commit: RedoPoint,
-    /// Its first captured row.
+    /// Position of the first captured row.
     pub first: RedoPoint,
     /// Time of the commit, in microseconds since 1970.
     pub time_us: i64,
-    /// User who made the changes, where the redo says it.
+    /// The user who made the changes, if the redo records it.
     pub user: Option<String>,
-    /// How many changes there are.
+    /// Number of changes.
     pub count: u64,
-    /// See [`Changes`].
+    /// The changes, in redo order.
     pub changes: Changes,
 }

@@ -1,31 +1,32 @@
-//! How far redo was read.
+//! The mining cursor: the point up to which redo has been read.
 
 use std::collections::BTreeMap;
 
 use crate::{RedoAddress, RedoThread, Scn};
 
-/// The greatest addresses that were applied.
+/// The greatest applied redo address (the mark) of each thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Marks {
-    /// None: a start from an SCN.
+    /// No marks: reading starts from an SCN.
     None,
-    /// Of a position that names no thread; exact while one thread is mined.
+    /// The mark of a position that names no thread. It is valid only while a single thread is
+    /// mined.
     AnyThread(RedoAddress),
-    /// One a thread.
+    /// One mark per thread.
     Threads(BTreeMap<RedoThread, RedoAddress>),
 }
 
-/// How far redo was read: everything up to here was applied.
+/// The point up to which redo has been read and applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cursor {
     /// First SCN that was not read. It selects logs and bounds steps; rows are selected by `marks`.
     pub scn: Scn,
-    /// See [`Marks`].
+    /// The greatest applied address of each thread.
     pub marks: Marks,
 }
 
 impl Cursor {
-    /// The greatest address of a thread that was applied, where one is known.
+    /// Returns the greatest applied address of a thread, if known.
     pub fn mark(&self, thread: RedoThread) -> Option<RedoAddress> {
         match &self.marks {
             Marks::None => None,

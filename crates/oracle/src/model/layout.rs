@@ -1,15 +1,15 @@
-//! What the dictionary says of a table.
+//! Table names and layouts as read from the data dictionary.
 
 use std::fmt;
 
-/// A table's name. Names are as the dictionary has them, in capitals unless they were quoted.
+/// A qualified table name, spelled as in the dictionary: upper case unless it was quoted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TableName {
     /// Pluggable database; `None` in a database without containers.
     pub pdb: Option<String>,
-    /// Owner.
+    /// The schema that owns the table.
     pub owner: String,
-    /// Table.
+    /// The unqualified table name.
     pub table: String,
 }
 
@@ -32,7 +32,7 @@ impl fmt::Display for TableName {
 /// A column as the dictionary describes it (`CDB_TAB_COLS`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ColumnLayout {
-    /// Name.
+    /// The column's name.
     pub name: String,
     /// Type as the dictionary writes it, such as `TIMESTAMP(6) WITH TIME ZONE`.
     pub type_name: String,
@@ -40,25 +40,25 @@ pub struct ColumnLayout {
     pub length: Option<u32>,
     /// Precision of a number.
     pub precision: Option<u32>,
-    /// Scale of a number; below zero it counts tens.
+    /// Scale of a number. A negative scale rounds to the left of the decimal point.
     pub scale: Option<i32>,
-    /// Whether it may be null.
+    /// Whether the column may be NULL.
     pub is_nullable: bool,
 }
 
 /// A unique index all of whose columns are NOT NULL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UniqueIndex {
-    /// Name.
+    /// The index's name.
     pub name: String,
-    /// Its columns, in order.
+    /// The indexed columns, in order.
     pub columns: Vec<String>,
 }
 
-/// What is logged beside the changed columns of a row.
+/// The columns that are logged in addition to a row's changed columns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SupplementalLogging {
-    /// Nothing: rows of updates cannot be keyed.
+    /// No additional columns, so the key of an updated row is unknown.
     #[default]
     None,
     /// The primary key.
@@ -67,18 +67,18 @@ pub enum SupplementalLogging {
     All,
 }
 
-/// The layout of a table at a moment.
+/// The layout of a table at one point in time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TableLayout {
-    /// Name.
+    /// The table's qualified name.
     pub name: TableName,
     /// Stored columns in table order, then the invisible ones. Oracle's own hidden columns are left out.
     pub columns: Vec<ColumnLayout>,
     /// Columns of the primary key, in its order; empty without one.
     pub primary_key: Vec<String>,
-    /// Other keys, by name.
+    /// The table's other unique keys, ordered by name.
     pub unique_indexes: Vec<UniqueIndex>,
-    /// See [`SupplementalLogging`].
+    /// The table's supplemental logging level.
     pub logging: SupplementalLogging,
     /// `LAST_DDL_TIME`, in microseconds since 1970.
     pub last_ddl_us: i64,

@@ -1,10 +1,10 @@
-//! Where a redo record stands.
+//! The position of a redo record.
 
 use std::fmt;
 
 use crate::{RedoAddress, Scn};
 
-/// Number of a redo thread (`THREAD#`); an instance of a cluster has one.
+/// Number of a redo thread (`THREAD#`). Each RAC instance has its own thread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RedoThread(pub u32);
 
@@ -14,13 +14,14 @@ impl fmt::Display for RedoThread {
     }
 }
 
-/// Where a redo record stands: thread, SCN, and its address, which rows of some servers lack.
+/// The position of a redo record: its thread, SCN and address. Some servers omit the address from
+/// certain rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RedoPoint {
-    /// Thread that wrote it.
+    /// The thread that wrote the record.
     pub thread: RedoThread,
-    /// Its SCN.
+    /// The record's SCN.
     pub scn: Scn,
-    /// Where it lies; `None` where the server gave an address of all zeros.
+    /// The record's address. `None` if the server reported an all-zero address.
     pub address: Option<RedoAddress>,
 }

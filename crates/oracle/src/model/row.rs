@@ -2,7 +2,7 @@
 
 use crate::{RedoPoint, TransactionKey};
 
-/// What a row says, by `OPERATION_CODE`.
+/// The operation of a row, from `OPERATION_CODE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Operation {
     /// 0: an internal change. With a ROWID, it ends a statement that wrote large objects.
@@ -23,9 +23,9 @@ pub enum Operation {
     LobLocator,
     /// 10: a piece of a large object was written.
     LobWrite,
-    /// 11: a large object was cut.
+    /// 11: a large object was truncated.
     LobTrim,
-    /// 29, and 28 in the documentation: a part of a large object was blanked.
+    /// 29, or 28 according to the documentation: part of a large object was erased.
     LobErase,
     /// 34: redo is missing here.
     MissingScn,
@@ -43,9 +43,9 @@ pub enum Operation {
     StringWrite,
     /// 93: an extended string is complete.
     StringEnd,
-    /// 255: the row cannot be given as a statement.
+    /// 255: LogMiner cannot express the row as a statement.
     Unsupported,
-    /// Any other; it changes no row that is captured.
+    /// Any other code. It changes no captured row.
     Other(u16),
 }
 
@@ -77,7 +77,7 @@ impl Operation {
         }
     }
 
-    /// Its `OPERATION_CODE`.
+    /// Returns the `OPERATION_CODE`.
     pub const fn code(self) -> u16 {
         match self {
             Self::Internal => 0,
@@ -104,7 +104,8 @@ impl Operation {
         }
     }
 
-    /// Whether the row carries data or a definition, so that an address of all zeros on it is damage.
+    /// Returns true if the row carries data or DDL. An all-zero address on such a row is
+    /// corruption.
     pub const fn is_content(self) -> bool {
         use Operation::{Commit, Internal, LobLocator, MissingScn, Other, Rollback, Start};
         !matches!(self, Start | Commit | Rollback | Other(_) | MissingScn | LobLocator | Internal)
@@ -116,8 +117,7 @@ impl Operation {
     }
 }
 
-/// The table of a row: the container and its object number (`DATA_OBJ#`), which is allocated in each
-/// container by itself.
+/// The database object of a row. Object numbers (`DATA_OBJ#`) are unique only within a container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ObjectId {
     /// `SRC_CON_ID`.
@@ -146,11 +146,11 @@ pub struct RedoRow {
     pub transaction: TransactionKey,
     /// `OPERATION_CODE`.
     pub operation: Operation,
-    /// `ROLLBACK`: the row takes back an earlier one of its transaction.
+    /// `ROLLBACK`: the row undoes an earlier row of its transaction.
     pub is_undo: bool,
-    /// `CSF`: the statement goes on in the next row.
+    /// `CSF`: the statement continues in the next row.
     pub is_continued: bool,
-    /// `STATUS`; 0 where the statement is whole and can be run.
+    /// `STATUS`: 0 if the statement is complete and executable.
     pub status: u32,
     /// `INFO`.
     pub info: Option<String>,
@@ -187,7 +187,7 @@ impl RedoRow {
         self.sql_redo.as_deref().is_none_or(|sql| sql.trim_ascii_start().is_empty())
     }
 
-    /// Bytes of memory that the row takes.
+    /// Returns the memory used by the row, in bytes.
     pub fn bytes(&self) -> usize {
         let texts = [
             &self.info,

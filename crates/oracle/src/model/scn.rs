@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-/// A system change number (SCN). It says when a change was made, not where its redo lies: redo of a
-/// private strand reaches the log late, under its old SCN, so an SCN alone is never a cursor.
+/// A system change number (SCN). It records when a change was made, not where its redo is. Redo
+/// from a private strand reaches the log late, under its old SCN, so an SCN alone is never a
+/// cursor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Scn(pub u64);
 
@@ -11,13 +12,13 @@ impl Scn {
     /// The end of a range that is still open, such as that of the current online log.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The SCN after this one.
+    /// Returns the next SCN, saturating at the maximum.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The SCN before this one.
+    /// Returns the previous SCN, saturating at zero.
     #[must_use]
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))

@@ -1,4 +1,4 @@
-//! Names of transactions.
+//! Transaction identifiers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,31 +17,32 @@ pub struct Xid {
 }
 
 impl Xid {
-    /// `XIDSQN` where LogMiner does not know it: rows that a rollback wrote come so from some servers.
+    /// The `XIDSQN` value for an unknown sequence. Some servers report it in rows written by a
+    /// rollback.
     pub const UNKNOWN_SEQUENCE: u32 = u32::MAX;
 
-    /// Whether the row belongs to no transaction.
+    /// Returns true for the all-zero ID of rows that belong to no transaction.
     pub const fn is_zero(&self) -> bool {
         self.usn == 0 && self.slot == 0 && self.sequence == 0
     }
 
-    /// Whether the sequence is not known, so that the slot alone names the transaction.
+    /// Returns true if the sequence is unknown, so that only the slot identifies the transaction.
     pub const fn is_partial(&self) -> bool {
         self.sequence == Self::UNKNOWN_SEQUENCE
     }
 }
 
-/// A transaction: the same [`Xid`] may be open in two pluggable databases at once, as undo is local to
-/// each.
+/// Identifies a transaction by container and ID. The same [`Xid`] may be open in two PDBs at once,
+/// because each has its own undo.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct TransactionKey {
     /// Container of the change (`SRC_CON_ID`); 0 in a database without containers.
     pub container: u32,
-    /// Its id there.
+    /// The transaction's ID within the container.
     pub xid: Xid,
 }
 
-/// Not the name of a transaction.
+/// Error for text that is not a valid transaction key.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{0:?} is not a transaction ID such as 3:5.12.614 or, without containers, 5.12.614")]
 pub struct TransactionKeyError(String);
@@ -61,7 +62,7 @@ impl fmt::Display for TransactionKey {
 impl FromStr for TransactionKey {
     type Err = TransactionKeyError;
 
-    /// Without a container it is 0.
+    /// Parses `container:usn.slot.sequence`. The container defaults to 0.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (container, xid) = text.split_once(':').unwrap_or(("0", text));
         let parsed = || {

@@ -1,5 +1,5 @@
-//! What an operator orders: a move of the offset, a new snapshot, a signal. Each is a decision on what is stored
-//! and what the database says; the worker writes its outcome.
+//! Operator actions: moving the offset, requesting a snapshot and sending a signal. Each is planned
+//! from the stored offset and the database's state, and the worker writes the outcome.
 
 pub(crate) mod move_plan;
 mod offset_move;
@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 use crate::session_factory::Sessions;
 use crate::settings::Settings;
 
-/// The outcome of an order; none where there is no order of its name. Asks the database, and waits for it.
+/// Plans an operator action, blocking on database queries. Returns `None` for an unknown action.
 ///
 /// # Errors
-/// A refusal, or a database that cannot be asked.
+/// Fails if the action is rejected or the database cannot be queried.
 pub(crate) fn outcome(
     sessions: &dyn Sessions,
     settings: &Settings,
@@ -45,17 +45,17 @@ fn read<T: DeserializeOwned>(order: &Order) -> Result<T, ConnectorError> {
     })
 }
 
-/// The order makes no sense as it was given.
+/// Returns the error for an action with invalid arguments.
 fn invalid(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
     ConnectorError::stop("REQUEST_INVALID", ErrorKind::Configuration, what, remedy)
 }
 
-/// The offset cannot go where the order would take it.
+/// Returns the error for a rejected offset move.
 fn refused(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
     ConnectorError::stop("OFFSET_CHANGE_REFUSED", ErrorKind::Position, what, remedy)
 }
 
-/// Whoever finds the trace will want to know.
+/// Requires a non-blank reason, because it is recorded for later audits.
 fn has_reason(reason: &str) -> Result<(), ConnectorError> {
     match reason.trim() {
         "" => Err(invalid(

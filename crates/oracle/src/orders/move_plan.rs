@@ -1,4 +1,4 @@
-//! Plans an operator's move of the offset, and says which delivered records it repeats.
+//! Plans an operator's move of the offset, and determines which delivered records it repeats.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -37,7 +37,8 @@ pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
     (left.base.identity == right.base.identity).then_some(order)
 }
 
-/// A position with one lane may not name its thread.
+/// Returns a thread's lane. A position with a single lane may not name its thread, so that lane
+/// matches any thread.
 fn lane_of(position: &Position, thread: u32) -> Option<&Lane> {
     position.lanes.iter().find(|it| it.thread.0 == thread || !position.lanes.are_several())
 }
@@ -64,7 +65,8 @@ pub(crate) fn plan(
     };
     let offset = match (target, scn) {
         (_, Some(scn)) => check(current, at_scn(&stored()?, scn)?)?,
-        // `--scn` arrives as an edit, which looks like none if it names the lowest thread's SCN.
+        // `--scn` arrives as an edited offset, which looks unchanged if the SCN equals that of the
+        // lowest thread.
         (MoveTarget::Offset(offset), _)
             if let Ok(stored) = stored()
                 && stored.lanes.lowest().address.is_none()
@@ -143,8 +145,8 @@ fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, Connector
     Ok(OffsetMove { scn: scn.0, deliver_again, ..OffsetMove::default() }.change(stored)?.wanted)
 }
 
-/// Returns an earlier position with the present state, and the edit that it needs: the journal has
-/// changed since, so transactions that it held then are read from redo.
+/// Returns an earlier position combined with the current state, and the edit that it needs. The
+/// journal has changed since then, so the transactions that it held are read from the redo.
 fn restored(
     stored: &Position,
     earlier: Position,
@@ -162,8 +164,8 @@ fn restored(
     Ok((position.write(), wanted))
 }
 
-/// Notices a database that writes redo out of SCN order, as private strands do. Mining from an SCN then
-/// also reads some earlier changes, and only mining can tell which.
+/// Detects a database that writes redo out of SCN order, as private strands do. Mining from an SCN
+/// then also reads some earlier changes, and only mining can tell which.
 #[derive(Default)]
 struct RedoOrder {
     /// The address and SCN of the last change of each thread.

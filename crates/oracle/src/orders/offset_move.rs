@@ -1,4 +1,4 @@
-//! `highwater offsets set --scn`: the edits of an offset that make sense, without naming its fields.
+//! `highwater offsets set --scn`: valid edits of an offset that need no knowledge of its fields.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -17,7 +17,7 @@ use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 use crate::{Scn, TransactionKey};
 
-/// The order `set-scn`.
+/// Arguments of the `set-scn` action.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OffsetMove {
@@ -25,10 +25,10 @@ pub(super) struct OffsetMove {
     pub(super) reason: String,
     #[serde(default)]
     pub(super) allow_skip: bool,
-    /// Whether commits that were acknowledged come again.
+    /// Whether acknowledged commits are delivered again.
     #[serde(default)]
     pub(super) deliver_again: bool,
-    /// Transactions that leave the ledger; all of them where the list is empty.
+    /// Transactions to remove from `released_xids`. An empty list removes all of them.
     pub(super) forget_released: Option<Vec<String>>,
 }
 
@@ -48,8 +48,9 @@ impl OffsetMove {
         self.judged(settings, &stored, verdict)
     }
 
-    /// The edit. What is forgotten is missing on both sides: that was asked for by itself, and must not need
-    /// `allow_skip`, which would let a step forward pass, too.
+    /// Builds the offset edit. Forgotten transactions are removed from both the current and the
+    /// wanted offset, so that forgetting does not need `allow_skip`, which would also permit a
+    /// forward move.
     pub(super) fn change(&self, stored: &Position) -> Result<OffsetChange, ConnectorError> {
         let mut current = stored.clone();
         Arc::make_mut(&mut current.base).released = self.still_released(&stored.base.released)?;
@@ -83,7 +84,8 @@ impl OffsetMove {
         Ok(released.iter().filter(|key| !named.is_empty() && !named.contains(key)).collect())
     }
 
-    /// The offset, and then the event that tells of it: no event tells of what was not done.
+    /// Turns an accepted edit into writes. The offset is written before its event, so that no event
+    /// reports a move that did not happen.
     pub(super) fn judged(
         &self,
         settings: &Settings,

@@ -1,5 +1,5 @@
-//! `highwater oracle resnapshot`: a snapshot by signal and, where the redo of the stored position is gone, a step
-//! over the gap.
+//! `highwater oracle resnapshot`: requests a snapshot by signal, and skips the gap if the stored
+//! position's redo is gone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,22 +19,22 @@ use crate::settings::Settings;
 use crate::snapshot::{Pending, Snapshot};
 use crate::{Code, OpenTransaction, Scn, Session};
 
-/// Tables or transactions that a refusal names.
+/// Maximum number of tables or transactions named in a rejection.
 const NAMED: usize = 5;
 
-/// The order `resnapshot`.
+/// Arguments of the `resnapshot` action.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Resnapshot {
     tables: Vec<String>,
-    /// All captured tables, in place of a list.
+    /// Whether to snapshot all captured tables instead of those listed.
     all: bool,
     reason: String,
-    /// Whether a gap is passed although the snapshot does not make up for all of it.
+    /// Whether to skip a gap even if the snapshot does not recover all of its changes.
     allow_skip: bool,
 }
 
-/// What the database says.
+/// The database state needed to plan a resnapshot.
 struct Found {
     captured: BTreeSet<String>,
     /// Whether redo that the stored position needs is gone.
@@ -58,7 +58,8 @@ impl Found {
         Ok(Self { captured, has_gap, available, open: session.open_transactions()? })
     }
 
-    /// Where there is one, the first SCN from which the redo of all threads is there.
+    /// Returns the first SCN from which the redo of all threads is available, or `None` if there is
+    /// no gap.
     fn end_of_gap(&self) -> Option<Scn> {
         self.available.oldest.values().max().copied().filter(|_| self.has_gap)
     }
@@ -90,7 +91,8 @@ pub(super) fn resolve(captured: &BTreeSet<String>, name: &str) -> Result<String,
     })
 }
 
-/// Asked as a task asks: logs that begin late are no gap where their thread is new.
+/// Returns true if redo that the stored position needs is missing. Checks as a task does, so the
+/// late first log of a new thread is not a gap.
 fn has_gap(
     session: &mut dyn Session,
     settings: &MiningSettings,
@@ -136,12 +138,13 @@ impl Resnapshot {
         self.is_made_up_for(end, &tables, found)?;
         let base = Arc::make_mut(&mut stored.base);
         if let (Some(block), true) = (&mut base.snapshot, tables == found.captured) {
-            // One of all tables takes the place of one that runs.
+            // A snapshot of all tables replaces the running one.
             let mut running = Snapshot::read(Some(block))?;
             running.0.end();
             *block = running.write();
         }
-        // The offset that passes the gap owes the tables itself: a signal may be refused, or expire.
+        // The offset that skips the gap lists the tables itself, because a signal may be rejected
+        // or expire.
         let mut pending = Pending::read(base.snapshot_pending.as_deref());
         pending.0.extend(tables);
         base.snapshot_pending = pending.write();
@@ -171,7 +174,8 @@ impl Resnapshot {
         Signal { kind: SNAPSHOT.to_owned(), tables, predicate: None, reason }
     }
 
-    /// A snapshot has neither tables that are not named nor what a transaction did that is still open.
+    /// Rejects the skip, unless allowed, if the snapshot cannot recover the whole gap. A snapshot
+    /// omits unlisted tables and the changes of transactions that are still open.
     fn is_made_up_for(
         &self,
         end: Scn,
@@ -200,7 +204,7 @@ impl Resnapshot {
     }
 }
 
-/// The first of them, and how many more there are; none of none.
+/// Lists the first few items and the number of further ones. Returns `None` if there are no items.
 fn some(items: impl Iterator<Item = impl ToString>) -> Option<String> {
     let mut items = items.map(|item| item.to_string());
     let named = items.by_ref().take(NAMED).collect::<Vec<_>>().join(", ");

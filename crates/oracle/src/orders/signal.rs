@@ -1,4 +1,5 @@
-//! `highwater oracle signal`: a record in the topic of signals, which the task answers with an event.
+//! `highwater oracle signal`: writes a record to the signal topic, which the task answers with an
+//! event.
 
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, Generation, OrderedWrite, Outcome, SourceOffset,
@@ -10,13 +11,13 @@ use super::invalid;
 use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 
-/// The one type that takes tables.
+/// The only signal type that accepts tables.
 pub(super) const SNAPSHOT: &str = "snapshot";
 
 const TYPES: [&str; 6] =
     [SNAPSHOT, "snapshot-pause", "snapshot-resume", "snapshot-stop", "refresh-tables", "log-state"];
 
-/// Whoever has asked for a snapshot relies on it, so no signal is written that the task would pass over.
+/// Rejects a signal that the task would ignore, because an operator relies on a requested snapshot.
 pub(super) fn would_be_read(
     settings: &Settings,
     offset: Option<&SourceOffset>,
@@ -37,7 +38,7 @@ pub(super) fn would_be_read(
     }
 }
 
-/// The order `signal`.
+/// Arguments of the `signal` action.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Signal {
@@ -72,7 +73,7 @@ impl Signal {
         Ok(Outcome { writes: vec![record], answer })
     }
 
-    /// What the task would answer with `unknown` or `invalid` is refused at once.
+    /// Rejects immediately a signal that the task would answer with `unknown` or `invalid`.
     fn check(&self) -> Result<(), ConnectorError> {
         let kind = self.kind.as_str();
         let has_data = !self.tables.is_empty() || self.predicate.is_some();

@@ -1,4 +1,4 @@
-//! The orders `snapshot` and `snapshot-cancel` of `highwater snapshot`, written as signals.
+//! The `snapshot` and `snapshot-cancel` actions of `highwater snapshot`, written as signals.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::signal::{SNAPSHOT, Signal};
 use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
 
-/// The order `snapshot`.
+/// Arguments of the `snapshot` action.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SnapshotOrder {
@@ -50,7 +50,7 @@ impl SnapshotOrder {
     }
 }
 
-/// The order `snapshot-cancel`.
+/// The `snapshot-cancel` action, which has no arguments.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct CancelOrder {}

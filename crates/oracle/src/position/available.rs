@@ -1,4 +1,4 @@
-//! What a database has of the redo that a position may name.
+//! The range of redo that a database still has available.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use crate::mining::{MiningError, MiningSettings};
 use crate::session::{LogQuery, Session};
 use crate::{Identity, RedoThread, Scn};
 
-/// What the database has.
+/// The database's identity, current SCN and readable redo, against which offset moves are checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Available {
     /// Database and incarnation.
     pub identity: Identity,
-    /// Its SCN now.
+    /// The database's current SCN.
     pub current: Scn,
     /// For each enabled redo thread the first SCN from which its logs can be read without a gap.
     pub oldest: BTreeMap<RedoThread, Scn>,
@@ -22,10 +22,11 @@ pub struct Available {
 }
 
 impl Available {
-    /// Asks a database.
+    /// Queries the database for its available redo.
     ///
     /// # Errors
-    /// CDC-5001 for a database that is not captured with these settings; else the session's.
+    /// Fails with CDC-5001 if the database cannot be captured with these settings, or with the
+    /// session's error.
     pub fn ask(session: &mut dyn Session, settings: &MiningSettings) -> Result<Self, MiningError> {
         let topology = Topology::probe(session, settings, None)?;
         let threads = session.threads()?;

@@ -1,4 +1,4 @@
-//! What the positions of a run have in common.
+//! The rarely changing part of a position, shared by many records.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,21 @@ use super::{Chunks, Journaled, Released};
 use crate::mining::StartFloor;
 use crate::{Identity, Scn, TransactionKey};
 
-/// What a position says beside how far each thread is.
+/// All fields of a position other than the progress of each redo thread.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Base {
     /// Database and incarnation; never changes.
     pub identity: Identity,
-    /// One more at each start of the task: chunks of the journal of a later generation were never
+    /// Incremented at each task start. Journal chunks of a later generation were never
     /// acknowledged.
     pub journal_generation: u64,
-    /// See [`Journaled`].
+    /// The open transactions that this position expects to find in the journal.
     pub journaled: Journaled,
     /// The chunks of the journaled transactions.
     pub chunks: BTreeMap<TransactionKey, Chunks>,
     /// Reserved; 0.
     pub schema_epoch: u64,
-    /// Transactions that were given up.
+    /// Transactions that were discarded as orphaned or too old.
     pub released: Released,
     /// The snapshot's progress as JSON text; `None` where none was ever started.
     pub snapshot: Option<String>,
@@ -30,15 +30,17 @@ pub struct Base {
     pub signal_offset: Option<u64>,
     /// Identifies the topic that `signal_offset` belongs to.
     pub signal_topic: Option<String>,
-    /// The same for Debezium's signal topic. It is empty while that topic does not exist.
+    /// Identifies the topic that `debezium_signal_offset` belongs to. Empty while that topic does
+    /// not exist.
     pub debezium_signal_topic: Option<String>,
     /// Offset of the last record that was handled in Debezium's signal topic.
     pub debezium_signal_offset: Option<u64>,
     /// The SCN at which an operator's forward move began, until the gap is reported.
     pub skipped_from: Option<Scn>,
-    /// Tables that joined while streaming and wait for a snapshot, as their owner wrote them.
+    /// Tables that were added during streaming and wait for a snapshot, as serialized by the
+    /// snapshot module.
     pub snapshot_pending: Option<String>,
-    /// See [`StartFloor`].
+    /// The start SCN and the open transactions of a first start.
     pub floor: Option<StartFloor>,
     /// Fields that this release does not know; written back as they were.
     pub extras: Map<String, Value>,

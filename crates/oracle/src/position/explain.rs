@@ -1,4 +1,4 @@
-//! The position in words.
+//! Describes a position in sentences for operators.
 
 use super::{
     Acknowledged, CommitMark, CommitPoint, Lane, Lanes, Position, ResumePoint, StartFloor,
@@ -6,8 +6,8 @@ use super::{
 use crate::snapshot::Snapshot;
 
 impl Position {
-    /// Sentences for an operator: what is safe, where redo is read again, what is skipped there, and
-    /// what else the offset holds.
+    /// Returns sentences that describe the position: what is acknowledged, where a restart reads
+    /// and what it skips, and the remaining fields.
     pub fn explain(&self) -> Vec<String> {
         let mut said = vec![self.last_commit()];
         for lane in self.lanes.iter() {

@@ -1,4 +1,5 @@
-//! Reads the fields of an offset, and of the blocks in it, as anybody may have written them.
+//! Lenient readers for the fields of an offset and its nested objects, which may have been edited
+//! by hand.
 
 use std::str::FromStr;
 
@@ -7,7 +8,7 @@ use serde_json::{Map, Value};
 use crate::error::start_over;
 use crate::{Code, OracleError, RedoAddress, RedoThread, Scn, TransactionKey};
 
-/// Fields under their names; a field that is null is not there.
+/// A view of an offset's fields in which null counts as absent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fields<'a>(pub(super) &'a Map<String, Value>);
 
@@ -16,7 +17,7 @@ impl<'a> Fields<'a> {
         self.0.get(field).filter(|value| !value.is_null())
     }
 
-    /// A number from 0, also when it stands as decimal text.
+    /// Reads a non-negative integer, given as a number or as decimal text.
     pub(super) fn number(self, field: &str) -> Result<Option<u64>, OracleError> {
         let Some(value) = self.value(field) else { return Ok(None) };
         let number = match value {
@@ -63,7 +64,7 @@ impl<'a> Fields<'a> {
         self.parsed(field, text).map(Some)
     }
 
-    /// Transactions as text with commas between them; a list is taken, too.
+    /// Reads transaction keys from comma-separated text or a JSON array.
     pub(super) fn keys(self, field: &str) -> Result<Vec<TransactionKey>, OracleError> {
         let texts: Vec<&str> = match self.value(field) {
             None => Vec::new(),
@@ -78,14 +79,14 @@ impl<'a> Fields<'a> {
         given.map(|text| self.parsed(field, text)).collect()
     }
 
-    /// A block: JSON text of an object, or the object itself.
+    /// Reads a nested object, given as JSON text or as an object.
     pub(super) fn block(self, field: &str) -> Result<Option<Map<String, Value>>, OracleError> {
         let block = match self.value(field) {
             None => return Ok(None),
             Some(Value::String(text)) => serde_json::from_str(text).ok(),
             Some(value) => value.as_object().cloned(),
         };
-        // Its text may hold keys of rows.
+        // The error omits the text, which may contain row keys.
         block.map(Some).ok_or_else(|| {
             damaged(format!(
                 "field {field} is not a string that contains a JSON \
@@ -98,7 +99,7 @@ impl<'a> Fields<'a> {
         text.trim().parse().map_err(|_| self.wrong(field, "a transaction ID such as 3:5.12.614"))
     }
 
-    /// The error of a field that is no `right`.
+    /// Returns the error for an invalid field. `right` describes the expected value.
     pub(super) fn wrong(self, field: &str, right: &str) -> OracleError {
         let value = self.0.get(field).map(Value::to_string).unwrap_or_default();
         let value: String = value.chars().take(64).collect();
@@ -106,7 +107,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The error of an offset that cannot be read.
+/// Returns the error for an unreadable offset.
 pub(super) fn damaged(what: String) -> OracleError {
     OracleError::new(
         Code::Corruption,

@@ -1,5 +1,5 @@
-//! Which transactions a position relies on the journal for. Without the list, a journal that is gone as a whole
-//! would look like one that was never needed.
+//! The offset's list of journaled transactions. Without it, a completely lost journal would look
+//! like one that was never needed.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::Position;
 use super::fields::Fields;
 use crate::{OracleError, RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey};
 
-/// Name of the field.
+/// Name of the offset field that lists the journaled transactions.
 pub(super) const FIELD: &str = "journaled_xids";
 
 /// Name of the field that counts the chunks of each transaction that the position needs.
@@ -16,7 +16,7 @@ pub(super) const CHUNKS_FIELD: &str = "journaled_chunks";
 /// Open transactions that are in the journal, each with its first change.
 pub type Journaled = BTreeMap<TransactionKey, RedoPoint>;
 
-/// Entries `XID/THREAD/SCN/RS_ID/SSN` with commas between them.
+/// Writes comma-separated entries of the form `XID/THREAD/SCN/RS_ID/SSN`.
 pub(super) fn write(journaled: &Journaled) -> String {
     let entry = |(key, first): (&TransactionKey, &RedoPoint)| {
         let address = first.address.unwrap_or(RedoAddress::start_of_log(0));

@@ -1,4 +1,4 @@
-//! How far each redo thread is.
+//! The progress of each redo thread, called its lane.
 
 use std::collections::BTreeSet;
 
@@ -6,40 +6,40 @@ use super::ResumePoint;
 use crate::error::start_over;
 use crate::{Code, OracleError, RedoPoint, RedoThread, TransactionKey};
 
-/// A COMMIT row.
+/// The transaction and redo position of a COMMIT row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommitPoint {
-    /// Its transaction.
+    /// The committing transaction.
     pub key: TransactionKey,
-    /// Where it stands.
+    /// Position of the COMMIT row.
     pub at: RedoPoint,
 }
 
-/// How many changes of a commit were acknowledged.
+/// The number of a commit's changes that were acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acknowledged {
-    /// All, however many there are.
+    /// All changes, whatever their number.
     All,
-    /// The first `changes`.
+    /// Only the leading changes.
     First {
-        /// How many.
+        /// Number of acknowledged changes.
         changes: u64,
-        /// Of how many; `None` in an offset that does not say it.
+        /// Total number of changes. `None` if the offset does not record it.
         of: Option<u64>,
     },
 }
 
 impl Acknowledged {
-    /// How many changes to skip; more than there are means all.
+    /// Returns the number of changes to skip. A number above the transaction's size means all.
     pub const fn changes(self) -> u64 {
         match self {
-            // The greatest number that an offset takes.
+            // The greatest number that an offset can store.
             Self::All => i64::MAX as u64,
             Self::First { changes, .. } => changes,
         }
     }
 
-    /// Whether all changes were acknowledged, as far as that is known.
+    /// Returns true if all changes are known to be acknowledged.
     pub const fn is_all(self) -> bool {
         match self {
             Self::All => true,
@@ -48,7 +48,7 @@ impl Acknowledged {
         }
     }
 
-    /// Counts none where only a part was acknowledged; answers whether that was so.
+    /// Resets a partial acknowledgement to zero changes. Returns true if it was partial.
     pub(super) const fn rewind(&mut self) -> bool {
         match *self {
             Self::First { changes, of } if changes > 0 && !self.is_all() => {
@@ -60,28 +60,28 @@ impl Acknowledged {
     }
 }
 
-/// The last commit of a thread of which something was acknowledged.
+/// A thread's last commit that is at least partly acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommitMark {
-    /// The commit. Where its row had no address, its address is that of the row before it.
+    /// The commit. If its row had no address, this holds the address of the preceding row.
     pub commit: CommitPoint,
-    /// See [`Acknowledged`]. Only a part, in another lane than the last one, is what a restart leaves
-    /// when the other thread's commits come first.
+    /// The acknowledged part of the commit. It can be partial in a lane other than the last one, if
+    /// another thread's commits came first after a restart.
     pub acknowledged: Acknowledged,
 }
 
-/// How far a redo thread is.
+/// The progress of one redo thread.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lane {
-    /// The thread; [`Lanes::UNNAMED`] in a position of one thread that does not say which.
+    /// The redo thread. [`Lanes::UNNAMED`] in a single-thread position that does not name it.
     pub thread: RedoThread,
-    /// From where its redo is read again, inclusive.
+    /// The point from which a restart reads the thread's redo, inclusive.
     pub resume: ResumePoint,
-    /// See [`CommitMark`]; `None` before the first.
+    /// The thread's last acknowledged commit. `None` before the first.
     pub mark: Option<CommitMark>,
 }
 
-/// How far all redo threads are: at least one lane, by thread.
+/// The progress of all redo threads: at least one lane, ordered by thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lanes {
     lanes: Vec<Lane>,
@@ -89,15 +89,15 @@ pub struct Lanes {
 }
 
 impl Lanes {
-    /// Stands for a thread that is not named. Oracle counts from 1.
+    /// Placeholder for a thread that the offset does not name. Oracle numbers threads from 1.
     pub const UNNAMED: RedoThread = RedoThread(0);
 
-    /// Of one thread.
+    /// Creates the lanes of a single thread.
     pub fn one(lane: Lane) -> Self {
         Self { lanes: vec![lane], last: lane.mark.map(|_| lane.thread) }
     }
 
-    /// All threads at `resume`, without a commit.
+    /// Creates a lane at `resume` for each thread, without a commit.
     pub fn starting(resume: ResumePoint, threads: &BTreeSet<RedoThread>) -> Self {
         let lane = |thread| Lane { thread, resume, mark: None };
         let mut lanes: Vec<Lane> = threads.iter().copied().map(lane).collect();
@@ -107,20 +107,22 @@ impl Lanes {
         Self { lanes, last: None }
     }
 
-    /// From lanes by thread; `None` without any.
+    /// Sorts lanes by thread and removes duplicates. Returns `None` if there are none.
     pub(super) fn of(mut lanes: Vec<Lane>) -> Option<Self> {
         lanes.sort_by_key(|lane| lane.thread);
         lanes.dedup_by_key(|lane| lane.thread);
         (!lanes.is_empty()).then_some(Self { lanes, last: None })
     }
 
-    /// The lanes for these captured threads. A lane of a thread that is not captured any more stays:
-    /// redo of it may still be unread. A new thread begins where the lowest one resumes, since a row
-    /// of a thread that was not captured stops the task before anything of its step is applied.
+    /// Adapts the lanes to the captured threads.
+    ///
+    /// The lane of a thread that is no longer captured stays, because some of its redo may be
+    /// unread. A new thread begins where the lowest one resumes. That is safe, because a row of an
+    /// uncaptured thread stops the task before its step is applied.
     ///
     /// # Errors
-    /// CDC-5001 when the position is of one thread and others are captured: it does not say how far
-    /// those are.
+    /// Fails with CDC-5001 if the position covers a single thread and other threads are captured,
+    /// because their progress is unknown.
     pub(super) fn captured(mut self, threads: &BTreeSet<RedoThread>) -> Result<Self, OracleError> {
         let [lane] = &mut self.lanes[..] else {
             self.add(threads);
@@ -146,12 +148,13 @@ impl Lanes {
         self.lanes.sort_by_key(|lane| lane.thread);
     }
 
-    /// Whether there are several, each of which is then stored.
+    /// Returns true if there is more than one lane (one per redo thread). The offset then stores
+    /// each lane.
     pub fn are_several(&self) -> bool {
         self.lanes.len() > 1
     }
 
-    /// All lanes, by thread.
+    /// Returns all lanes, ordered by thread.
     pub fn iter(&self) -> std::slice::Iter<'_, Lane> {
         self.lanes.iter()
     }
@@ -160,7 +163,7 @@ impl Lanes {
         self.lanes.iter_mut()
     }
 
-    /// The lane of a thread.
+    /// Returns the lane of a thread.
     pub fn get(&self, thread: RedoThread) -> Option<&Lane> {
         self.lanes.iter().find(|lane| lane.thread == thread)
     }
@@ -169,7 +172,7 @@ impl Lanes {
         self.lanes.iter_mut().find(|lane| lane.thread == thread)
     }
 
-    /// The commit that was acknowledged last, over all threads.
+    /// Returns the most recently acknowledged commit across all threads.
     pub fn last(&self) -> Option<&CommitMark> {
         self.get(self.last?)?.mark.as_ref()
     }
@@ -178,16 +181,18 @@ impl Lanes {
         self.last = thread;
     }
 
-    /// Where all threads resume, in the flat fields: the least SCN. The address is, of several
-    /// threads, that of the lowest which has one. Nothing is read by it then: it is there to be
-    /// removed by whoever moves the SCN.
+    /// Returns the resume point for the offset's top-level fields, with the lowest SCN of all
+    /// threads.
+    ///
+    /// With several threads, the address is that of the lowest thread that has one. It is then not
+    /// used for reading; its removal marks a manual move.
     pub fn lowest(&self) -> ResumePoint {
         let addressed = self.lanes.iter().filter(|lane| lane.resume.address.is_some());
         let address = lowest_of(addressed).and_then(|resume| resume.address);
         ResumePoint { address, ..lowest_of(self.lanes.iter()).unwrap_or_default() }
     }
 
-    /// Where redo of a thread is read from that has no lane of its own.
+    /// Returns the resume point for a thread that has no lane.
     pub(super) fn unlisted(&self) -> ResumePoint {
         match &self.lanes[..] {
             [lane] => lane.resume,

@@ -1,14 +1,14 @@
-//! The ledger of transactions that were given up.
+//! The list of released transactions, which were discarded while open.
 
 use crate::TransactionKey;
 
-/// Transactions that orphan detection released or that were discarded by age, oldest first. A COMMIT
-/// of one of them would publish it in part.
+/// Transactions that were discarded as orphaned or too old, oldest first. A later COMMIT of one
+/// would publish only part of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Released(Vec<TransactionKey>);
 
 impl Released {
-    /// How many are kept; the oldest goes first.
+    /// Maximum number of transactions kept. The oldest is evicted first.
     pub const LIMIT: usize = 256;
 
     /// Adds a transaction.
@@ -22,17 +22,17 @@ impl Released {
         self.0.push(key);
     }
 
-    /// Whether the transaction was given up.
+    /// Returns true if the transaction was released.
     pub fn contains(&self, key: TransactionKey) -> bool {
         self.0.contains(&key)
     }
 
-    /// All of them, oldest first.
+    /// Returns the released transactions, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = TransactionKey> + '_ {
         self.0.iter().copied()
     }
 
-    /// Whether there is none.
+    /// Returns true if no transaction is listed.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -1,9 +1,9 @@
-//! The position: what a stored offset says, which redo is read again after a restart, and which
-//! changes of it were acknowledged.
+//! The position: the contents of a stored offset, the redo that a restart reads again, and the
+//! changes in it that were already acknowledged.
 //!
-//! It encodes acknowledged delivery alone. Within one redo thread the acknowledged commits are a
-//! prefix of the thread's COMMIT rows in redo order; across threads nothing is compared, so each has
-//! a [`Lane`] of its own.
+//! A position reflects only acknowledged delivery. Within one redo thread, the acknowledged commits
+//! are a prefix of its COMMIT rows in redo order. Threads are not comparable, so each has its own
+//! [`Lane`].
 
 mod available;
 mod base;
@@ -49,17 +49,17 @@ pub use resume::{OpenBounds, ResumePoint};
 pub use skip::Skip;
 pub use transaction_positions::TransactionPositions;
 
-/// What a stored offset says.
+/// The parsed form of a stored offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Position {
-    /// What rarely changes; shared by the positions of many records.
+    /// The rarely changing fields, shared by the positions of many records.
     pub base: Arc<Base>,
-    /// How far each redo thread is.
+    /// The progress of each redo thread.
     pub lanes: Lanes,
 }
 
 impl Position {
-    /// The position of a first start: redo of all `threads` is read from `resume`.
+    /// Creates the position of a first start, at which all `threads` are read from `resume`.
     pub fn first(
         identity: Identity,
         resume: ResumePoint,
@@ -70,14 +70,15 @@ impl Position {
         Self { base: Arc::new(base), lanes: Lanes::starting(resume, threads) }
     }
 
-    /// The rule of a first start, while it holds for a thread: it goes with the first acknowledged
-    /// commit, of several threads with the first of each.
+    /// Returns the floor of a first start while it still applies, which is until every thread has
+    /// an acknowledged commit.
     pub fn floor(&self) -> Option<&StartFloor> {
         let is_needed = rule!("start.each_thread", self.lanes.iter().any(|lane| lane.mark.is_none()) => self.lanes.last().is_none());
         self.base.floor.as_ref().filter(|_| is_needed)
     }
 
-    /// The cursor that mining starts with. Its marks are inclusive: the record at each is read again.
+    /// Returns the cursor at which mining starts. Its marks are inclusive, so the row at each is
+    /// read again.
     pub fn cursor(&self) -> Cursor {
         let marks = match &self.lanes {
             lanes if rule!("threads.cursor", lanes.are_several() => false) => {
@@ -90,8 +91,9 @@ impl Position {
         Cursor { scn: self.lanes.lowest().scn, marks }
     }
 
-    /// If it stands inside a transaction, the position before that one: its changes are delivered
-    /// again from the first. A transaction whose size is not known counts as one it stands in.
+    /// Returns the position before a partly acknowledged transaction, so that all its changes are
+    /// delivered again. Returns `None` if there is no such transaction. A transaction of unknown
+    /// size counts as partly acknowledged.
     pub fn before_open_transaction(&self) -> Option<Self> {
         let mut before = self.clone();
         let mut is_inside = false;
@@ -101,10 +103,10 @@ impl Position {
         is_inside.then_some(before)
     }
 
-    /// Whether the position is of this database, and of this incarnation of it.
+    /// Checks that the position belongs to this database and incarnation.
     ///
     /// # Errors
-    /// CDC-5001 when it is not.
+    /// Fails with CDC-5001 if it does not.
     pub fn check_identity(&self, database: Identity) -> Result<(), OracleError> {
         let stored = self.base.identity;
         if rule!("identity", stored == database => true) {

@@ -1,5 +1,6 @@
-//! A model of the redo of an instance and of an engine that reads it, to prove the position with: the
-//! engine keeps open transactions, journals some, stops anywhere, and delivers through [`Progress`].
+//! A model of a database's redo and of an engine that reads it, for property tests of positions.
+//! The model engine buffers open transactions, journals some, stops at any point, and delivers
+//! through [`Progress`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,10 +12,10 @@ use proptest::prelude::*;
 use super::*;
 use crate::{RedoAddress, RedoPoint, Scn, TransactionKey, Xid};
 
-/// What a row says.
+/// The kind of a model row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
-    /// The change of this number in its transaction.
+    /// A change, with its index in its transaction.
     Change(u64),
     Commit,
     Rollback,
@@ -27,7 +28,7 @@ pub(super) struct Row {
     pub(super) kind: Kind,
 }
 
-/// On one line, so that a failing history can be read.
+/// Formats a row on one line, so that a failing history is readable.
 impl fmt::Debug for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { at: RedoPoint { thread, scn, address }, key, kind } = self;
@@ -36,14 +37,14 @@ impl fmt::Debug for Row {
     }
 }
 
-/// A delivered change: its transaction, and its number there.
+/// The delivered changes of each thread, as transaction and index.
 pub(super) type Delivered = BTreeMap<RedoThread, Vec<(TransactionKey, u64)>>;
 
 /// The redo of each thread in redo order.
 #[derive(Clone, Debug)]
 pub(super) struct History(pub(super) BTreeMap<RedoThread, Vec<Row>>);
 
-/// Draws for what a life does, from a seed (SplitMix64).
+/// Seeded random numbers for the decisions of a run (SplitMix64).
 #[derive(Clone, Debug)]
 pub(super) struct Draws(pub(super) u64);
 
@@ -61,10 +62,10 @@ impl Draws {
     }
 }
 
-/// Where a test starts: the SCN of nothing.
+/// The starting point of every test, before all redo.
 pub(super) const START: ResumePoint = ResumePoint { scn: Scn(1), address: None };
 
-/// One step of a script: thread, slot, what happens, how the clock moves, how late the redo is.
+/// One step of a script: thread, slot, action, SCN increment, and delay of the redo in SCNs.
 type Step = (u32, u32, u8, u64, u64);
 
 /// Histories of one to three threads.
@@ -97,7 +98,7 @@ fn history(threads: u32, steps: &[Step]) -> History {
         if ends {
             scn = scn.max(*last);
         }
-        // Only its SCN says where a row without address stands, so none comes late around it.
+        // A row without an address is ordered only by its SCN, so no late redo may cross it.
         let has_address = action != 18 || !ends;
         scn = scn.max(bare.next());
         if !has_address {
@@ -120,7 +121,7 @@ fn history(threads: u32, steps: &[Step]) -> History {
     History(rows)
 }
 
-/// Sequences of the threads overlap.
+/// Returns the address of a thread's row. The log sequences of the threads overlap on purpose.
 fn place(thread: u32, row: u64) -> RedoAddress {
     let sequence = [50, 7, 51][thread as usize - 1] + row / 6;
     RedoAddress { sequence, block: row % 6 / 2, byte: 16, ssn: row % 2 }
@@ -135,7 +136,7 @@ impl History {
         self.0.values().flatten()
     }
 
-    /// The commits of a thread in redo order, each with its changes.
+    /// Returns the commits of a thread in redo order, each with its changes.
     pub(super) fn commits(&self, thread: RedoThread) -> Vec<(&Row, Vec<&Row>)> {
         let rows = &self.0[&thread];
         let of = |key| {
@@ -146,7 +147,7 @@ impl History {
         commits.map(|commit| (commit, of(commit.key))).collect()
     }
 
-    /// Changes of the commits of each thread that are wanted, in order.
+    /// Returns each thread's committed changes that pass `is_wanted`, in order.
     pub(super) fn changes(&self, mut is_wanted: impl FnMut(&Row, &Row) -> bool) -> Delivered {
         let mut of = |thread| {
             let mut wanted = Vec::new();
@@ -162,7 +163,8 @@ impl History {
     }
 }
 
-/// Rows that a cursor selects, as the query does: by address from its mark on, else by SCN.
+/// Returns true if the cursor selects a row, as the real query does: by address from the mark on,
+/// or else by SCN.
 pub(super) fn is_selected(row: &Row, cursor: &Cursor) -> bool {
     let mark = match &cursor.marks {
         Marks::None => None,
@@ -186,9 +188,9 @@ pub(super) struct Emission {
 pub(super) enum What {
     Change(RedoThread, TransactionKey, u64),
     Chunk(Chunk),
-    /// The chunks of the transaction are void.
+    /// Deletes all chunks of the transaction.
     Tombstone(TransactionKey),
-    /// This chunk is void.
+    /// Deletes the chunk with this ID.
     Stale(u64),
     Heartbeat,
 }
@@ -217,7 +219,7 @@ impl Open {
     }
 }
 
-/// An engine from its start to its end.
+/// One run of the model engine, from start to stop.
 struct Life<'a> {
     history: &'a History,
     draws: &'a mut Draws,
@@ -249,8 +251,9 @@ pub(super) fn run(
 }
 
 impl Life<'_> {
-    /// Frames that are read again are left out. A chunk without any other, or of a later generation, is
-    /// void; that is said under the loaded position, so that its generation is stored afterwards.
+    /// Restores a chunk, omitting frames that will be mined again. A chunk that is left empty or
+    /// has a later generation is deleted. The deletion carries the loaded position, so that the new
+    /// generation is stored only after it.
     fn load(&mut self, chunk: &Chunk, loaded: &Arc<Position>) {
         let resume = self.progress.position().lanes.get(chunk.first.thread).unwrap().resume;
         let frames = chunk.frames.iter().filter(|frame| resume.is_after(&frame.at));
@@ -262,7 +265,7 @@ impl Life<'_> {
         }
         let open = Open { first: chunk.first, rows: Vec::new(), journaled: 0 };
         let open = self.open.entry(chunk.key).or_insert(open);
-        // The same frame may stand in chunks of two starts.
+        // The same frame may appear in the chunks of two runs.
         let known: Vec<Kind> = open.rows.iter().map(|row| row.kind).collect();
         open.rows.extend(kept.into_iter().filter(|frame| !known.contains(&frame.kind)));
         open.journaled = open.rows.len();
@@ -272,7 +275,7 @@ impl Life<'_> {
         self.open.values().map(Open::bound).collect()
     }
 
-    /// Reads in steps, the threads interleaved anyhow.
+    /// Reads the redo in steps, with the threads interleaved at random.
     fn read(&mut self, is_journaling: bool) -> Result<(), OracleError> {
         let selected = |rows: &[Row], cursor: &Cursor| -> Vec<Row> {
             rows.iter().rev().filter(|row| is_selected(row, cursor)).copied().collect()
@@ -281,7 +284,7 @@ impl Life<'_> {
         let mut unread: BTreeMap<RedoThread, Vec<Row>> =
             all.map(|(thread, rows)| (*thread, selected(rows, &self.cursor))).collect();
         while unread.values().any(|rows| !rows.is_empty()) {
-            // A commit without address takes the place of the cursor.
+            // A commit without an address is placed at the cursor.
             let is_floored = self.progress.position().floor().is_some();
             let is_exact = self.draws.once_in(2) || is_floored;
             let mut step = self.cursor.clone();
@@ -373,8 +376,8 @@ fn raise(cursor: &mut Cursor, row: &Row) {
     cursor.marks = Marks::Threads(threads);
 }
 
-/// The cursor behind a step. A thread without rows is marked by its newest log, and the step ended
-/// before each row without an address that is still to come.
+/// Returns the cursor after a step. A thread without rows is marked at its newest log. The SCN
+/// stays at or before every unread row without an address.
 fn ended(mut step: Cursor, unread: &BTreeMap<RedoThread, Vec<Row>>) -> Cursor {
     let bare = unread.values().flatten().filter(|row| row.at.address.is_none());
     step.scn = bare.map(|row| row.at.scn).min().map_or(step.scn, |scn| scn.min(step.scn));
@@ -386,8 +389,8 @@ fn ended(mut step: Cursor, unread: &BTreeMap<RedoThread, Vec<Row>>) -> Cursor {
     step
 }
 
-/// What the log holds once the first `count` records are acknowledged: changes, and the journal, of
-/// which some chunks behind may have been written, too.
+/// Applies the first `count` records as acknowledged to the delivered changes and the journal. Some
+/// later chunks may also have been written.
 pub(super) fn acknowledge(
     emissions: &[Emission],
     count: usize,
@@ -408,7 +411,7 @@ pub(super) fn acknowledge(
     }
 }
 
-/// Through the text that is stored.
+/// Round-trips an offset through its stored text.
 pub(super) fn stored(offset: &SourceOffset) -> SourceOffset {
     serde_json::from_str(&offset.to_string()).unwrap()
 }

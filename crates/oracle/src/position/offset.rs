@@ -1,5 +1,5 @@
-//! The offset as it is stored, format version 1: a flat map, lists as text with commas, blocks as JSON
-//! text.
+//! The stored offset, format version 1: a flat map, with lists as comma-separated text and nested
+//! objects as JSON text.
 
 use std::sync::Arc;
 
@@ -51,11 +51,11 @@ pub const FIELDS: [&str; 30] = [
 ];
 
 impl Position {
-    /// Reads an offset, with what was edited by hand in it.
+    /// Parses an offset, including any manual edits.
     ///
     /// # Errors
-    /// CDC-3002 when it has no version, a later one than 1, or a field that cannot be read, and when
-    /// the offset of several threads was edited in a way that cannot apply to each of them.
+    /// Fails with CDC-3002 if the version is missing or not 1, if a field is invalid, or if a
+    /// multi-thread offset has an edit that cannot apply to every thread.
     pub fn read(offset: &SourceOffset) -> Result<Self, OracleError> {
         let fields = Fields(&offset.0);
         check_version(fields)?;
@@ -64,7 +64,7 @@ impl Position {
         Ok(Self { base: Arc::new(base), lanes })
     }
 
-    /// The offset to store.
+    /// Serializes the position as an offset.
     pub fn write(&self) -> SourceOffset {
         let mut offset = SourceOffset::default();
         offset.set("v", VERSION);
@@ -196,7 +196,7 @@ fn base(fields: Fields<'_>) -> Result<Base, OracleError> {
     })
 }
 
-/// Kept as the text it is; an object is taken, too.
+/// Reads the `snapshot` field as JSON text. An object is also accepted.
 fn snapshot(fields: Fields<'_>) -> Result<Option<String>, OracleError> {
     let block = fields.block("snapshot")?;
     Ok(match fields.value("snapshot") {
@@ -217,7 +217,8 @@ fn extras(offset: &Map<String, Value>) -> Map<String, Value> {
     unknown.map(|(field, value)| (field.clone(), value.clone())).collect()
 }
 
-/// What the flat fields say. Of several threads it is the lowest point and the last commit.
+/// Reads the top-level fields as a lane. With several threads, they hold the lowest resume point
+/// and the last commit.
 fn lane(fields: Fields<'_>) -> Result<Lane, OracleError> {
     let thread = fields.thread("last_commit_thread")?.unwrap_or(Lanes::UNNAMED);
     let mark = match fields.key("last_commit_xid")? {

@@ -1,4 +1,4 @@
-//! Whether an operator may move a stored offset (rule P8).
+//! Validation of an operator's edit of a stored offset (rule P8).
 
 use std::sync::Arc;
 
@@ -7,16 +7,17 @@ use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
 use super::{Available, FIELDS, Lane, Position, ResumePoint, journaled};
 use crate::RedoThread;
 
-/// A refusal: what, and the remedy.
+/// A rejection's description and remedy.
 type Refusal = (String, String);
 
-/// Judges an edit of an Oracle offset by the redo that is still there, and completes it. An edit of the
-/// flat fields applies to every redo thread.
+/// Validates an offset edit against the available redo, and completes it. An edit of the top-level
+/// fields applies to every redo thread.
 pub fn judge(change: &OffsetChange, available: &Available) -> OffsetVerdict {
     verdict(change, change.allow_skip, available)
 }
 
-/// Judges an edit as [`judge`] does. `may_advance` allows a forward move, and no other kind of loss.
+/// Validates an edit as [`judge`] does. `may_advance` allows a forward move, and no other kind of
+/// loss.
 pub(super) fn verdict(
     change: &OffsetChange,
     may_advance: bool,
@@ -37,7 +38,7 @@ fn checked(
     if let Some(stray) = edited.stray_field(&FIELDS, change.current.as_ref()) {
         return refuse(stray, "set resume_scn=N and remove resume_rs_id and resume_ssn");
     }
-    // What is stored and cannot be read is no reason against a better one.
+    // An unreadable stored offset must not prevent its replacement.
     let current = change.current.as_ref().and_then(|offset| Position::read(offset).ok());
     let edited = &with_journal(&without_stale_address(edited, change), current.as_ref());
     let mut wanted = Position::read(edited)
@@ -51,10 +52,11 @@ fn checked(
         let is_forward = forward(&wanted, current, may_advance)?;
         note_gap(&mut wanted, current, is_forward);
         if is_forward {
-            // The new point may have cut off its first changes, so they cannot be counted.
+            // The new resume point may skip a partly delivered transaction's first changes, so its
+            // count is no longer valid.
             wanted = wanted.before_open_transaction().unwrap_or(wanted);
-            // What the journal has may have been taken back, or have ended, in the redo that is left out. No chunk
-            // counts by generation 0.
+            // The skipped redo may have undone or ended journaled transactions. Generation 0
+            // invalidates all chunks.
             if rule!("edit.journal", true => false) {
                 let base = Arc::make_mut(&mut wanted.base);
                 base.journal_generation = 0;
@@ -92,8 +94,8 @@ fn without_stale_address(edited: &SourceOffset, change: &OffsetChange) -> Source
     edited
 }
 
-/// What is said of the journal is the task's own, and stays whatever is given: by another generation, parts of
-/// open transactions would count as never acknowledged, or the other way round.
+/// Restores the stored journal fields, whatever the edit says, because only the task may set them.
+/// A different generation would make acknowledged chunks look unacknowledged, or the reverse.
 fn with_journal(edited: &SourceOffset, current: Option<&Position>) -> SourceOffset {
     let mut edited = edited.clone();
     if let Some(current) = current {
@@ -107,7 +109,8 @@ fn refuse<T>(what: impl Into<String>, remedy: impl Into<String>) -> Result<T, Re
     Err((what.into(), remedy.into()))
 }
 
-/// Without a readable offset the database is the only witness.
+/// Checks the edited identity against the stored offset, if that is readable, and against the
+/// database.
 fn same_database(
     wanted: &Position,
     current: Option<&Position>,
@@ -131,7 +134,8 @@ fn same_database(
     wanted.check_identity(available.identity).map_err(|error| (error.what, keep.to_owned()))
 }
 
-/// What no edit has a reason to change.
+/// Rejects the removal of the `threads` field, and of released transactions unless `allow_skip` is
+/// set.
 fn kept(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), Refusal> {
     if current.lanes.are_several() && !wanted.lanes.are_several() {
         return refuse(
@@ -154,7 +158,8 @@ fn kept(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), R
     }
 }
 
-/// The address decides where redo is read, so an SCN that is moved alone moves nothing.
+/// Rejects a changed SCN with an unchanged address. The address determines where reading resumes,
+/// so the edit would have no effect.
 fn address_moves_too(wanted: &Position, current: &Position) -> Result<(), Refusal> {
     let (wanted, current) = (wanted.lanes.lowest(), current.lanes.lowest());
     let is_left = wanted.address.is_some() && wanted.address == current.address;
@@ -171,7 +176,8 @@ fn address_moves_too(wanted: &Position, current: &Position) -> Result<(), Refusa
     )
 }
 
-/// The last commits can be removed, all together, and not be set: what lies before them is skipped.
+/// Checks that the last commit fields are unchanged or all removed. They cannot be set, because
+/// everything before that commit would be skipped.
 fn marks(
     edited: &SourceOffset,
     wanted: &Position,
@@ -205,7 +211,7 @@ fn marks(
     counted(wanted, current, allow_skip)
 }
 
-/// More of the last commit counts as acknowledged only if that was asked for.
+/// Rejects a raised `event_index` unless `allow_skip` is set.
 fn counted(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), Refusal> {
     let changes =
         |position: &Position| position.lanes.last().map_or(0, |mark| mark.acknowledged.changes());
@@ -222,7 +228,7 @@ fn counted(wanted: &Position, current: &Position, allow_skip: bool) -> Result<()
     )
 }
 
-/// Whether redo is left out, which must be asked for.
+/// Returns true if the edit skips redo. Rejects such an edit unless `allow_skip` is set.
 fn forward(wanted: &Position, current: &Position, allow_skip: bool) -> Result<bool, Refusal> {
     let moved = wanted.lanes.iter().find_map(|lane| {
         let from = resume_of(current, lane.thread);
@@ -247,9 +253,9 @@ fn forward(wanted: &Position, current: &Position, allow_skip: bool) -> Result<bo
     }
 }
 
-/// Behind a stored address may lie redo of private strands, with any SCN since its log began: a log switch is
-/// what binds them all. An SCN that takes the place of the address must not lie above those, or to go back
-/// would lose changes that were never read.
+/// Lowers an SCN that replaces a stored address to the start of that address's log. Unread redo
+/// from private strands may follow the address with any SCN since the log began, because only a log
+/// switch flushes them all. Otherwise a rewind could lose those changes.
 fn reach_unread_strands(wanted: &mut Position, current: &Position, available: &Available) {
     let holds_resume = |(thread, sequence): &(RedoThread, u64)| {
         resume_of(current, *thread).address.is_some_and(|address| address.sequence == *sequence)
@@ -261,7 +267,7 @@ fn reach_unread_strands(wanted: &mut Position, current: &Position, available: &A
     }
 }
 
-/// Of a thread that is not listed, the least of all.
+/// Returns a thread's resume point, or the lowest one if the thread has no lane.
 fn resume_of(position: &Position, thread: RedoThread) -> ResumePoint {
     position.lanes.get(thread).map_or_else(|| position.lanes.unlisted(), |lane| lane.resume)
 }

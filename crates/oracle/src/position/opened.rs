@@ -1,5 +1,5 @@
-//! Which archived logs can really be read. The catalog does not know of a file that was removed behind RMAN's
-//! back, or of a disk that is not mounted; LogMiner does, since it opens each log that it is given.
+//! Checks which archived logs can really be read. The catalog does not notice a file deleted
+//! outside RMAN or an unmounted disk. LogMiner does, because it opens each log that it is given.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,14 @@ use crate::mining::{MiningError, MiningSettings};
 use crate::{Dictionary, ErrorClass, LogPlace, LogQuery, MiningStart, RedoLog, Scn};
 use crate::{Session, SessionError};
 
-/// ORA-01291.
+/// ORA-01291: missing log file.
 const MISSING_LOG: u32 = 1291;
 
-/// [`judge`](super::judge)s an edit by the logs that the database lists and can open.
+/// Validates an edit with [`judge`](super::judge), against the logs that the database lists and can
+/// open.
 ///
 /// # Errors
-/// As [`Available::ask`].
+/// Same as [`Available::ask`].
 pub fn check(
     session: &mut dyn Session,
     settings: &MiningSettings,
@@ -35,7 +36,7 @@ pub(crate) fn check_move(
     may_advance: bool,
 ) -> Result<OffsetVerdict, MiningError> {
     let mut available = Available::ask(session, settings)?;
-    // From where redo is needed is known once the edit is completed.
+    // The SCN from which redo is needed is known only after the edit has been completed.
     if let OffsetVerdict::Accepted(Some(offset)) = verdict(change, may_advance, &available) {
         available.open_logs(session, settings, Position::read(&offset)?.lanes.lowest().scn)?;
     }
@@ -43,11 +44,11 @@ pub(crate) fn check_move(
 }
 
 impl Available {
-    /// Has LogMiner open the archived logs from an SCN on; no row is read. Redo of a thread then begins behind the
-    /// last one that cannot be opened.
+    /// Makes LogMiner open the archived logs from SCN `from` on, without reading rows. Each
+    /// thread's oldest SCN is raised past the last log that cannot be opened.
     ///
     /// # Errors
-    /// As [`Available::ask`].
+    /// Same as [`Available::ask`].
     pub fn open_logs(
         &mut self,
         session: &mut dyn Session,
@@ -67,7 +68,8 @@ impl Available {
     }
 }
 
-/// Those of one thread that end after an SCN, by sequence; of copies the first, which is the one that is mined.
+/// Returns one thread's archived logs that end after `from`, in sequence order. Of several copies
+/// it takes the first, which is the one that is mined.
 fn archived<'a>(logs: impl Iterator<Item = &'a RedoLog>, from: Scn) -> Vec<RedoLog> {
     let mut first = BTreeMap::new();
     for log in logs.filter(|log| log.place == LogPlace::Archived { is_purged: false }) {
@@ -76,7 +78,8 @@ fn archived<'a>(logs: impl Iterator<Item = &'a RedoLog>, from: Scn) -> Vec<RedoL
     first.into_values().filter(|log| log.next > from).cloned().collect()
 }
 
-/// Halves what does not open: where all is there, LogMiner is started once.
+/// Finds the last log that cannot be opened, by bisection. If all logs open, LogMiner is started
+/// only once.
 fn last_lost<'a>(
     logs: &'a [RedoLog],
     opens: &mut dyn FnMut(&[RedoLog]) -> Result<bool, SessionError>,
@@ -110,8 +113,8 @@ fn opens(
     session.end_mining();
     match started {
         Err(error) if error.class == ErrorClass::LogPurged => Ok(false),
-        // Where the database looks for logs itself, it leaves out those that it cannot open. Else it misses
-        // those of other threads, after these were opened.
+        // In range mode, the database omits logs that it cannot open. Otherwise the error concerns
+        // other threads' logs, and these logs were opened.
         Err(error) if error.ora == Some(MISSING_LOG) => Ok(!is_range_mode),
         Err(error) if error.class == ErrorClass::StepRetry => Ok(true),
         started => started.map(|()| true),

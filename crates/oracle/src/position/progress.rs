@@ -1,4 +1,4 @@
-//! The position as it moves while a task runs.
+//! Tracks the position while a task runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,23 +13,24 @@ use super::{
 };
 use crate::{Code, Cursor, OracleError, RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey};
 
-/// How far a task has come. Whatever it makes is right once the record that carries it is
-/// acknowledged, if all records before that one are: records must be acknowledged in order.
+/// The progress of a running task. Each position that it creates is valid once its record and all
+/// earlier records are acknowledged, so records must be acknowledged in order.
 #[derive(Debug)]
 pub struct Progress {
-    /// With the marks of what was emitted, which begins with what was acknowledged.
+    /// The current position. Its marks cover all emitted commits, starting from the acknowledged
+    /// ones.
     position: Position,
-    /// As they were loaded.
+    /// The lanes as loaded at startup.
     acknowledged: Lanes,
     /// The greatest address of each thread that was applied since the start.
     applied: BTreeMap<RedoThread, RedoAddress>,
 }
 
 impl Progress {
-    /// Begins at a position, under a new journal generation, one above the stored one.
+    /// Starts at a position, with the journal generation incremented.
     ///
     /// # Errors
-    /// CDC-5001 when the position does not say how far each of the captured `threads` is.
+    /// Fails with CDC-5001 if the position does not cover all captured `threads`.
     pub fn start(
         mut position: Position,
         threads: &BTreeSet<RedoThread>,
@@ -41,22 +42,23 @@ impl Progress {
         Ok(Self { acknowledged: position.lanes.clone(), position, applied: BTreeMap::new() })
     }
 
-    /// The position as it is now: right for a record at the start, before anything was read.
+    /// Returns the current position. It is valid for a record written at startup, before any redo
+    /// is read.
     pub const fn position(&self) -> &Position {
         &self.position
     }
 
-    /// The generation of chunks that this task writes to the journal.
+    /// Returns the generation of the chunks that this task writes to the journal.
     pub fn generation(&self) -> u64 {
         self.position.base.journal_generation
     }
 
-    /// Which changes of a commit are left out, since they were acknowledged. The rule of a first start
-    /// ends for a thread with its first commit that is emitted.
+    /// Returns the changes of a commit that must be skipped because they were acknowledged. The
+    /// floor of a first start stops applying to a thread at its first emitted commit.
     ///
     /// # Errors
-    /// CDC-5001 when its thread is not captured; CDC-7003 when some of its changes may not have been
-    /// read.
+    /// Fails with CDC-5001 if the commit's thread is not captured, and with CDC-7003 if some of its
+    /// changes may not have been read.
     pub fn skip(&self, commit: &CommitPoint, size: u64) -> Result<Skip, OracleError> {
         let lane = self.lane(commit.at.thread)?;
         let floor = self.position.floor().map(|floor| floor.scn);
@@ -65,12 +67,14 @@ impl Progress {
         skip::rule(commit, size, lane, floor, resumed.map(|lane| lane.resume))
     }
 
-    /// Whether a transaction that commits was given up before. Asked before any of it is published. A
-    /// commit that was acknowledged is of an earlier transaction with the same key: nothing behind that
-    /// of one that was given up is ever delivered.
+    /// Checks that a committing transaction was not released. Call it before publishing any of the
+    /// transaction.
+    ///
+    /// An acknowledged commit passes. It belongs to an earlier transaction with the same key,
+    /// because nothing is ever delivered after the commit of a released one.
     ///
     /// # Errors
-    /// CDC-7001 when it was.
+    /// Fails with CDC-7001 if the transaction was released.
     pub fn check_released(&self, commit: &CommitPoint) -> Result<(), OracleError> {
         let key = commit.key;
         if rule!("ledger.commit", !self.position.base.released.contains(key) => true)
@@ -92,13 +96,17 @@ impl Progress {
         ))
     }
 
-    /// Passes a transaction that is about to be published, `size` changes with those that are skipped,
-    /// of which `first` is its first captured row: `None` for one in the journal, which holds what it needs
-    /// as open work. `open` is the work that stays open without it.
-    /// `cursor` is at or before what was applied; the commit row itself counts as applied.
+    /// Advances past a transaction that is about to be published, and returns the positions for its
+    /// records.
+    ///
+    /// - `size` is its number of changes, including skipped ones.
+    /// - `first` is its first captured row. It is `None` for a journaled transaction, whose needed
+    ///   redo counts as open work.
+    /// - `open` is the work that remains open without it.
+    /// - `cursor` is at or before the applied rows. The commit row itself counts as applied.
     ///
     /// # Errors
-    /// CDC-5001 when its thread is not captured.
+    /// Fails with CDC-5001 if the commit's thread is not captured.
     pub fn emit(
         &mut self,
         commit: CommitPoint,
@@ -129,9 +137,11 @@ impl Progress {
         Ok(TransactionPositions::new(Emitted { base, lanes, commit, inside, size }))
     }
 
-    /// The position of a record outside of transactions: all that was emitted before it, and the
-    /// present resume points. A chunk of the journal takes its position before its transaction counts
-    /// as journaled, so that only a later record passes its rows.
+    /// Returns the position for a record outside any transaction. It covers everything emitted so
+    /// far and has the current resume points.
+    ///
+    /// A journal chunk takes its position before its transaction counts as journaled, so that only
+    /// a later record moves past its rows.
     pub fn safe(
         &mut self,
         open: &OpenBounds,
@@ -141,8 +151,8 @@ impl Progress {
         Arc::new(self.position.clone())
     }
 
-    /// A row of the present step was applied. A commit without an address stands behind it, and so must
-    /// the mark that such a commit leaves.
+    /// Records that a row of the current step was applied. A following commit without an address
+    /// takes this row's address for its mark.
     pub fn applied(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         let applied = self.applied.entry(at.thread).or_insert(address);
@@ -156,12 +166,13 @@ impl Progress {
         }
     }
 
-    /// The least SCN that a restart reads from, once what was emitted is acknowledged.
+    /// Returns the lowest SCN from which a restart reads, once all emitted records are
+    /// acknowledged.
     pub fn resume_scn(&self) -> Scn {
         self.position.lanes.lowest().scn
     }
 
-    /// The transactions that positions from here on rely on the journal for.
+    /// Returns the list of journaled transactions that later positions will carry.
     pub fn journaled(&mut self) -> &mut Journaled {
         &mut self.base().journaled
     }
@@ -176,27 +187,28 @@ impl Progress {
         }
     }
 
-    /// Enters a transaction that is given up in the ledger.
+    /// Records a transaction as released.
     pub fn release(&mut self, key: TransactionKey) {
         self.base().released.add(key);
     }
 
-    /// The snapshot's progress as JSON text.
+    /// Sets the snapshot's progress, as JSON text.
     pub fn set_snapshot(&mut self, snapshot: Option<String>) {
         self.base().snapshot = snapshot;
     }
 
-    /// The last signal that was handled.
+    /// Sets the offset of the last handled signal.
     pub fn set_signal_offset(&mut self, offset: Option<u64>) {
         self.base().signal_offset = offset;
     }
 
-    /// Tables that wait for a snapshot.
+    /// Sets the tables that wait for a snapshot.
     pub fn set_snapshot_pending(&mut self, tables: Option<String>) {
         self.base().snapshot_pending = tables;
     }
 
-    /// Positions that were given out keep what they said.
+    /// Returns the shared fields for modification. They are copied on write, so positions already
+    /// handed out do not change.
     pub(crate) fn base(&mut self) -> &mut Base {
         Arc::make_mut(&mut self.position.base)
     }
@@ -218,7 +230,7 @@ impl Progress {
     }
 }
 
-/// The commit, at the place of the row before it where it has no address of its own.
+/// Returns the commit, with the preceding row's address if it has none of its own.
 fn placed(
     mut commit: CommitPoint,
     applied: Option<RedoAddress>,

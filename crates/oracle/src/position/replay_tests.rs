@@ -1,5 +1,5 @@
-//! Proof over random histories: what was acknowledged and what is delivered after it are together the
-//! history, each thread exactly and in order.
+//! Property tests over random histories: the acknowledged changes plus those delivered after a
+//! restart equal the history, exactly and in each thread's order.
 
 use proptest::prelude::*;
 
@@ -17,7 +17,8 @@ fn first(history: &History, floor: Option<StartFloor>) -> SourceOffset {
     Position::first(identity(), START, floor, &history.threads()).write()
 }
 
-/// Commits below the floor are left out until the first of their thread that is not.
+/// Returns the expected changes. In each thread, commits are omitted until the first one at or
+/// above the floor.
 fn expected(history: &History, floor: Option<Scn>) -> Delivered {
     let mut begun = BTreeSet::new();
     history.changes(|commit, _| {
@@ -28,8 +29,8 @@ fn expected(history: &History, floor: Option<Scn>) -> Delivered {
     })
 }
 
-/// One life in which `count` of all records, at random, are acknowledged: what was delivered, and the
-/// offset that was stored.
+/// Runs the engine once and acknowledges a random prefix of its records. Returns the delivered
+/// changes and the stored offset.
 fn first_life(history: &History, draws: &mut Draws) -> (Delivered, SourceOffset) {
     let offset = first(history, None);
     let emissions = run(history, &offset, None, draws).unwrap();
@@ -43,7 +44,7 @@ fn empty(history: &History) -> Delivered {
     history.threads().into_iter().map(|thread| (thread, Vec::new())).collect()
 }
 
-/// What a life from this offset delivers.
+/// Returns the changes that a run from this offset delivers.
 fn delivered_from(history: &History, offset: &SourceOffset, draws: &mut Draws) -> Delivered {
     let emissions = run(history, offset, None, draws).unwrap();
     let mut delivered = empty(history);
@@ -58,7 +59,7 @@ fn joined(mut before: Delivered, after: Delivered) -> Delivered {
     before
 }
 
-/// The SCNs from the least to beyond the greatest of a history.
+/// Returns a random SCN between the history's lowest and just beyond its highest.
 fn scn_of(history: &History, draws: &mut Draws) -> Scn {
     let (least, most) = history.rows().fold((Scn::MAX, Scn(0)), |(least, most), row| {
         (least.min(row.at.scn), most.max(row.at.scn))
@@ -66,7 +67,7 @@ fn scn_of(history: &History, draws: &mut Draws) -> Scn {
     Scn(least.0 + draws.below((most.0 - least.0) as usize + 3) as u64)
 }
 
-/// The edits of the page: another SCN without address, the last commit kept or removed.
+/// Applies the documented edit: a new SCN without an address, with the last commit kept or removed.
 fn edit(offset: &SourceOffset, scn: Scn, forgets: bool) -> SourceOffset {
     let mut edited = offset.clone();
     edited.set("resume_scn", scn.0);
@@ -81,7 +82,7 @@ fn edit(offset: &SourceOffset, scn: Scn, forgets: bool) -> SourceOffset {
     edited
 }
 
-/// What `highwater offsets set` makes of an edit.
+/// Returns the offset that `highwater offsets set` stores for an edit.
 fn set(current: &SourceOffset, wanted: SourceOffset, allow_skip: bool) -> SourceOffset {
     let change = OffsetChange { current: Some(current.clone()), wanted: Some(wanted), allow_skip };
     let available = Available {
@@ -99,8 +100,8 @@ fn set(current: &SourceOffset, wanted: SourceOffset, allow_skip: bool) -> Source
 proptest! {
     #![proptest_config(highwater_testkit::config(1_000))]
 
-    /// The central property: wherever a task stops, whichever of its records are acknowledged, however
-    /// the threads are interleaved after it.
+    /// The central property. It holds wherever a task stops, however many records are acknowledged,
+    /// and however the threads interleave afterwards.
     #[test]
     fn exactly_what_was_not_acknowledged_is_delivered(
         history in histories(),
@@ -127,7 +128,7 @@ proptest! {
         prop_assert_eq!(delivered, expected(&history, floor));
     }
 
-    /// The points that a life resumes from only move forward, and none lies behind open work.
+    /// The resume points of a run only move forward, and none passes open work.
     #[test]
     fn the_point_to_resume_from_never_moves_backwards(history in histories(), seed in any::<u64>()) {
         let mut draws = Draws(seed);
@@ -152,7 +153,7 @@ proptest! {
         }
     }
 
-    /// Mine again from an earlier SCN: what was acknowledged is still skipped.
+    /// After a rewind to an earlier SCN, acknowledged changes are still skipped.
     #[test]
     fn mining_again_from_an_earlier_scn_delivers_nothing_twice(
         history in histories(),
@@ -174,7 +175,8 @@ proptest! {
         prop_assert_eq!(joined(delivered, again), expected(&history, None));
     }
 
-    /// And without the last commit: from there on all is delivered again.
+    /// After a move that removes the last commit, everything from the new SCN on is delivered
+    /// again.
     #[test]
     fn without_the_last_commit_all_from_the_scn_on_is_delivered_again(
         history in histories(),
@@ -194,7 +196,7 @@ proptest! {
         }));
     }
 
-    /// Skip forward: nothing from below the SCN comes, and nothing that was acknowledged.
+    /// After a forward move, nothing below the new SCN and nothing acknowledged is delivered.
     #[test]
     fn skipping_forward_leaves_out_what_lies_below_and_nothing_else(
         history in histories(),

@@ -1,15 +1,15 @@
-//! From where redo is read again after a restart.
+//! Resume points, from which a restart reads redo.
 
 use std::collections::BTreeMap;
 
 use crate::{Cursor, Marks, RedoAddress, RedoPoint, RedoThread, Scn};
 
-/// From where redo of a thread is read, inclusive.
+/// The point from which a thread's redo is read, inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ResumePoint {
-    /// Selects logs, and rows where there is no address.
+    /// The SCN that selects the logs. It also selects the rows if there is no address.
     pub scn: Scn,
-    /// Selects rows.
+    /// The address of the first row to read, if known.
     pub address: Option<RedoAddress>,
 }
 
@@ -20,9 +20,11 @@ impl From<RedoPoint> for ResumePoint {
 }
 
 impl ResumePoint {
-    /// The point at or before both that one and open work. The open work's address alone is enough:
-    /// all that lies before it in the thread has been applied and has ended. Without it there is none,
-    /// even if this point has one, which may lie behind.
+    /// Returns a point at or before both this point and the open work.
+    ///
+    /// The open work's address suffices by itself, because everything before it in the thread has
+    /// been applied and has ended. If the open work has no address, neither has the result, because
+    /// this point's address may be too late.
     #[must_use]
     pub(super) fn with_open(self, open: Self) -> Self {
         let address = match (self.address, open.address) {
@@ -34,8 +36,9 @@ impl ResumePoint {
         Self { scn: self.scn.min(open.scn), address }
     }
 
-    /// The further of two points that are both right: a later one never moves backwards. An address
-    /// is better than none, whatever the SCNs: it alone catches redo that reaches the log late.
+    /// Returns the later of two valid points, so that the resume point never moves backwards. A
+    /// point with an address wins regardless of SCNs, because only an address catches redo that
+    /// reaches the log late.
     #[must_use]
     pub(super) fn advanced_to(self, next: Self) -> Self {
         let is_behind = match (self.address, next.address) {
@@ -46,7 +49,8 @@ impl ResumePoint {
         if rule!("resume.never_back", is_behind => false) { self } else { next }
     }
 
-    /// Whether a row stands before it: by address where both have one, else by SCN.
+    /// Returns true if this point is after the row: by address if both have one, and otherwise by
+    /// SCN.
     pub(super) fn is_after(&self, row: &RedoPoint) -> bool {
         match (self.address, row.address) {
             (Some(address), Some(row)) => row < address,
@@ -55,14 +59,14 @@ impl ResumePoint {
     }
 }
 
-/// For each thread a point at or before all of its open work: the first captured row of each open
-/// transaction, the last journaled row of one that is in the journal, and what the assembly of large
-/// objects holds.
+/// For each thread, a point at or before all its open work. Open work is the first captured row of
+/// each open transaction, the last journaled row of a journaled one, and any pending large object
+/// change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OpenBounds(BTreeMap<RedoThread, ResumePoint>);
 
 impl OpenBounds {
-    /// Adds open work.
+    /// Lowers the thread's bound to include `work`.
     pub fn add(&mut self, work: RedoPoint) {
         let bound = self.0.entry(work.thread).or_insert_with(|| work.into());
         let earlier = |(bound, work): (RedoAddress, RedoAddress)| bound.min(work);
@@ -83,7 +87,7 @@ impl FromIterator<RedoPoint> for OpenBounds {
     }
 }
 
-/// How far a thread was read.
+/// Returns the point up to which a thread has been read.
 pub(super) fn read_to(cursor: &Cursor, thread: RedoThread) -> ResumePoint {
     let address = match &cursor.marks {
         Marks::None => None,
@@ -93,7 +97,8 @@ pub(super) fn read_to(cursor: &Cursor, thread: RedoThread) -> ResumePoint {
     ResumePoint { scn: cursor.scn, address }
 }
 
-/// From where a thread that was read to `read` is read again.
+/// Returns the resume point of a thread that has been read up to `read`, held back by its open
+/// work.
 pub(super) fn resume(read: ResumePoint, open: &OpenBounds, thread: RedoThread) -> ResumePoint {
     rule!("resume.open_work", open.of(thread) => None).map_or(read, |open| read.with_open(open))
 }

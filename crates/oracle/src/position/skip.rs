@@ -1,4 +1,4 @@
-//! Which changes of a commit were acknowledged before.
+//! Determines which changes of a commit were already acknowledged.
 
 use std::cmp::Ordering;
 
@@ -7,14 +7,14 @@ use highwater_connector::CONNECTOR_NAME;
 use super::{CommitPoint, Lane, ResumePoint};
 use crate::{Code, OracleError, Scn};
 
-/// What is left out of a commit.
+/// The part of a commit that must be skipped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Skip {
-    /// Nothing: all of it is delivered.
+    /// All changes are delivered.
     Nothing,
-    /// So many changes at its beginning, and not all.
+    /// This many leading changes are skipped, but not all.
     First(u64),
-    /// All of it.
+    /// All changes are skipped.
     Whole,
 }
 
@@ -28,12 +28,12 @@ impl Skip {
     }
 }
 
-/// What to skip of a commit with `size` changes in its thread's lane. `floor` is the SCN of a first
-/// start that still holds; `resumed` is the point that the thread was resumed from, where it is
-/// checked (see [`check_floor`]).
+/// Returns the part to skip of a commit with `size` changes. `floor` is the SCN of a first start,
+/// if it still applies. `resumed` is the thread's resume point at startup, if it must be checked
+/// (see [`check_floor`]).
 ///
 /// # Errors
-/// CDC-7003 as [`check_floor`].
+/// Fails with CDC-7003 as [`check_floor`] does.
 pub(super) fn rule(
     commit: &CommitPoint,
     size: u64,
@@ -64,10 +64,11 @@ pub(super) fn rule(
     Ok(Skip::Nothing)
 }
 
-/// Order of a commit beside the mark of its thread: redo order, and SCN only where an address is
-/// missing. Another commit at the mark's own address is the row before it, which lent the mark its
-/// address. Another of the mark's SCN may stand on either side of it: to deliver it twice is better
-/// than to lose it.
+/// Compares a commit with its thread's mark, by address if both have one and otherwise by SCN.
+///
+/// A different commit at the mark's address is the preceding row, whose address the mark borrowed.
+/// A different commit with the mark's SCN could be on either side. It counts as later, because a
+/// duplicate is better than a loss.
 fn order(commit: &CommitPoint, mark: &CommitPoint) -> Ordering {
     if is_same(commit, mark) {
         return Ordering::Equal;
@@ -84,25 +85,28 @@ fn order(commit: &CommitPoint, mark: &CommitPoint) -> Ordering {
     }
 }
 
-/// The id alone is not enough: it is used again after it has wrapped.
+/// Returns true if both are the same commit. The transaction ID alone is not enough, because IDs
+/// wrap and are reused.
 fn is_same(commit: &CommitPoint, mark: &CommitPoint) -> bool {
     let is_same_row = commit.at.address.is_some() && commit.at.address == mark.at.address;
     commit.key == mark.key
         && rule!("skip.reused_key", commit.at.scn == mark.at.scn || is_same_row => true)
 }
 
-/// Checks that a commit which is not at or before the mark of its thread lies at or after the point
-/// that the thread was resumed from. Only several threads are checked.
+/// Checks that a commit after its thread's mark is not before the thread's resume point. Applies
+/// only with several threads.
 ///
-/// Rows are selected by address from the point on, so a lower commit is seen only where a point is an
-/// SCN without address: after a first start, a hand edit, or a row with an address of all zeros. Then
-/// redo of the thread below that SCN was left out of the first step, or all of it was read from the
-/// lower SCN of another thread. A commit that reaches the log late, under a lower SCN, may have lost
-/// its first changes so, and delivering the rest would publish it in part. While the floor of a first
-/// start holds it is skipped instead.
+/// Rows are selected by address, so an earlier commit appears only if the resume point is an SCN
+/// without an address. That happens after a first start, a manual edit, or a row with an all-zero
+/// address. The first step then either omitted the thread's redo below that SCN, or read all of it
+/// from another thread's lower SCN.
+///
+/// A commit that reaches the log late, under a lower SCN, may thus have lost its first changes.
+/// Delivering the rest would publish a partial transaction. While the floor of a first start
+/// applies, such a commit is skipped instead.
 ///
 /// # Errors
-/// CDC-7003 when it lies before.
+/// Fails with CDC-7003 if the commit is before the resume point.
 fn check_floor(commit: &CommitPoint, resumed: ResumePoint) -> Result<(), OracleError> {
     if rule!("threads.floor", !resumed.is_after(&commit.at) => true) {
         return Ok(());
@@ -187,7 +191,7 @@ mod tests {
         assert_eq!(of(3, None, 3), Skip::Whole);
         assert_eq!(of(2, None, 3), Skip::First(2));
         assert_eq!(of(0, Some(3), 3), Skip::Nothing);
-        // All was acknowledged of what was captured then.
+        // All changes that were captured at the time were acknowledged.
         assert_eq!(of(3, Some(3), 5), Skip::Whole);
     }
 

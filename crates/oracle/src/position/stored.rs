@@ -1,16 +1,16 @@
-//! What the journal asks of a stored position.
+//! Queries that the journal makes on a stored position.
 
 use super::{CommitPoint, Position, ResumePoint, Skip, skip};
 use crate::transaction::journal::load::StoredPosition;
 use crate::{RedoPoint, RedoThread, TransactionKey};
 
 impl Position {
-    /// Whether a restart from it reads a row again.
+    /// Returns true if a restart from this position reads the row again.
     pub fn reads_again(&self, row: &RedoPoint) -> bool {
         !ResumePoint::from(self.resume(row.thread)).is_after(row)
     }
 
-    /// Whether all changes of a commit are safe by it.
+    /// Returns true if this position covers all changes of a commit.
     pub fn has_commit(&self, commit: &CommitPoint) -> bool {
         let lane = self.lanes.get(commit.at.thread);
         lane.is_some_and(|lane| skip::rule(commit, u64::MAX, lane, None, None) == Ok(Skip::Whole))

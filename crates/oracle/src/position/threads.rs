@@ -1,19 +1,19 @@
-//! The block `threads` of an offset: how far each of several redo threads is, as JSON text.
+//! The offset's `threads` field: the progress of each of several redo threads, as JSON text.
 //!
-//! The flat fields stay beside it, for an operator and for releases that do not know the block. Where
-//! the two disagree, either an operator edited the flat fields, and then the edit applies to every
-//! thread; or a release that does not know the block ran, moved the flat fields, and carried the block
-//! along as it found it. Those two must not be taken for one another: an old block's points would skip
-//! what was never delivered, and an edit that is not seen would move nothing.
+//! The top-level fields are kept beside it, for operators and for releases that do not know
+//! `threads`. If the two disagree, there are two possible causes. An operator edited the top-level
+//! fields, and the edit must apply to every thread. Or an older release advanced the top-level
+//! fields and preserved a stale `threads`. These must not be confused: stale points would skip
+//! undelivered changes, and an unnoticed edit would have no effect.
 //!
-//! What tells them apart is the journal generation. Every start of a task counts it up before anything
-//! is stored, whatever the release; no hand edit has a reason to touch it. So the block is written with
-//! the generation beside it. If that is the offset's own, whoever wrote the offset wrote the block, and
-//! what disagrees was edited. If it is another, or is missing since another product wrote the block,
-//! the block counts only while it agrees with the flat fields.
+//! The journal generation distinguishes them. Every release increments it at each task start,
+//! before storing anything, and no manual edit has a reason to change it. `threads` is therefore
+//! written together with the generation. If that equals the offset's generation, both were written
+//! together, and any difference is an edit. If it differs, or is missing because another product
+//! wrote the field, `threads` is used only if it agrees with the top-level fields.
 //!
-//! An address belongs to one thread, so none can be set for all. The flat address of several threads
-//! is there to be removed: that, or another SCN, is the edit.
+//! An address belongs to one thread, so it cannot be set for all. With several threads, the
+//! top-level address exists only to be removed: removing it, or changing the SCN, is the edit.
 
 use serde_json::{Map, Value};
 
@@ -22,12 +22,12 @@ use super::offset::{resume, write_resume};
 use super::{Acknowledged, CommitMark, CommitPoint, Lane, Lanes, ResumePoint};
 use crate::{OracleError, RedoPoint, RedoThread};
 
-/// Name of the block.
+/// Name of the offset field with the progress of each thread.
 pub(super) const BLOCK: &str = "threads";
-/// Journal generation of the offset that the block was written in.
+/// Name of the offset field with the journal generation in which `threads` was written.
 pub(super) const GENERATION: &str = "threads_generation";
 
-/// The block's text.
+/// Serializes the lanes as the JSON text of the `threads` field.
 pub(super) fn write(lanes: &Lanes) -> String {
     let entry = |lane: &Lane| (lane.thread.to_string(), Value::Object(write_lane(lane)));
     Value::Object(lanes.iter().map(entry).collect()).to_string()
@@ -55,9 +55,9 @@ fn write_lane(lane: &Lane) -> Map<String, Value> {
     fields
 }
 
-/// The lanes of an offset whose flat fields say `flat`.
+/// Reads the lanes of an offset. `flat` is the lane given by its top-level fields.
 pub(super) fn lanes(fields: Fields<'_>, flat: Lane, generation: u64) -> Result<Lanes, OracleError> {
-    // A block of one thread says no more than the flat fields.
+    // A `threads` field with one thread adds nothing to the top-level fields.
     let Some(stored) = read(fields)?.filter(Lanes::are_several) else {
         return Ok(Lanes::one(flat));
     };
@@ -105,7 +105,7 @@ fn wrong(thread: &str, what: &str) -> OracleError {
     damaged(format!("entry {thread} of field {BLOCK} of the offset {what}"))
 }
 
-/// Whether the block was written with these flat fields.
+/// Returns true if the `threads` field is consistent with the top-level fields.
 fn agrees(flat: &Lane, stored: &Lanes) -> bool {
     let marks = match &flat.mark {
         None => stored.iter().all(|lane| lane.mark.is_none()),
@@ -119,9 +119,9 @@ fn holds(stored: &Lanes, commit: &CommitPoint) -> bool {
     mark.is_some_and(|mark| (mark.commit.key, mark.commit.at.scn) == (commit.key, commit.at.scn))
 }
 
-/// The stored lanes with what the flat fields say otherwise: an SCN without address is the one that
-/// every thread resumes at; without a last commit none has one. The last commit's count is always that
-/// of the flat fields.
+/// Applies edits of the top-level fields to the stored lanes. An SCN without an address becomes
+/// every thread's resume point. A removed last commit removes every thread's. The last commit's
+/// count always comes from the top-level fields.
 fn edited(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
     if flat.resume != stored.lowest() {
         resume_all(flat.resume, &mut stored)?;

@@ -1,4 +1,5 @@
-//! The positions of a transaction's records, made cheaply and encoded only when one is stored.
+//! The positions of a transaction's records. They are cheap to create, and are encoded only when
+//! stored.
 
 use std::sync::Arc;
 
@@ -13,11 +14,11 @@ pub struct TransactionPositions(Arc<Emitted>);
 #[derive(Clone, Debug)]
 pub(super) struct Emitted {
     pub(super) base: Arc<Base>,
-    /// Behind the transaction.
+    /// The lanes after the whole transaction.
     pub(super) lanes: Lanes,
     pub(super) commit: CommitPoint,
-    /// From where the thread is read again when the transaction was acknowledged in part: all its
-    /// rows are needed.
+    /// The thread's resume point while the transaction is partly acknowledged. A restart then needs
+    /// all of its rows.
     pub(super) inside: ResumePoint,
     pub(super) size: u64,
 }
@@ -27,8 +28,9 @@ impl TransactionPositions {
         Self(Arc::new(emitted))
     }
 
-    /// The position once the first `changes` of the transaction are acknowledged. The records of one
-    /// change bear the position before it, save its last one, which bears that behind it.
+    /// Returns the position after the first `changes` changes are acknowledged. The last record of
+    /// a change carries the position after that change, and its other records carry the position
+    /// before it.
     pub fn at(&self, changes: u64) -> Arc<dyn highwater_connector::Position> {
         Arc::new(RecordPosition { emitted: Arc::clone(&self.0), changes })
     }
@@ -38,7 +40,7 @@ impl TransactionPositions {
         Self::new(Emitted { base: Arc::clone(base), ..Emitted::clone(&self.0) })
     }
 
-    /// The position behind the transaction.
+    /// Returns the position after the whole transaction.
     pub fn last(&self) -> Arc<dyn highwater_connector::Position> {
         self.at(self.0.size)
     }

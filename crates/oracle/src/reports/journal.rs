@@ -1,4 +1,5 @@
-//! `highwater oracle journal inspect`: what a start would make of the journal, by the task's own loader.
+//! `highwater oracle journal inspect`: shows what a start would restore from the journal, using the
+//! task's own loader.
 
 use std::time::Instant;
 
@@ -11,34 +12,37 @@ use crate::transaction::journal::load::{JournalIndex, Returning, StaleChunks};
 use crate::transaction::journal::record::JournalRecord;
 use crate::{Identity, OracleError, Scn};
 
-/// What is in the journal, as the stored position sees it.
+/// The contents of the journal, evaluated against the stored position.
 #[derive(Debug, Default)]
 pub(super) struct Inspection {
     records: u64,
     bytes: u64,
     stale: StaleChunks,
     pub(super) returning: Vec<Returning>,
-    /// What the position relies on the journal for, and that does not have.
+    /// Transactions that the position lists as journaled, but that are missing or incomplete in the
+    /// journal.
     pub(super) missing: Journaled,
-    /// What a start would stop with.
+    /// The error with which a start would fail, if any.
     pub(super) damage: Option<OracleError>,
 }
 
-/// What ends a reading.
+/// An error that ends the reading of the journal.
 enum Fault {
     Log(ConnectorError),
     Damage(OracleError),
 }
 
 impl Inspection {
+    /// Reads and checks the journal.
+    ///
     /// # Errors
-    /// When the log cannot be read; damage is a finding.
+    /// Fails if the topic cannot be read. Corruption is reported in the result instead.
     pub(super) async fn of(
         settings: &Settings,
         stored: Option<&Position>,
         topics: &dyn SideTopics,
     ) -> Result<Self, ConnectorError> {
-        // By the position of a first start no chunk counts.
+        // Without a stored offset, use a first start's position, under which no chunk is valid.
         let start = ResumePoint { scn: Scn(0), address: None };
         let first = Position::first(Identity::default(), start, None, &[].into());
         let mut found = Self::default();
@@ -100,12 +104,12 @@ fn transaction(it: &Returning) -> Value {
     })
 }
 
-/// An error that is a part of a report.
+/// Formats an error as part of a report.
 pub(super) fn error(error: &OracleError) -> Value {
     json!({ "code": error.code.text(), "what": error.what, "do": error.remedy })
 }
 
-/// Reads the topic; after damage nothing more is taken.
+/// Passes each record of the topic to `take`, until `take` reports corruption.
 async fn each(
     topics: &dyn SideTopics,
     topic: &str,

@@ -1,4 +1,5 @@
-//! What an operator asks to see: the journal, the transactions that are open, and what the redo is made of.
+//! Reports for operators: the journal, open transactions, snapshots and the composition of the
+//! redo.
 
 mod journal;
 mod redo_profile;
@@ -20,13 +21,13 @@ use crate::settings::Settings;
 use journal::Inspection;
 pub use redo_profile::{RedoHour, RedoProfile};
 
-/// How long a profile mines: less than the worker waits for a report.
+/// Time limit for mining a redo profile. It is shorter than the worker's timeout for a report.
 const SAMPLING: Duration = Duration::from_secs(20);
 
-/// The report of this name, if there is one.
+/// Builds the named report. Returns `None` for an unknown name.
 ///
 /// # Errors
-/// When the offset or the log cannot be read.
+/// Fails if the offset or a topic cannot be read.
 pub(crate) async fn report(
     sessions: Arc<dyn Sessions>,
     settings: Settings,

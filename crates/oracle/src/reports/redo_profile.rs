@@ -1,4 +1,4 @@
-//! `highwater oracle redo-profile`: how much redo there is, and of which tables.
+//! `highwater oracle redo-profile`: the volume of redo, and the tables that produce it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,29 +9,29 @@ use serde_json::{Value, json};
 use crate::mining::table_filter::TableFilter;
 use crate::{Operation, RedoLog, TableName};
 
-/// Tables that are counted by themselves.
+/// Maximum number of tables counted individually.
 const COUNTED: usize = 10_000;
 
-/// Those of them that are listed.
+/// Maximum number of tables listed in the report.
 const LISTED: usize = 20;
 
-/// Inserts that make a reload.
+/// Minimum number of inserts that counts as a table reload.
 const RELOAD: u64 = 1_000;
 
-/// What a redo thread archived in an hour.
+/// The redo that one thread archived in one hour.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct RedoHour {
-    /// Its beginning, in UTC.
+    /// Start of the hour, in UTC.
     pub hour: String,
-    /// The thread.
+    /// The redo thread's number.
     pub thread: u32,
-    /// How many logs.
+    /// Number of archived logs.
     pub logs: u64,
-    /// Their size.
+    /// Total size of the logs, in bytes.
     pub bytes: u64,
 }
 
-/// Rows of LogMiner that name one table.
+/// Counts of the LogMiner rows of one table.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     rows: u64,
@@ -41,27 +41,28 @@ struct Counts {
     truncates: u64,
 }
 
-/// The redo of a database: how much was archived, and what a sample has in it.
+/// A profile of a database's redo: the archived volume per hour, and row counts from a sample of
+/// logs.
 #[derive(Debug, Default)]
 pub struct RedoProfile {
     hours: Vec<RedoHour>,
-    /// The sample.
+    /// The sampled logs.
     pub logs: Vec<RedoLog>,
-    /// Whether the time ended before the sample did.
+    /// Whether the time limit expired before the sample was fully read.
     pub is_cut: bool,
     rows: u64,
-    /// Of tables beyond those that are counted.
+    /// Number of rows of tables beyond the `COUNTED` limit.
     uncounted: u64,
     tables: BTreeMap<TableName, Counts>,
 }
 
 impl RedoProfile {
-    /// Before a row is counted.
+    /// Creates a profile with no rows counted yet.
     pub fn new(hours: Vec<RedoHour>, logs: Vec<RedoLog>) -> Self {
         Self { hours, logs, ..Self::default() }
     }
 
-    /// One more row of the sample; `ddl` is empty where it is none.
+    /// Counts one row of the sample. `ddl` is empty unless the row is a DDL.
     pub fn count(&mut self, operation: Operation, table: Option<TableName>, ddl: &str) {
         self.rows += 1;
         let Some(table) = table else { return };
@@ -72,7 +73,7 @@ impl RedoProfile {
         }
     }
 
-    /// As JSON; tables that are reloaded come first, then those with the most rows.
+    /// Returns the profile as JSON. Reloaded tables come first, then those with the most rows.
     pub fn report(&self, filter: &TableFilter) -> Value {
         let mut tables = Vec::from_iter(&self.tables);
         tables.sort_by_key(|(_, it)| (it.pattern().is_none(), Reverse(it.rows)));
@@ -85,7 +86,8 @@ impl RedoProfile {
         })
     }
 
-    /// Of the rows that name a table.
+    /// Returns the percentage of the counted table rows that belong to uncaptured tables, or `None`
+    /// if no table row was counted.
     fn uncaptured_percent(&self, filter: &TableFilter) -> Option<u64> {
         let others = self.tables.iter().filter(|(name, _)| !filter.captures(name));
         let uncaptured: u64 = others.map(|(_, it)| it.rows).sum();

@@ -96,7 +96,7 @@ struct Event {
     details: HashMap<String, String>,
 }
 
-/// The state that the ops events add up to.
+/// Snapshot state accumulated from the ops events.
 #[derive(Default)]
 struct History {
     /// The tables of each snapshot signal, by its ID.

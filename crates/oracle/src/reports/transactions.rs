@@ -1,4 +1,5 @@
-//! `highwater oracle transactions`: those that the database has open, beside those of journal and ledger.
+//! `highwater oracle transactions`: the database's open transactions, merged with the journaled and
+//! released ones.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +9,23 @@ use super::journal::{Inspection, error};
 use crate::position::Position;
 use crate::{OpenTransaction, OracleError, Scn, TransactionKey};
 
-/// Transactions that are listed: more than journal and ledger hold together, which come first.
+/// Maximum number of transactions listed. It exceeds the journaled and released ones together,
+/// which have priority.
 const LISTED: usize = 2_000;
 
-/// What is known of one.
+/// The merged information about one transaction.
 #[derive(Default)]
 struct Known {
     first: Option<Scn>,
     is_open: bool,
-    /// What the connector keeps of it beyond a restart.
+    /// The transaction's durable state in the connector: `journaled`, `missing` or `released`.
     kept: Option<&'static str>,
     changes: Option<u64>,
     user: Option<String>,
 }
 
-/// The oldest first. A database that cannot be asked is no reason to hide the rest.
+/// Builds the report, oldest transaction first. If the database cannot be queried, the other
+/// sources are still shown.
 pub(super) fn report(
     stored: Option<&Position>,
     journal: &Inspection,

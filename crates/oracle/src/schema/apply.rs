@@ -1,4 +1,4 @@
-//! What a DDL does at its place in the redo.
+//! Applies a DDL to the layout versions at its position in the redo.
 
 use std::sync::Arc;
 
@@ -7,60 +7,61 @@ use super::key::Key;
 use super::versions::{LayoutVersion, Layouts, TableVersions};
 use crate::{OracleError, RedoPoint, TableLayout, TableName};
 
-/// How much later than its own time a DDL may show in `LAST_DDL_TIME`, in microseconds: the time of a
-/// row comes from its SCN, which the database maps to times in steps of some seconds.
+/// Maximum time by which `LAST_DDL_TIME` may follow a DDL row's time, in microseconds. A row's time
+/// is derived from its SCN, which the database maps to time in steps of several seconds.
 pub const TIME_SLACK_US: i64 = 10_000_000;
 
 /// A DDL on a captured table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ddl<'a> {
-    /// Its row.
+    /// Position of the DDL row.
     pub at: RedoPoint,
     /// Time of the row, in microseconds since 1970, by the same clock as `LAST_DDL_TIME`.
     pub time_us: i64,
-    /// Its table, or the table that it concerns beside another.
+    /// The affected table, which the statement need not name.
     pub table: &'a TableName,
-    /// Its kind.
+    /// The statement's classification.
     pub class: &'a DdlClass,
-    /// Its text.
+    /// The statement's text.
     pub sql: &'a str,
 }
 
-/// What a DDL did, and so what is published.
+/// The effect of a DDL, which determines what is published.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Neither rows nor their layout changed: an ops event and no record.
+    /// Neither rows nor layout changed. Only an ops event is published.
     Seen,
-    /// A record of the statement; rows have the layout that they had.
+    /// The layout is unchanged. A DDL record is published.
     Kept,
-    /// A record that all rows are gone.
+    /// The table was truncated. A truncate record is published.
     Truncated,
-    /// A record of the statement; rows have another layout from here on.
+    /// The table has a new layout version. A DDL record is published.
     Next {
-        /// The layout.
+        /// The new layout version.
         version: Arc<LayoutVersion>,
-        /// Whether its description must be stored before the first row that names it; it was already,
-        /// when the statement is read again.
+        /// Whether the version's description must still be stored before its first row. False if
+        /// the statement is being read again.
         is_new: bool,
     },
-    /// A record of the statement; there is no table of this name any more.
+    /// No table has this name any more. A DDL record is published.
     Forgotten {
-        /// The name that its rows go on under: if that is captured, its layout is to be taken in by
-        /// [`DdlClass::Create`].
+        /// The table's new name, if it was renamed. If that name is captured, its layout must be
+        /// applied with [`DdlClass::Create`].
         renamed_to: Option<TableName>,
     },
 }
 
 impl Effect {
-    /// Whether a record of the statement is published. It depends on the statement alone, so that
-    /// reading it again gives the same records.
+    /// Returns true if a record is published for the statement. This depends only on the statement,
+    /// so reading it again yields the same records.
     pub const fn is_record(&self) -> bool {
         !matches!(self, Self::Seen)
     }
 }
 
 impl WrittenName {
-    /// The table that it means in a statement about another one.
+    /// Resolves this name in a statement about `table`, which supplies the PDB and the default
+    /// owner.
     pub fn beside(&self, table: &TableName) -> TableName {
         TableName {
             pdb: table.pdb.clone(),
@@ -70,7 +71,7 @@ impl WrittenName {
     }
 }
 
-/// What the versions of a table have to do with a DDL.
+/// The change that a DDL requires in a table's versions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Decision {
     Nothing,
@@ -80,11 +81,11 @@ enum Decision {
 }
 
 impl Layouts {
-    /// Applies a DDL. `layout` is what the dictionary says of the table now, `None` when it is gone;
-    /// it is used only where [`DdlClass::reads_layout`].
+    /// Applies a DDL. `layout` is the table's current layout in the dictionary, or `None` if the
+    /// table is gone. It is used only if [`DdlClass::reads_layout`] is true.
     ///
     /// # Errors
-    /// CDC-3001 when the table has no key any more.
+    /// Fails with CDC-3001 if the table no longer has a key.
     pub fn apply(
         &mut self,
         ddl: &Ddl<'_>,
@@ -121,13 +122,13 @@ impl Layouts {
         }
     }
 
-    /// A layout with the key that the rules choose for it.
+    /// Returns a layout together with the key that the rules choose for it.
     pub(crate) fn keyed(&self, layout: TableLayout) -> Result<(TableLayout, Key), OracleError> {
         let key = self.rules.choose(&layout, |column| self.is_excluded(&layout.name, column))?;
         Ok((layout, key))
     }
 
-    /// Changes that were staged before keep their versions.
+    /// Clears a table's current version. Changes that are already buffered keep their versions.
     fn forget(&mut self, table: &TableName, renamed_to: Option<TableName>) -> Effect {
         if let Some(versions) = self.tables.get_mut(table) {
             versions.set_current(None);

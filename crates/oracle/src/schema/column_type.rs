@@ -1,4 +1,4 @@
-//! Types of columns, read from the text that the dictionary has for them.
+//! Column types, parsed from their names in the data dictionary.
 
 use crate::ColumnLayout;
 
@@ -25,7 +25,7 @@ pub enum ColumnType {
     Date,
     /// TIMESTAMP without a zone.
     Timestamp {
-        /// Digits of the fraction, where the text says it.
+        /// Number of fractional digits, if the type name gives it.
         digits: Option<u8>,
     },
     /// TIMESTAMP WITH TIME ZONE.
@@ -62,12 +62,12 @@ pub enum ColumnType {
     RowId,
     /// UROWID.
     Urowid,
-    /// Any other, such as a type of a user; its text.
+    /// Any other type, such as a user-defined one, with its name.
     Unknown(String),
 }
 
 impl ColumnType {
-    /// Reads the dictionary's text, such as `TIMESTAMP(6) WITH TIME ZONE`.
+    /// Parses a type name from the dictionary, such as `TIMESTAMP(6) WITH TIME ZONE`.
     pub fn of(text: &str) -> Self {
         let name = text.trim().to_ascii_uppercase();
         if let Some(rest) = name.strip_prefix("TIMESTAMP") {
@@ -102,7 +102,8 @@ impl ColumnType {
         }
     }
 
-    /// Whether it is a large object, which redo gives in pieces and no WHERE ever names.
+    /// Returns true for a large object type. Its values arrive in pieces and never appear in a
+    /// WHERE clause.
     pub const fn is_lob(&self) -> bool {
         matches!(self, Self::Clob | Self::Nclob | Self::Blob | Self::XmlType)
     }
@@ -112,25 +113,29 @@ impl ColumnType {
         matches!(self, Self::Nchar | Self::Nvarchar2 | Self::Nclob)
     }
 
-    /// Whether a value of it can be part of a key: it must be in the WHERE of every change.
+    /// Returns true if the type can be part of a key, which requires its values to appear in the
+    /// WHERE clause of every change.
     pub const fn can_be_key(&self) -> bool {
         self.can_be_read() && !self.is_lob() && !matches!(self, Self::Long | Self::LongRaw)
     }
 
-    /// Whether rows can be looked up and ordered by the text of a value. National characters need not exist in the
-    /// character set of a bind; one instant has many texts with a zone, and a binary fraction none that is exact.
+    /// Returns true if rows can be looked up and ordered by a value's text.
+    ///
+    /// That excludes national types, whose characters may not exist in a bind's character set. It
+    /// also excludes zoned timestamps, where one instant has many texts, and binary floats, which
+    /// have no exact text.
     pub const fn can_be_compared(&self) -> bool {
         use ColumnType::{Char, Date, Number, Raw, Timestamp, Varchar2};
         matches!(self, Number | Varchar2 | Char | Date | Timestamp { .. } | Raw)
     }
 
-    /// Whether LogMiner gives its values in a form that is read.
+    /// Returns true if LogMiner returns the type's values in a form that the connector can parse.
     pub const fn can_be_read(&self) -> bool {
         !matches!(self, Self::Bfile | Self::Boolean | Self::Json | Self::Vector | Self::Unknown(_))
     }
 }
 
-/// What follows `TIMESTAMP`.
+/// Parses the part of a type name after `TIMESTAMP`.
 fn timestamp(rest: &str) -> ColumnType {
     match rest {
         _ if rest.contains("LOCAL TIME ZONE") => ColumnType::TimestampWithLocalTimeZone,
@@ -142,7 +147,8 @@ fn timestamp(rest: &str) -> ColumnType {
     }
 }
 
-/// `VARCHAR2` of `VARCHAR2(30 CHAR)`, `INTERVAL DAY` of `INTERVAL DAY(2) TO SECOND(6)`.
+/// Returns a type name without its size: `VARCHAR2` for `VARCHAR2(30 CHAR)`, and `INTERVAL DAY` for
+/// `INTERVAL DAY(2) TO SECOND(6)`.
 fn before_size(name: &str) -> &str {
     let name = name.split_once('(').map_or(name, |(name, _)| name);
     name.split_once(" TO ").map_or(name, |(name, _)| name).trim_end()
@@ -182,12 +188,12 @@ impl ColumnLayout {
         }
     }
 
-    /// Its type.
+    /// Returns the column's parsed type.
     pub fn column_type(&self) -> ColumnType {
         ColumnType::of(&self.type_name)
     }
 
-    /// Its type as somebody would declare it, such as `NUMBER(10,2)`.
+    /// Returns the column's type as written in DDL, such as `NUMBER(10,2)`.
     pub fn declared_type(&self) -> String {
         let name = self.type_name.trim();
         let has_size = name.contains('(');
@@ -213,8 +219,8 @@ impl ColumnLayout {
         }
     }
 
-    /// Whether it is a whole number of at most 18 digits, which every reader of JSON numbers of 64 bits
-    /// takes as it is.
+    /// Returns true for an integer of at most 18 digits, which any JSON reader with 64-bit integers
+    /// reads exactly.
     pub fn is_integer(&self) -> bool {
         let (Some(precision), scale) = (self.precision, self.scale.unwrap_or(0)) else {
             return false;

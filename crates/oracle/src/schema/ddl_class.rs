@@ -1,53 +1,55 @@
-//! What kind of DDL a statement is: its first words decide. What it did is read from the dictionary.
+//! Classifies a DDL statement by its first words. Its actual effect is read from the dictionary.
 
 use super::ddl_words::{Word, Words, words};
 
-/// A name as a statement writes it.
+/// An object name as written in a statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WrittenName {
-    /// Owner; `None` where the statement leaves it to its session.
+    /// The owner. `None` if the statement relies on the session's schema.
     pub owner: Option<String>,
-    /// Name, as the dictionary has it.
+    /// The object's name, in the dictionary's spelling.
     pub name: String,
 }
 
 /// The kind of a DDL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DdlClass {
-    /// A table is new, or back from the recycle bin.
+    /// A table was created or restored from the recycle bin.
     Create,
     /// Columns of a table changed.
     Columns,
-    /// Constraints of a table changed, so its key may have.
+    /// A table's constraints changed, so its key may have changed.
     Constraints,
     /// Supplemental logging of a table changed.
     Logging,
-    /// A table has another name.
+    /// A table was renamed.
     Rename {
-        /// The new one.
+        /// The new name.
         to: WrittenName,
     },
-    /// Partitions of a table changed, and with them its object numbers and perhaps its rows.
+    /// A table's partitions changed, which affects its object numbers and possibly its rows.
     Partition,
-    /// All rows of a table are gone.
+    /// A table was truncated.
     Truncate,
-    /// A table is gone.
+    /// A table was dropped.
     Drop,
-    /// A unique index came or went, so the key of a table may be another.
+    /// A unique index was created, or an index was dropped or altered, so a table's key may have
+    /// changed.
     Index {
-        /// The index.
+        /// The index's name.
         index: WrittenName,
-        /// Its table, where the statement names it.
+        /// The indexed table, if the statement names it.
         on: Option<WrittenName>,
     },
     /// Neither rows nor their layout changed.
     NoChange,
-    /// Not known: objects and layout are looked up again, and consumers are told the statement.
+    /// An unrecognized statement. Objects and layout are looked up again, and the statement is
+    /// published to consumers.
     Unknown,
 }
 
 impl DdlClass {
-    /// Whether the layout of the table must be read to know what the statement did.
+    /// Returns true if the table's layout must be read to learn the statement's effect.
     pub const fn reads_layout(&self) -> bool {
         matches!(
             self,
@@ -60,7 +62,7 @@ impl DdlClass {
         )
     }
 
-    /// Its name in records and events.
+    /// Returns the class's name as used in records and events.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -78,8 +80,8 @@ impl DdlClass {
     }
 }
 
-/// Words between CREATE and TABLE that may belong to another kind of object, whose text goes on as it
-/// likes (`CREATE TYPE t AS TABLE OF NUMBER`).
+/// Object kinds whose definition is free text that may contain TABLE, as in
+/// `CREATE TYPE t AS TABLE OF NUMBER`.
 const OBJECTS_WITH_TEXT: [&str; 10] = [
     "CONTEXT",
     "FUNCTION",
@@ -92,12 +94,12 @@ const OBJECTS_WITH_TEXT: [&str; 10] = [
     "TYPE",
     "VIEW",
 ];
-/// How many words may stand between CREATE and TABLE; no release has more than five.
+/// Maximum number of words searched between CREATE and TABLE. No release has more than five.
 const LONGEST_PREFIX: usize = 8;
 const CONSTRAINTS: [&str; 5] = ["CONSTRAINT", "PRIMARY", "UNIQUE", "FOREIGN", "CHECK"];
 pub(super) const PARTITIONS: [&str; 4] =
     ["PARTITION", "PARTITIONS", "SUBPARTITION", "SUBPARTITIONS"];
-/// First words of an ALTER TABLE that says how rows are stored or may be used, not what they are.
+/// First words of ALTER TABLE clauses that affect only storage or access, not the rows' layout.
 const STORAGE: [&str; 49] = [
     "ACCESS",
     "ALLOCATE",
@@ -150,7 +152,7 @@ const STORAGE: [&str; 49] = [
     "UPGRADE",
 ];
 
-/// The kind of a statement.
+/// Classifies a DDL statement.
 pub fn classify(sql: &str) -> DdlClass {
     let mut rest = words(sql);
     let Some(Word::Plain(verb)) = rest.next() else { return DdlClass::Unknown };
@@ -184,7 +186,7 @@ enum Object {
     Other,
 }
 
-/// Reads on to behind the words that name a kind of object.
+/// Consumes the words that name an object kind, and returns that kind.
 fn object(rest: &mut Words<'_>) -> Object {
     let mut is_unique = false;
     let mut is_materialized = false;
@@ -193,7 +195,7 @@ fn object(rest: &mut Words<'_>) -> Object {
         match word {
             Word::Plain(word) if word == "TABLE" => return Object::Table,
             Word::Plain(word) if word == "MATERIALIZED" => is_materialized = true,
-            // The rows of a materialized view are those of a table of its name.
+            // A materialized view stores its rows in a table of the same name.
             Word::Plain(word) if word == "VIEW" && is_materialized => return view(rest),
             Word::Plain(word) if word == "UNIQUE" => is_unique = true,
             Word::Plain(word) if word == "INDEX" && is_unique => return Object::UniqueIndex,
@@ -232,7 +234,8 @@ fn drop_object(mut rest: Words<'_>) -> DdlClass {
     }
 }
 
-/// A materialized view may leave its table behind (PRESERVE TABLE).
+/// Classifies a DROP of a table or materialized view. With PRESERVE TABLE, the view's table
+/// remains.
 fn table_gone(mut rest: Words<'_>) -> DdlClass {
     let is_named = name(&mut rest).is_some();
     if is_named && begins_with(&rest, &["PRESERVE"]) { DdlClass::NoChange } else { DdlClass::Drop }
@@ -252,7 +255,8 @@ fn renamed(to: Option<WrittenName>) -> DdlClass {
     to.map_or(DdlClass::Unknown, |to| DdlClass::Rename { to })
 }
 
-/// Out of the recycle bin a table comes back whole; to an SCN its rows are changed one by one.
+/// Classifies a FLASHBACK. A restore from the recycle bin creates the table, whereas a flashback to
+/// an SCN changes its rows one by one.
 fn flashback(mut rest: Words<'_>) -> DdlClass {
     match rest.next() {
         Some(word) if word.is("TABLE") && rest.any(|word| word.is("DROP")) => DdlClass::Create,
@@ -268,7 +272,8 @@ fn alter(mut rest: Words<'_>) -> DdlClass {
     }
 }
 
-/// A key is the first index by name of those that can be used.
+/// Classifies an ALTER INDEX. The key is the first usable index by name, so a rename, a rebuild or
+/// UNUSABLE may change it.
 fn alter_index(rest: Words<'_>) -> DdlClass {
     let mut after = rest.clone();
     let is_other = name(&mut after)
@@ -302,7 +307,7 @@ fn begins_with(rest: &Words<'_>, keywords: &[&str]) -> bool {
     rest.clone().next().is_some_and(|word| word.is_any(keywords))
 }
 
-/// Inside parentheses there are columns and constraints, or either.
+/// Classifies ALTER TABLE ADD. Parentheses may contain columns, constraints or both.
 fn add(mut rest: Words<'_>) -> DdlClass {
     match rest.next() {
         Some(Word::Open) if begins_with(&rest, &CONSTRAINTS) => DdlClass::Constraints,
@@ -354,7 +359,7 @@ fn rename_part(mut rest: Words<'_>) -> DdlClass {
     }
 }
 
-/// What is not about unused columns is about partitions that the table shall have.
+/// Classifies ALTER TABLE SET, which concerns either unused columns or future partitions.
 fn set(mut rest: Words<'_>) -> DdlClass {
     match rest.next() {
         Some(word) if word.is("UNUSED") => DdlClass::Columns,
@@ -368,22 +373,22 @@ fn set(mut rest: Words<'_>) -> DdlClass {
 fn enable(rest: Words<'_>) -> DdlClass {
     match rest.clone().find(|word| !word.is_any(&["VALIDATE", "NOVALIDATE"])) {
         Some(word) if word.is_any(&CONSTRAINTS) => DdlClass::Constraints,
-        // LOGICAL REPLICATION says what is logged beside the changed columns.
+        // LOGICAL REPLICATION controls supplemental logging.
         Some(word) if word.is("LOGICAL") => DdlClass::Logging,
         Some(_) => DdlClass::NoChange,
         None => DdlClass::Unknown,
     }
 }
 
-/// Clauses of storage may be followed by others. Policies, archives and rules of deletion have words of
-/// their own behind them.
+/// Classifies a storage clause, which column clauses may follow. In policies, archives and deletion
+/// rules, words such as ADD and DROP belong to the clause itself.
 fn storage(verb: &str, clauses: Words<'_>) -> DdlClass {
     let is_alone = matches!(verb, "ILM" | "NO" | "ANNOTATIONS");
     let is_more = !is_alone && outside(clauses).any(|word| word.is_any(&["ADD", "MODIFY", "DROP"]));
     if is_more { DdlClass::Columns } else { DdlClass::NoChange }
 }
 
-/// The words outside of parentheses.
+/// Returns the words outside parentheses.
 fn outside(words: Words<'_>) -> impl Iterator<Item = Word> {
     let mut depth = 0_usize;
     words.filter(move |word| {
@@ -396,7 +401,7 @@ fn outside(words: Words<'_>) -> impl Iterator<Item = Word> {
     })
 }
 
-/// The name that comes next.
+/// Parses the next name, skipping IF EXISTS or IF NOT EXISTS.
 fn name(rest: &mut Words<'_>) -> Option<WrittenName> {
     skip_condition(rest);
     let mut parts = rest.next()?.into_name()?;

@@ -1,14 +1,15 @@
-//! Whether a DDL may change which objects there are, so that their numbers have to be resolved again.
+//! Decides whether a DDL may change the set of objects, so that object numbers must be resolved
+//! again.
 
 use super::ddl_class::{DdlClass, PARTITIONS, classify};
 use super::ddl_words::{Word, words};
 
-/// Statements of these never change an object.
+/// Verbs of statements that never change an object.
 const HARMLESS: [&str; 8] =
     ["COMMENT", "GRANT", "REVOKE", "ANALYZE", "AUDIT", "NOAUDIT", "ASSOCIATE", "DISASSOCIATE"];
 
-/// What is created, altered or dropped and is no table, nor brings one along. A materialized view does,
-/// and a user or a tablespace takes its tables with it.
+/// Object kinds that are not tables and contain none. A materialized view has a table, and dropping
+/// a user or tablespace drops its tables, so those are not listed.
 const NOT_TABLES: [&str; 17] = [
     "CONTEXT",
     "DIMENSION",
@@ -29,7 +30,7 @@ const NOT_TABLES: [&str; 17] = [
     "VIEW",
 ];
 
-/// Words between CREATE, ALTER or DROP and what it is about.
+/// Words that may appear between CREATE, ALTER or DROP and the object kind.
 const MODIFIERS: [&str; 16] = [
     "BITMAP",
     "EDITIONABLE",
@@ -49,9 +50,9 @@ const MODIFIERS: [&str; 16] = [
     "UNIQUE",
 ];
 
-/// Whether object numbers have to be resolved again behind a statement. Only what is known to change none
-/// is taken for that: a question too many costs a moment, and rows of an object that nobody asks for are
-/// lost.
+/// Returns true if object numbers must be resolved again after a statement. Only statements known
+/// to be harmless return false. A needless lookup costs little, but the rows of an object that is
+/// not queried are lost.
 pub fn refreshes_objects(sql: &str) -> bool {
     match classify(sql) {
         DdlClass::Create
@@ -65,7 +66,8 @@ pub fn refreshes_objects(sql: &str) -> bool {
     }
 }
 
-/// A partition has a number of its own, and a nested table is stored in a table of its own.
+/// Returns true if a statement mentions partitions or nested tables, which have their own object
+/// numbers.
 fn names_objects(sql: &str) -> bool {
     words(sql).any(|word| word.is_any(&PARTITIONS) || word.is("NESTED"))
 }

@@ -1,11 +1,11 @@
-//! Words of a DDL statement: enough to tell what kind it is, and no grammar.
+//! A tokenizer for DDL statements that is just sufficient to classify them.
 
-/// A word of a statement. Literals, comments, hints and other signs are no words.
+/// A token of a statement. Literals, comments, hints and other punctuation are skipped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Word {
-    /// Unquoted and without an owner, in capitals: a keyword or a name.
+    /// An unquoted, unqualified keyword or name, in upper case.
     Plain(String),
-    /// A name that was quoted or has an owner, by its parts: never a keyword.
+    /// The parts of a quoted or qualified name. It is never a keyword.
     Name(Vec<String>),
     /// `(`.
     Open,
@@ -14,17 +14,17 @@ pub enum Word {
 }
 
 impl Word {
-    /// Whether it is this keyword.
+    /// Returns true if the word is this keyword.
     pub fn is(&self, keyword: &str) -> bool {
         matches!(self, Self::Plain(word) if word == keyword)
     }
 
-    /// Whether it is one of these keywords.
+    /// Returns true if the word is one of these keywords.
     pub fn is_any(&self, keywords: &[&str]) -> bool {
         matches!(self, Self::Plain(word) if keywords.contains(&word.as_str()))
     }
 
-    /// Its parts, read as a name; `None` for a parenthesis.
+    /// Returns the word's parts as a name, or `None` for a parenthesis.
     pub fn into_name(self) -> Option<Vec<String>> {
         match self {
             Self::Plain(word) => Some(vec![word]),
@@ -40,7 +40,8 @@ pub struct Words<'a> {
     rest: &'a str,
 }
 
-/// Reads a statement. Whatever the text, it ends; what is never closed reaches to the end.
+/// Tokenizes a statement. It terminates on any input; an unclosed quote or comment extends to the
+/// end.
 pub const fn words(sql: &str) -> Words<'_> {
     Words { rest: sql }
 }
@@ -75,7 +76,8 @@ impl Words<'_> {
         self.rest = self.rest.get(bytes..).unwrap_or_default();
     }
 
-    /// A word that begins with a letter; none where that was the mark of a literal (`N'x'`, `q'[x]'`).
+    /// Reads a word that begins with a letter. Returns `None` if it is the prefix of a literal
+    /// (`N'x'`, `q'[x]'`), which is skipped.
     fn word(&mut self) -> Option<Word> {
         let (word, after) = split_word(self.rest);
         let Some(literal) = after.strip_prefix('\'') else { return Some(self.name()) };
@@ -87,7 +89,7 @@ impl Words<'_> {
         None
     }
 
-    /// A name with all its parts, or a word without any.
+    /// Reads a plain word, or a name with all its parts.
     fn name(&mut self) -> Word {
         let is_quoted = self.rest.starts_with('"');
         let first = self.part();
@@ -114,7 +116,7 @@ impl Words<'_> {
     }
 }
 
-/// What a name may be made of without quotes.
+/// Returns true for a character allowed in an unquoted name.
 fn is_letter(letter: char) -> bool {
     letter.is_alphanumeric() || matches!(letter, '_' | '$' | '#')
 }
@@ -123,7 +125,8 @@ fn split_word(text: &str) -> (&str, &str) {
     text.split_at(text.find(|letter| !is_letter(letter)).unwrap_or(text.len()))
 }
 
-/// Oracle takes blanks and comments around the dot of a name.
+/// Returns the text after the dot of a qualified name. Oracle allows whitespace and comments around
+/// the dot.
 fn after_dot(text: &str) -> Option<&str> {
     let after = after_blanks(after_blanks(text).strip_prefix('.')?);
     after.starts_with(|letter| letter == '"' || is_letter(letter)).then_some(after)
@@ -143,7 +146,7 @@ fn after_blanks(mut text: &str) -> &str {
     }
 }
 
-/// Behind the closing quote; a doubled one stands for itself.
+/// Returns the text after the closing quote. A doubled quote is an escape.
 fn after_quoted(mut text: &str, quote: char) -> &str {
     while let Some((_, after)) = text.split_once(quote) {
         match after.strip_prefix(quote) {
@@ -154,7 +157,7 @@ fn after_quoted(mut text: &str, quote: char) -> &str {
     ""
 }
 
-/// Behind `q'[...]'`, whose text ends with the partner of its first letter and a quote.
+/// Returns the text after a `q'[...]'` literal, which ends with the matching delimiter and a quote.
 fn after_alternative_quote(text: &str) -> &str {
     let mut letters = text.chars();
     let Some(open) = letters.next() else { return "" };
@@ -222,7 +225,7 @@ mod tests {
             prop_assert!(words(&sql).count() <= sql.len());
         }
 
-        /// Words between comments, literals and blanks are found whatever stands around them.
+        /// Words are found whatever comments, literals and whitespace surround them.
         #[test]
         fn what_is_no_word_hides_none(
             noise in prop::collection::vec(

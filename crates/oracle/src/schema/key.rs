@@ -1,15 +1,15 @@
-//! Which columns are the key of a table's records.
+//! Chooses the key columns of a table's records.
 
 use crate::{Code, ColumnLayout, OracleError, TableLayout, TableName};
 
-/// Where a key comes from.
+/// The origin of a table's record key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeySource {
     /// `cdc.key.columns`.
     Override,
     /// The primary key.
     PrimaryKey,
-    /// The first unique index by name all of whose columns are NOT NULL; its name.
+    /// The named unique index: the first by name whose columns are all NOT NULL.
     UniqueIndex(String),
     /// The ROWID: there is no key, and `cdc.key.missing` is `rowid`.
     RowId,
@@ -20,16 +20,16 @@ pub enum KeySource {
 /// The key of a table's records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Key {
-    /// See [`KeySource`].
+    /// The origin of the key.
     pub source: KeySource,
-    /// Its columns, in order; empty without any.
+    /// The key columns in order. Empty for a ROWID key or no key.
     pub columns: Vec<String>,
 }
 
-/// What to do with a table that has no key.
+/// Policy for a table that has no key (`cdc.key.missing`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MissingKey {
-    /// Stop.
+    /// Stop the task.
     #[default]
     Fail,
     /// Key records by ROWID.
@@ -45,7 +45,7 @@ struct Override {
     columns: Vec<String>,
 }
 
-/// How keys are chosen.
+/// The configured rules for choosing record keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyRules {
     overrides: Vec<Override>,
@@ -53,11 +53,11 @@ pub struct KeyRules {
 }
 
 impl KeyRules {
-    /// Reads `cdc.key.columns` (`SCHEMA.TABLE:COL1,COL2;...`, with or without the pluggable database
-    /// in front, names in any case).
+    /// Parses `cdc.key.columns` (`SCHEMA.TABLE:COL1,COL2;...`). The PDB prefix is optional, and
+    /// names are case-insensitive.
     ///
     /// # Errors
-    /// What is wrong with the text.
+    /// Returns a message if an entry is malformed or a table appears twice.
     pub fn parse(overrides: &str, missing: MissingKey) -> Result<Self, String> {
         let items = overrides.split(';').map(str::trim).filter(|item| !item.is_empty());
         let overrides: Vec<Override> = items.map(parse_override).collect::<Result<_, _>>()?;
@@ -69,11 +69,11 @@ impl KeyRules {
         Ok(Self { overrides, missing })
     }
 
-    /// The key of a table. `is_excluded` says which of its columns are not captured.
+    /// Chooses a table's key. `is_excluded` identifies the columns that are not captured.
     ///
     /// # Errors
-    /// CDC-3001 when there is none and none may be missing, or a column of it does not exist, is
-    /// excluded, or cannot be part of a key.
+    /// Fails with CDC-3001 if a required key is missing, or if a key column does not exist, is
+    /// excluded or has an unsuitable type.
     pub fn choose(
         &self,
         layout: &TableLayout,
@@ -97,7 +97,7 @@ impl KeyRules {
         Ok(key)
     }
 
-    /// Whether a key that was chosen earlier can still come from these rules.
+    /// Returns true if a previously chosen key is still consistent with these rules.
     pub fn allow(&self, table: &TableName, key: &Key) -> bool {
         let override_fits = match (self.override_of(table), &key.source) {
             (Some(chosen), KeySource::Override) => {
@@ -158,7 +158,8 @@ fn same(left: &str, right: &str) -> bool {
     left.to_uppercase() == right.to_uppercase()
 }
 
-/// A column under the dictionary's name; under the given one where there is no such column.
+/// Returns a column's name in the dictionary's spelling, or `name` itself if there is no such
+/// column.
 fn in_layout(layout: &TableLayout, name: &str) -> String {
     let exact = layout.columns.iter().find(|column| column.name == name);
     let any_case = || layout.columns.iter().find(|column| same(&column.name, name));

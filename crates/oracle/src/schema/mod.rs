@@ -1,8 +1,8 @@
-//! Layouts of captured tables by version, and what a DDL does to them.
+//! Versioned layouts of captured tables, and the effect of DDL on them.
 //!
-//! A layout always comes from the dictionary; the text of a DDL only says that there is something to
-//! look at. Each change keeps the version that was current where its row stood, so what was staged
-//! before a DDL is decoded as it was then.
+//! A layout always comes from the dictionary; a DDL's text only triggers the lookup. Each change
+//! keeps the version that was current at its row, so a change buffered before a DDL is decoded with
+//! the old layout.
 
 pub mod apply;
 pub mod column_type;

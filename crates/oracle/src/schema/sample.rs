@@ -1,4 +1,4 @@
-//! Layouts, versions and points of tests.
+//! Test fixtures: layouts, versions and redo points.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) fn column(name: &str) -> ColumnLayout {
     }
 }
 
-/// HR.T with these columns; the first is the primary key. Its last DDL was at time 0.
+/// Returns `HR.T` with these columns. The first is the primary key, and the last DDL was at time 0.
 pub(crate) fn layout(columns: &[&str]) -> TableLayout {
     TableLayout {
         name: table(),
@@ -41,7 +41,7 @@ pub(crate) fn index(name: &str, columns: &[&str]) -> UniqueIndex {
     UniqueIndex { name: name.to_owned(), columns }
 }
 
-/// A version of HR.T with the column ID that was read at a start.
+/// Returns a version of `HR.T` with the column `ID`, as read at startup.
 pub(crate) fn version(number: u32, from: u64) -> LayoutVersion {
     LayoutVersion {
         table: table(),
@@ -67,13 +67,13 @@ fn address(block: u64) -> RedoAddress {
     RedoAddress { block, ..RedoAddress::start_of_log(7) }
 }
 
-/// A place without thread: an SCN, and the block of an address.
+/// Returns a cursor without a thread, at an SCN and optionally a block.
 pub(crate) fn cursor(scn: u64, block: Option<u64>) -> Cursor {
     let marks = block.map_or(Marks::None, |block| Marks::AnyThread(address(block)));
     Cursor { scn: Scn(scn), marks }
 }
 
-/// A place with a block in each of these threads.
+/// Returns a cursor with a mark at the given block in each thread.
 pub(crate) fn threads(scn: u64, marks: &[(u32, u64)]) -> Cursor {
     let marks = marks.iter().map(|(thread, block)| (RedoThread(*thread), address(*block)));
     Cursor { scn: Scn(scn), marks: Marks::Threads(marks.collect()) }

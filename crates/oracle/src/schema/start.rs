@@ -1,4 +1,4 @@
-//! Layouts at a start: those that are stored, held against the dictionary.
+//! Reconciles the stored layouts with the dictionary at startup.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use super::key::Key;
 use super::versions::{LayoutVersion, Layouts, TableVersions, move_position};
 use crate::{Code, Cursor, Marks, OracleError, Scn, TableLayout, TableName};
 
-/// When the last DDL on a table was, [`TIME_SLACK_US`](super::TIME_SLACK_US) added.
+/// The time of a table's last DDL, plus [`TIME_SLACK_US`](super::TIME_SLACK_US).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LastDdl {
-    /// Longer ago than the database maps times to SCNs (ORA-08180), which is several days.
+    /// Too long ago for the database to map it to an SCN (ORA-08180), which means several days.
     LongAgo,
     /// At this SCN (`TIMESTAMP_TO_SCN`).
     At(Scn),
@@ -21,20 +21,20 @@ impl LastDdl {
     }
 }
 
-/// What becomes of the stored layout of a table.
+/// The decision about a stored layout that differs from the dictionary.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Verdict {
-    /// It holds; what differs came after, and its DDL will be read.
+    /// Keep the stored layout. The DDL that explains the difference is still to be mined.
     Keep,
-    /// The dictionary's holds from here on.
+    /// Use the dictionary's layout from now on.
     Adopt,
-    /// They differ, and no DDL ahead explains it.
+    /// The layouts differ, and no unread DDL explains it.
     Mismatch,
 }
 
 impl Layouts {
-    /// Takes in what is stored. Later versions whose key the rules of today would not choose are left
-    /// out, so that their DDL reads the dictionary again.
+    /// Loads the stored versions. Versions after `resume` whose key the current rules would not
+    /// choose are dropped, so that their DDL reads the dictionary again.
     pub fn restore(&mut self, stored: impl IntoIterator<Item = LayoutVersion>, resume: &Cursor) {
         for version in stored {
             let is_useful =
@@ -49,12 +49,12 @@ impl Layouts {
         self.prune(resume);
     }
 
-    /// Begins to capture a table, or goes on with it. Gives a new version where there is one, which
-    /// must be stored before a row names it.
+    /// Starts or resumes capturing a table. Returns a new version if one is needed; it must be
+    /// stored before any row refers to it.
     ///
     /// # Errors
-    /// CDC-6003 when the stored layout and the dictionary differ and no DDL ahead explains it;
-    /// CDC-3001 when the table has no key.
+    /// Fails with CDC-6003 if the stored layout differs from the dictionary and no unread DDL
+    /// explains it, and with CDC-3001 if the table has no key.
     pub fn begin(
         &mut self,
         layout: TableLayout,
@@ -66,8 +66,9 @@ impl Layouts {
         let rules = self.rules.clone();
         let versions = self.tables.entry(layout.name.clone()).or_default();
         let Some(current) = versions.current() else {
-            // It holds since the last DDL: rows of private strands, and of a position that was moved back, lie
-            // before the start. What lies before a DDL ahead has no layout that is known.
+            // The layout applies since the last DDL, because rows of private strands or of a
+            // rewound position may precede the start. Rows before an unread DDL have no known
+            // layout.
             let from = match last_ddl {
                 LastDdl::At(ddl) => ddl,
                 LastDdl::LongAgo if versions.all().is_empty() => Scn(0),
@@ -90,8 +91,9 @@ impl Layouts {
     }
 }
 
-/// Decided by what differs: a key may be another because the configuration is, and a position without
-/// addresses was set by hand, so that what lies before it is nobody's concern.
+/// Decides between the stored layout and the dictionary's. A key may differ because the
+/// configuration changed. A position without addresses was set by hand, so DDL before it does not
+/// matter.
 fn verdict(
     current: &LayoutVersion,
     layout: &TableLayout,

@@ -1,5 +1,5 @@
-//! Versions as records of the schema topic. What a table description says to everybody leaves out columns
-//! that are not captured; its notes hold the whole version for this source.
+//! Stores layout versions as table descriptions in the schema topic. The public part of a
+//! description omits uncaptured columns, and its notes hold the complete version for this source.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use crate::{
     TableName,
 };
 
-/// The notes of a description. Numbers of 64 bits are texts.
+/// The source-specific notes of a description. 64-bit numbers are stored as text.
 #[derive(Serialize, Deserialize)]
 struct Notes<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ struct StoredPoint {
 }
 
 impl TableName {
-    /// Its name in descriptions, whose parts never run together.
+    /// Returns the table's name as used in descriptions, in a form whose parts are unambiguous.
     pub fn described(&self) -> String {
         match &self.pdb {
             Some(pdb) => contained_name(pdb, &self.owner, &self.table),
@@ -68,8 +68,8 @@ impl TableName {
 }
 
 impl LayoutVersion {
-    /// The record that stores it. It holds from this position text and event index on; `is_excluded`
-    /// says which columns are not captured.
+    /// Returns the description that stores this version. It applies from the given position text
+    /// and event index. `is_excluded` identifies the columns that are not captured.
     pub fn description(
         &self,
         (from_position, from_index): (&str, u64),
@@ -82,15 +82,15 @@ impl LayoutVersion {
             from_position: from_position.to_owned(),
             from_index,
             columns: captured.map(|column| self.described(column)).collect(),
-            // Texts and numbers always serialise.
+            // Strings and numbers always serialize.
             notes: serde_json::to_value(self.notes()).ok(),
         }
     }
 
-    /// Reads a stored description.
+    /// Parses a stored description.
     ///
     /// # Errors
-    /// CDC-6003 when it is none that this source has written.
+    /// Fails with CDC-6003 if this source did not write it.
     pub fn read(description: &TableDescription) -> Result<Self, OracleError> {
         read(description).ok_or_else(|| {
             let TableDescription { table, version, .. } = description;
@@ -144,8 +144,8 @@ impl LayoutVersion {
 }
 
 impl ColumnLayout {
-    /// The JSON primitive that its values have in images: whole numbers of at most 18 digits and binary
-    /// floating point are numbers, all else is the source's text.
+    /// Returns the JSON type of the column's values. Integers of at most 18 digits and binary
+    /// floats are numbers, and everything else is the source's text.
     pub fn json_type(&self) -> &'static str {
         let is_number = self.is_integer()
             || matches!(self.column_type(), ColumnType::BinaryFloat | ColumnType::BinaryDouble);

@@ -1,4 +1,4 @@
-//! The layouts that a captured table had, by version, and the one that a row is decoded with.
+//! The layout versions of each captured table, and the choice of the version that decodes a row.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,41 +12,43 @@ use crate::{
     TableLayout, TableName,
 };
 
-/// A layout that the rows of a table have from a point on.
+/// One version of a table's layout, valid from a given SCN.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LayoutVersion {
     /// The table.
     pub table: TableName,
-    /// Number, from 1, never given twice to a table of this name.
+    /// The version number, starting at 1. It is never reused for the same table name.
     pub number: u32,
-    /// First SCN whose rows have it.
+    /// First SCN at which rows have this layout.
     pub from: Scn,
-    /// Row of the DDL that began it; `None` where the dictionary was read at a start.
+    /// Position of the DDL that created this version. `None` if it was read from the dictionary at
+    /// startup.
     pub ddl: Option<RedoPoint>,
-    /// Whether the dictionary was read before any later DDL on the table. If not, rows up to the next
-    /// version may have had yet another layout.
+    /// Whether the dictionary was read before any later DDL on the table. If not, rows up to the
+    /// next version may have a different layout.
     pub is_exact: bool,
-    /// See [`TableLayout::columns`].
+    /// The columns, ordered as in [`TableLayout::columns`].
     pub columns: Vec<ColumnLayout>,
-    /// See [`Key`].
+    /// The record key.
     pub key: Key,
-    /// See [`SupplementalLogging`].
+    /// The table's supplemental logging level.
     pub logging: SupplementalLogging,
 }
 
 impl LayoutVersion {
-    /// The column of this name.
+    /// Returns the column with this name.
     pub fn column(&self, name: &str) -> Option<&ColumnLayout> {
         self.columns.iter().find(|column| column.name == name)
     }
 
-    /// Whether a table with this layout and key needs no other version.
+    /// Returns true if this version has the given columns, key and logging, so that no new version
+    /// is needed.
     pub(crate) fn fits(&self, layout: &TableLayout, key: &Key) -> bool {
         self.columns == layout.columns && self.key == *key && self.logging == layout.logging
     }
 
-    /// Whether it held where reading goes on. By address where both have one, since redo of a private
-    /// strand is late in the log under its old SCN.
+    /// Returns true if this version began at or before the cursor. Compares addresses if both have
+    /// one, because a private strand's redo reaches the log late, under its old SCN.
     pub(crate) fn began_by(&self, resume: &Cursor) -> bool {
         let mark = self.ddl.and_then(|ddl| Some((ddl.address?, mark(resume, ddl)?)));
         mark.map_or(self.from <= resume.scn, |(address, mark)| address <= mark)
@@ -64,10 +66,10 @@ fn mark(cursor: &Cursor, of: RedoPoint) -> Option<crate::RedoAddress> {
 /// All versions of one table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TableVersions {
-    /// By number.
+    /// The versions, ordered by number.
     all: Vec<Arc<LayoutVersion>>,
     current: Option<Arc<LayoutVersion>>,
-    /// The greatest number ever given.
+    /// The highest version number ever assigned.
     last_number: u32,
 }
 
@@ -80,7 +82,7 @@ impl TableVersions {
         self.current.as_ref()
     }
 
-    /// The version that this DDL began when its row was read before.
+    /// Returns the version that this DDL created when its row was read before.
     pub(crate) fn begun_by(&self, ddl: RedoPoint) -> Option<&Arc<LayoutVersion>> {
         self.all.iter().find(|version| version.ddl == Some(ddl))
     }
@@ -89,7 +91,7 @@ impl TableVersions {
         self.last_number.saturating_add(1)
     }
 
-    /// Takes a stored version in, unless it is of no use; its number stays taken.
+    /// Adds a stored version if `is_useful`. Its number stays reserved either way.
     pub(crate) fn restore(&mut self, version: LayoutVersion, is_useful: bool) {
         self.last_number = self.last_number.max(version.number);
         if is_useful {
@@ -98,7 +100,7 @@ impl TableVersions {
         }
     }
 
-    /// Takes a new version in; it is current.
+    /// Adds a new version and makes it current.
     pub(crate) fn push(&mut self, version: LayoutVersion) -> Arc<LayoutVersion> {
         self.last_number = self.last_number.max(version.number);
         let version = Arc::new(version);
@@ -111,20 +113,20 @@ impl TableVersions {
         self.current = version;
     }
 
-    /// The version that held at a point, or the oldest.
+    /// Returns the version in effect at the cursor, or else the oldest.
     pub(crate) fn held_at(&self, resume: &Cursor) -> Option<&Arc<LayoutVersion>> {
         let held = self.all.iter().rev().find(|version| version.began_by(resume));
         held.or_else(|| self.all.first())
     }
 
-    /// Drops what no row from there on needs.
+    /// Drops the versions that no row from the cursor on needs.
     fn prune(&mut self, resume: &Cursor) {
         let Some(oldest) = self.held_at(resume).map(|version| version.number) else { return };
         self.all.retain(|version| version.number >= oldest);
     }
 }
 
-/// Says whether a column of a table is left out of what is captured.
+/// Predicate that returns true if a table's column is excluded from capture.
 pub type IsExcluded = Arc<dyn Fn(&TableName, &str) -> bool + Send + Sync>;
 
 /// The layouts of all captured tables.
@@ -142,25 +144,25 @@ impl fmt::Debug for Layouts {
 }
 
 impl Layouts {
-    /// None yet; keys will be chosen by these rules.
+    /// Creates an empty set of layouts, whose keys are chosen by `rules`.
     pub fn new(rules: KeyRules, is_excluded: IsExcluded) -> Self {
         Self { rules, is_excluded, tables: BTreeMap::new() }
     }
 
-    /// The version that rows of a table have now; `None` for a table that is not captured, or gone.
+    /// Returns a table's current version, or `None` if the table is not captured or was dropped.
     pub fn current(&self, table: &TableName) -> Option<&Arc<LayoutVersion>> {
         self.tables.get(table)?.current()
     }
 
-    /// The versions that rows have now, by their tables' names.
+    /// Returns the current version of each table, ordered by table name.
     pub fn all_current(&self) -> impl Iterator<Item = &Arc<LayoutVersion>> {
         self.tables.values().filter_map(TableVersions::current)
     }
 
-    /// The version that a change was staged under.
+    /// Returns a table's version by number.
     ///
     /// # Errors
-    /// CDC-6003 when there is no such version.
+    /// Fails with CDC-6003 if there is no such version.
     pub fn numbered(
         &self,
         table: &TableName,
@@ -170,35 +172,35 @@ impl Layouts {
         found.ok_or_else(|| not_stored(table, number))
     }
 
-    /// The version of a row that the dictionary of today does not describe, so that LogMiner was given
-    /// an older one: the newest from its SCN or before.
+    /// Returns the newest version that began at or before `scn`. Used for rows that LogMiner
+    /// decoded with an older dictionary, because the current one does not match them.
     ///
     /// # Errors
-    /// CDC-6001 when there is none, or it may not be the layout that the row has.
+    /// Fails with CDC-6001 if there is no such version, or it is not exact.
     pub fn at(&self, table: &TableName, scn: Scn) -> Result<&Arc<LayoutVersion>, OracleError> {
         let held = self.versions(table).iter().rev().find(|version| version.from <= scn);
         held.filter(|version| version.is_exact).ok_or_else(|| no_layout(table, scn, held))
     }
 
-    /// Whether a column is left out of what is captured.
+    /// Returns true if a column is excluded from capture.
     pub fn is_excluded(&self, table: &TableName, column: &str) -> bool {
         (self.is_excluded)(table, column)
     }
 
-    /// Whether some column of a version is left out of what is captured.
+    /// Returns true if any column of a version is excluded from capture.
     pub fn has_excluded(&self, version: &LayoutVersion) -> bool {
         let mut columns = version.columns.iter();
         columns.any(|column| self.is_excluded(&version.table, &column.name))
     }
 
-    /// Drops versions that no row from `resume` on can have. Rows of transactions that began earlier
-    /// and are kept elsewhere count, too.
+    /// Drops the versions that no row from `resume` on can have. Rows of earlier transactions that
+    /// are kept elsewhere must be taken into account too.
     pub fn prune(&mut self, resume: &Cursor) {
         self.tables.values_mut().for_each(|versions| versions.prune(resume));
     }
 
-    /// Tables whose key a unique index may change: the one it is said to be on, or those whose key it
-    /// is.
+    /// Returns the tables whose key an index may affect: the table `on` if given, or else those
+    /// that use the index as their key.
     pub fn keyed_by(&self, index: &str, on: Option<&TableName>) -> Vec<TableName> {
         let is_on = |version: &LayoutVersion| match on {
             Some(table) => version.table == *table,
@@ -215,7 +217,7 @@ impl Layouts {
     }
 }
 
-/// The command that moves a position.
+/// Returns the command line that moves the position, for use in remedies.
 pub(crate) fn move_position(scn: &str, flags: &str) -> String {
     format!("highwater offsets set {CONNECTOR_NAME} --scn {scn} {flags}--reason TEXT --resume")
 }
@@ -295,7 +297,7 @@ mod tests {
     #[test]
     fn a_version_held_by_address_where_there_is_one() {
         let ddl = LayoutVersion { ddl: Some(point(1, 200, 50)), ..version(2, 200) };
-        // A late strand: the SCN is lower, the place in the log is behind the DDL.
+        // A late strand: the SCN is lower, but the address is after the DDL.
         assert!(ddl.began_by(&cursor(150, Some(60))));
         assert!(ddl.began_by(&cursor(150, Some(50))));
         assert!(!ddl.began_by(&cursor(250, Some(40))));

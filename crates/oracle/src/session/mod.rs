@@ -1,5 +1,5 @@
-//! What the engine asks of a database. No driver is seen beyond this trait; it is synchronous, as an
-//! engine has a thread of its own.
+//! The `Session` trait: all database access that the engine needs. No driver type crosses this
+//! boundary. It is synchronous, because the engine has its own thread.
 
 pub(crate) mod table_read;
 
@@ -12,12 +12,12 @@ use crate::{
     RedoAddress, RedoThread, Scn, TableLayout, TableName, TableRead, TableRow, TransactionKey,
 };
 
-/// What can be done about an error of the database.
+/// The class of a database error, which determines how it is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ErrorClass {
-    /// The connection or the instance is away: reopen the session, then the same step again.
+    /// The connection or instance is unavailable. Reopen the session and repeat the step.
     Transient,
-    /// The step cannot be read now: the same step again.
+    /// The step cannot be read now. Repeat it.
     StepRetry,
     /// A log that the catalog lists cannot be read.
     LogPurged,
@@ -25,38 +25,38 @@ pub enum ErrorClass {
     Privilege,
     /// The statement took longer than allowed and was cancelled.
     Timeout,
-    /// The server's memory for the session is used up: a new session, and a smaller step.
+    /// The session exhausted its server memory. Reopen it and use a smaller step.
     OutOfMemory,
     /// Undo for a read at an earlier SCN is gone.
     SnapshotTooOld,
     /// The table was changed just before the SCN of the read.
     TableChanged,
-    /// The database is not what the configuration says, or the driver cannot speak to it.
+    /// The database does not match the configuration, or the driver does not support it.
     Unfit,
-    /// In no list: stop.
+    /// An unclassified error, which stops the task.
     Unknown,
 }
 
-/// An error of the database.
+/// An error returned by a database session.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{message}")]
 pub struct SessionError {
-    /// Number after `ORA-`, where the database gave one.
+    /// The number after `ORA-`, if the database gave one.
     pub ora: Option<u32>,
-    /// See [`ErrorClass`].
+    /// The error's class.
     pub class: ErrorClass,
-    /// The message, with what was asked.
+    /// The error message, including the failed request.
     pub message: String,
 }
 
 impl SessionError {
-    /// An error that is none of the database's own.
+    /// Creates an error without an ORA code.
     pub fn new(class: ErrorClass, message: impl Into<String>) -> Self {
         Self { ora: None, class, message: message.into() }
     }
 }
 
-/// Which database, and which incarnation of it, a position belongs to.
+/// The database and incarnation that a position belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
     /// `V$DATABASE.DBID`.
@@ -87,66 +87,66 @@ pub enum OpenMode {
     Other(String),
 }
 
-/// What the database says of itself.
+/// The identity, role and settings of a database.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Database {
-    /// See [`Identity`].
+    /// The database and its incarnation.
     pub identity: Identity,
     /// `NAME`.
     pub name: String,
     /// Full version, such as `19.22.0.0.0`.
     pub version: String,
-    /// Whether it has containers, and the session is in the root.
+    /// Whether the session is in the root of a container database.
     pub is_cdb_root: bool,
-    /// Whether the session is in a pluggable database, where logs cannot be named.
+    /// Whether the session is in a PDB, where log files cannot be added to LogMiner.
     pub is_in_pdb: bool,
-    /// Whether redo is archived.
+    /// Whether the database is in ARCHIVELOG mode.
     pub is_archiving: bool,
     /// Whether minimal supplemental logging is on.
     pub has_supplemental_logging: bool,
-    /// See [`Role`].
+    /// The database's role.
     pub role: Role,
-    /// See [`OpenMode`].
+    /// The database's open mode.
     pub open_mode: OpenMode,
 }
 
 /// A redo thread (`V$THREAD`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ThreadState {
-    /// Number.
+    /// The thread's number.
     pub thread: RedoThread,
-    /// Whether an instance may write to it; `DISABLED` is not.
+    /// Whether an instance may write to the thread. False if it is `DISABLED`.
     pub is_enabled: bool,
-    /// Whether an instance has it open.
+    /// Whether an instance has the thread open.
     pub is_open: bool,
 }
 
 /// Whether a log is archived or online.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogPlace {
-    /// `V$ARCHIVED_LOG`.
+    /// An archived log (`V$ARCHIVED_LOG`).
     Archived {
         /// Whether the catalog says that its file is gone (`DELETED`, or `STATUS` D or X).
         is_purged: bool,
     },
-    /// `V$LOG`; that being written to ends at [`Scn::MAX`].
+    /// An online log (`V$LOG`). The current one ends at [`Scn::MAX`].
     Online,
 }
 
 /// A redo log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RedoLog {
-    /// Thread that wrote it.
+    /// The thread that wrote the log.
     pub thread: RedoThread,
-    /// Its sequence in the thread.
+    /// The log's sequence number in its thread.
     pub sequence: u64,
     /// `FIRST_CHANGE#`.
     pub first: Scn,
-    /// `NEXT_CHANGE#`, the first SCN after it.
+    /// `NEXT_CHANGE#`, the first SCN after the log.
     pub next: Scn,
-    /// File or member.
+    /// Path of the archived file or online member.
     pub name: String,
-    /// See [`LogPlace`].
+    /// Whether the log is archived or online.
     pub place: LogPlace,
     /// `DICTIONARY_BEGIN`.
     pub begins_dictionary: bool,
@@ -161,11 +161,11 @@ pub struct ArchiveDestination {
     pub id: u32,
     /// `DEST_NAME`.
     pub name: String,
-    /// Whether it is VALID and local.
+    /// Whether the destination is VALID and local.
     pub is_usable: bool,
 }
 
-/// Which logs are asked for.
+/// The filter for listing redo logs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogQuery {
     /// First SCN of the range.
@@ -174,61 +174,61 @@ pub struct LogQuery {
     pub to: Scn,
     /// `DEST_ID` of the archive destination that is read.
     pub destination: u32,
-    /// Whether online logs are read, too.
+    /// Whether online logs are listed too.
     pub with_online: bool,
 }
 
-/// With which dictionary rows are decoded.
+/// The dictionary with which LogMiner decodes rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Dictionary {
-    /// The present one (`DICT_FROM_ONLINE_CATALOG`).
+    /// The current data dictionary (`DICT_FROM_ONLINE_CATALOG`).
     Online,
-    /// One built into the redo (`DICT_FROM_REDO_LOGS` with `DDL_DICT_TRACKING`).
+    /// A dictionary built into the redo (`DICT_FROM_REDO_LOGS` with `DDL_DICT_TRACKING`).
     Redo,
 }
 
-/// What LogMiner is started over.
+/// The parameters for starting LogMiner.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MiningStart {
     /// Logs to add; empty in range mode, where the database finds them itself.
     pub logs: Vec<RedoLog>,
     /// `STARTSCN`.
     pub start: Scn,
-    /// `ENDSCN`, the last SCN that is read; [`Scn::MAX`] for none, so that rows come up to what was
-    /// written last.
+    /// `ENDSCN`, the last SCN that is read. [`Scn::MAX`] means no end, so that the latest written
+    /// rows are included.
     pub end: Scn,
-    /// See [`Dictionary`].
+    /// The dictionary that decodes the rows.
     pub dictionary: Dictionary,
 }
 
-/// After which address of a thread rows are wanted.
+/// The lower bound on the addresses of one thread's rows in a query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RowMark {
-    /// Thread; `None` stands for any, from a position that names none.
+    /// The redo thread. `None` matches any thread, for a position that names none.
     pub thread: Option<RedoThread>,
-    /// Address.
+    /// The address after which rows are wanted.
     pub address: RedoAddress,
     /// Whether the row at the address is wanted, too.
     pub is_inclusive: bool,
 }
 
-/// Which rows of the started range are wanted.
+/// The filter for the rows of the started range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowQuery {
-    /// Marks, one a thread. Rows of a thread without one, and rows with an address of all zeros, are
+    /// One mark per thread. Rows of a thread without a mark, and rows with an all-zero address, are
     /// selected by `from` instead.
     pub marks: Vec<RowMark>,
-    /// First SCN for what no mark selects.
+    /// First SCN for rows that no mark selects.
     pub from: Scn,
-    /// First SCN that is not wanted any more; [`Scn::MAX`] for none.
+    /// Exclusive upper SCN bound. [`Scn::MAX`] for none.
     pub until: Scn,
     /// Objects whose row changes are wanted.
     pub objects: Vec<ObjectId>,
-    /// Tables whose row changes are wanted, whatever their object: interval and automatic list partitions
-    /// come to be without a DDL in the redo.
+    /// Tables whose row changes are wanted, whatever their object. Interval and automatic list
+    /// partitions are created without a DDL in the redo.
     pub tables: Vec<TableName>,
-    /// First SCN from which row changes of objects that the dictionary does not know are not wanted:
-    /// such rows come without a name.
+    /// Row changes of objects that the dictionary does not know, which have no table name, are
+    /// wanted only below this SCN.
     pub unnamed_until: Scn,
     /// Users whose changes and transactions are left out.
     pub excluded_users: Vec<String>,
@@ -237,66 +237,68 @@ pub struct RowQuery {
 /// A transaction that is open now (`GV$TRANSACTION`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OpenTransaction {
-    /// Its key.
+    /// The transaction's key.
     pub key: TransactionKey,
     /// `START_SCN`.
     pub start: Scn,
 }
 
-/// A table, partition or top index of an index-organised table that rows may name.
+/// A database object that redo rows may refer to: a table, a partition, or the top index of an
+/// index-organized table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TableObject {
-    /// Its number.
+    /// The object's container and number.
     pub id: ObjectId,
     /// The table that its rows belong to.
     pub table: TableName,
 }
 
-/// A session with a database: all that the engine asks of one.
+/// A database session that provides all queries the engine needs.
 ///
-/// Every call may fail with a [`SessionError`], whose class says what can be done.
+/// Every call may fail with a [`SessionError`], whose class determines how it is handled.
 pub trait Session: Send {
-    /// What the database says of itself.
+    /// Returns the database's identity, role and settings.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn database(&mut self) -> Result<Database, SessionError>;
 
-    /// `V$DATABASE.CURRENT_SCN`; on a standby what was applied.
+    /// Returns `V$DATABASE.CURRENT_SCN`. On a standby, this is the applied SCN.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn current_scn(&mut self) -> Result<Scn, SessionError>;
 
-    /// All redo threads.
+    /// Lists all redo threads.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn threads(&mut self) -> Result<Vec<ThreadState>, SessionError>;
 
-    /// All archive destinations.
+    /// Lists all archive destinations.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn archive_destinations(&mut self) -> Result<Vec<ArchiveDestination>, SessionError>;
 
-    /// Logs of the present incarnation that overlap a range, copies among them, in no order.
+    /// Lists the current incarnation's logs that overlap a range, in no particular order. A log may
+    /// appear in several copies.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn logs(&mut self, query: &LogQuery) -> Result<Vec<RedoLog>, SessionError>;
 
-    /// Starts LogMiner, which replaces the range of an earlier start.
+    /// Starts LogMiner, replacing the range of any earlier start.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn start_mining(&mut self, start: &MiningStart) -> Result<(), SessionError>;
 
-    /// Gives each row of the started range that is wanted to `take`, in the order in which LogMiner
-    /// returns them: the redo order of each thread. Ends early when `take` breaks.
+    /// Passes each matching row of the started range to `take`, in LogMiner's order, which is redo
+    /// order within each thread. Stops early when `take` breaks.
     ///
     /// # Errors
-    /// As every call of this trait; rows given before it are void.
+    /// Fails if the database call fails. The rows passed so far must then be discarded.
     fn rows(
         &mut self,
         query: &RowQuery,
@@ -306,49 +308,50 @@ pub trait Session: Send {
     /// Ends LogMiner, whether or not it was started.
     fn end_mining(&mut self);
 
-    /// Transactions that are open now.
+    /// Lists the currently open transactions.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn open_transactions(&mut self) -> Result<Vec<OpenTransaction>, SessionError>;
 
-    /// Whether a client's session is still there (`GV$SESSION` by number and serial).
+    /// Returns true if a client's session still exists (`GV$SESSION` by number and serial).
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn is_alive(&mut self, session: &ClientSession) -> Result<bool, SessionError>;
 
-    /// All objects of users' tables, by container.
+    /// Lists all objects of user tables, by container.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn table_objects(&mut self) -> Result<Vec<TableObject>, SessionError>;
 
-    /// The layout of a table now; `None` when there is no such table.
+    /// Returns a table's current layout, or `None` if the table does not exist.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn layout(&mut self, table: &TableName) -> Result<Option<TableLayout>, SessionError>;
 
     /// Returns the names of a table's invisible columns.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn invisible_columns(&mut self, _table: &TableName) -> Result<Vec<String>, SessionError> {
         Ok(Vec::new())
     }
 
-    /// The SCN at a time, in microseconds since 1970 (`TIMESTAMP_TO_SCN`); `None` where the database does
-    /// not map that time any more (ORA-08180), which is some days ago.
+    /// Returns the SCN at a time given in microseconds since 1970 (`TIMESTAMP_TO_SCN`). Returns
+    /// `None` if the database no longer maps that time (ORA-08180), which happens after several
+    /// days.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn scn_at(&mut self, time_us: i64) -> Result<Option<Scn>, SessionError>;
 
-    /// Gives rows of a table as it was to `take`. Ends early when `take` breaks.
+    /// Passes a table's rows as of an SCN to `take`. Stops early when `take` breaks.
     ///
     /// # Errors
-    /// As every call of this trait; rows given before it are void.
+    /// Fails if the database call fails. The rows passed so far must then be discarded.
     fn table_rows(
         &mut self,
         _read: &TableRead<'_>,
@@ -360,10 +363,11 @@ pub trait Session: Send {
     /// Closes the connections that a snapshot used. The next read of a table opens them again.
     fn end_snapshot(&mut self) {}
 
-    /// Runs a user's statement in the first captured PDB and commits. The session cannot mine afterwards.
+    /// Runs a user's statement in the first captured PDB and commits. The session cannot mine
+    /// afterwards.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn execute(&mut self, _sql: &str) -> Result<(), SessionError> {
         Err(SessionError::new(ErrorClass::Unfit, "this session cannot run statements"))
     }
@@ -371,22 +375,22 @@ pub trait Session: Send {
     /// Builds a dictionary into the redo (`DBMS_LOGMNR_D.BUILD`).
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn build_dictionary(&mut self) -> Result<(), SessionError> {
         Err(SessionError::new(ErrorClass::Unfit, "this session cannot build dictionaries"))
     }
 
-    /// Seconds by which the database's clock is ahead of UTC.
+    /// Returns the offset of the database's clock from UTC in seconds, positive if it is ahead.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn utc_offset_s(&mut self) -> Result<i64, SessionError> {
         Ok(0)
     }
 
-    /// Closes every connection and opens them again.
+    /// Closes and reopens all connections.
     ///
     /// # Errors
-    /// As every call of this trait.
+    /// Fails if the database call fails.
     fn reconnect(&mut self) -> Result<(), SessionError>;
 }

@@ -1,41 +1,42 @@
-//! A read of a table as it was at an SCN: for snapshots, and for large objects that redo does not hold.
+//! Flashback reads of a table as of an SCN, for snapshots and for large objects that the redo
+//! lacks.
 
 use crate::{ColumnLayout, LobValue, Scn, TableName};
 
-/// What is read of a table.
+/// A request to read rows of a table as of an SCN.
 #[derive(Clone, Copy, Debug)]
 pub struct TableRead<'a> {
     /// The table.
     pub table: &'a TableName,
-    /// Commits up to this SCN are seen, and no others.
+    /// The read sees exactly the commits up to this SCN.
     pub as_of: Scn,
     /// The columns that are wanted.
     pub columns: &'a [ColumnLayout],
-    /// A large object of more bytes is not fetched.
+    /// Size limit in bytes above which a large object is not fetched.
     pub large_max_bytes: u64,
-    /// See [`TableRows`].
+    /// The selection of rows.
     pub rows: TableRows<'a>,
 }
 
-/// Which rows are read.
+/// The selection of rows in a table read.
 #[derive(Clone, Copy, Debug)]
 pub enum TableRows<'a> {
-    /// All behind a frontier, in order.
+    /// All rows after a frontier, in order.
     Behind {
-        /// Columns of a unique key that gives the order; none for that of ROWIDs.
+        /// The unique key columns that define the order. Empty for ROWID order.
         order: &'a [ColumnLayout],
-        /// [`TableRow::frontier`] of the last row that is not wanted; empty at the beginning.
+        /// [`TableRow::frontier`] of the last row already read. Empty at the start of the table.
         frontier: &'a [String],
-        /// A condition in SQL that they must meet.
+        /// An SQL condition that the rows must meet.
         condition: Option<&'a str>,
         /// The most rows that the caller expects to take. It limits only how far a session reads ahead.
         limit: usize,
     },
-    /// Those that have these values, each as LogMiner writes it between its quotes.
+    /// The rows with these column values, each as LogMiner writes it between its quotes.
     Keyed(&'a [(ColumnLayout, String)]),
-    /// Those that meet a condition in SQL, in any order.
+    /// The rows that meet an SQL condition, in any order.
     Meeting(&'a str),
-    /// That of this ROWID.
+    /// The row with this ROWID.
     At(&'a str),
 }
 
@@ -48,7 +49,7 @@ pub enum ColumnValue {
     Text(String),
     /// RAW, LONG RAW or BLOB.
     Bytes(Vec<u8>),
-    /// Above [`TableRead::large_max_bytes`].
+    /// A large object that exceeds [`TableRead::large_max_bytes`].
     TooLarge,
 }
 
@@ -66,16 +67,16 @@ impl From<ColumnValue> for LobValue {
 /// A row of a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TableRow {
-    /// One for each of [`TableRead::columns`].
+    /// One value for each of [`TableRead::columns`].
     pub values: Vec<ColumnValue>,
-    /// Its ROWID.
+    /// The row's ROWID.
     pub row_id: String,
-    /// Its place in the order of [`TableRows::Behind`], in texts that only a session reads.
+    /// The row's sort key for [`TableRows::Behind`], as strings that only the session interprets.
     pub frontier: Vec<String>,
 }
 
 impl TableRow {
-    /// Bytes of memory that the row takes, about.
+    /// Returns the approximate memory used by the row, in bytes.
     pub fn bytes(&self) -> usize {
         let value = |value: &ColumnValue| match value {
             ColumnValue::Text(text) => text.len(),

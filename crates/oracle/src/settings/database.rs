@@ -1,47 +1,47 @@
-//! Where the database is and who asks.
+//! The database's address and login settings.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use highwater_connector::{Config, Problem};
 
-/// What the listener is asked for.
+/// The address of the database.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Target {
-    /// A service of a host.
+    /// A service name on a host.
     Service {
-        /// Host.
+        /// The listener's host name or address.
         host: String,
-        /// Port.
+        /// The listener's port.
         port: u16,
-        /// Service.
+        /// The service name.
         service: String,
     },
-    /// An instance of a host, by its SID.
+    /// An instance on a host, identified by its SID.
     Sid {
-        /// Host.
+        /// The listener's host name or address.
         host: String,
-        /// Port.
+        /// The listener's port.
         port: u16,
-        /// SID.
+        /// The instance's SID.
         sid: String,
     },
-    /// A connect string or descriptor (`cdc.database.url`), without what drivers of Java put in front.
+    /// A connect string or descriptor (`cdc.database.url`), without the JDBC prefix.
     ConnectString(String),
 }
 
-/// Where the database is and who asks.
+/// The database's address and login settings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DatabaseSettings {
-    /// See [`Target`].
+    /// The address of the database.
     pub target: Target,
-    /// User.
+    /// The user that runs LogMiner.
     pub user: String,
-    /// Password.
+    /// The user's password.
     pub password: String,
-    /// Folder of the wallet.
+    /// Directory of the TLS wallet, if one is used.
     pub wallet: Option<PathBuf>,
-    /// Of the private key in it; empty without one.
+    /// Password of the wallet's private key. Empty if it has none.
     pub wallet_password: String,
     /// Pluggable databases whose tables are captured; empty without containers.
     pub pdbs: Vec<String>,
@@ -63,12 +63,14 @@ impl fmt::Display for Target {
     }
 }
 
-/// What drivers of Java put in front of a connect string.
+/// JDBC prefixes that are stripped from a connect string.
 const OF_JAVA: [&str; 2] = ["jdbc:oracle:thin:@//", "jdbc:oracle:thin:@"];
 
 impl DatabaseSettings {
+    /// Reads the `cdc.database.*` keys.
+    ///
     /// # Errors
-    /// When it is not clear where the database is.
+    /// Fails if the address is missing or ambiguous, or a wallet is set for a URL without TLS.
     pub(super) fn read(config: &Config) -> Result<Self, Problem> {
         let text = |name: &str| config.text(name).to_owned();
         let wallet = Some(text("cdc.database.wallet.location")).filter(|path| !path.is_empty());
@@ -89,16 +91,17 @@ impl DatabaseSettings {
 }
 
 impl Target {
-    /// Whether it is an address that says by itself that it has no TLS; an alias says nothing.
+    /// Returns true for a connect string that visibly does not use TLS. An alias gives no
+    /// indication, so it returns false.
     fn is_in_clear(&self) -> bool {
         let Self::ConnectString(text) = self else { return false };
         text.contains(['/', ':', '(']) && !text.to_ascii_lowercase().contains("tcps")
     }
 
-    /// What the connect string of a key names.
+    /// Parses the connect string in `key`.
     ///
     /// # Errors
-    /// When it has a login, which would be printed with it.
+    /// Fails if it contains credentials, because the string is printed in messages.
     pub(super) fn of_url(config: &Config, key: &str) -> Result<Self, Problem> {
         let url = config.text(key).trim();
         let plain = OF_JAVA.iter().find_map(|prefix| url.strip_prefix(prefix)).unwrap_or(url);
@@ -114,7 +117,7 @@ impl Target {
         }
         let parts: Vec<_> = plain.split(':').collect();
         Ok(match (&parts[..], parts.get(1).and_then(|port| port.parse().ok())) {
-            // Java's drivers know this form, and no other driver does.
+            // Only JDBC drivers understand the form `host:port:sid`.
             ([host, _, sid], Some(port)) if !is_descriptor && !plain.contains(['/', '[']) => {
                 Self::Sid { host: (*host).to_owned(), port, sid: (*sid).to_owned() }
             }

@@ -1,4 +1,4 @@
-//! What a configuration means for the engine of one database.
+//! Derives the engine's settings from the connector's.
 
 use highwater_connector::{Generation, Routing};
 
@@ -9,10 +9,10 @@ use crate::transaction::lob::assembler::LobMode;
 use crate::{Code, Database, OracleError};
 
 impl Settings {
-    /// The settings of an engine that mines this database, in a run of this generation.
+    /// Returns the settings for an engine that mines `database` in a run of this generation.
     ///
     /// # Errors
-    /// CDC-6004 when the template of topic names cannot be read.
+    /// Fails with CDC-6004 if the topic name template is invalid.
     pub fn engine(
         &self,
         database: &Database,

@@ -1,9 +1,9 @@
-//! What changes which events a transaction has.
+//! A fingerprint of the settings that determine the events of a transaction.
 
 use highwater_connector::Config;
 use sha2::{Digest as _, Sha256};
 
-/// Keys that change which changes of a transaction are captured, or how many there are.
+/// Keys that affect which changes of a transaction are captured, or their number.
 const COUNTED: [&str; 7] = [
     "cdc.database.pdbs",
     "cdc.tables.include",
@@ -14,14 +14,15 @@ const COUNTED: [&str; 7] = [
     "cdc.on.decode.error",
 ];
 
-/// Change this when a release finds other events in the same redo. A transaction that was partly delivered
-/// before the upgrade is then delivered again whole, instead of being resumed at a wrong index.
+/// Version of the event numbering. Change it when a release finds different events in the same
+/// redo. A transaction that was partly delivered before the upgrade is then delivered again in
+/// full, instead of being resumed at a wrong index.
 const NUMBERING: &str = "2";
 
-/// Fingerprint of the captured set: of everything that changes which events a transaction has.
+/// Returns a hash of all settings that affect the events of a transaction.
 pub fn fingerprint(config: &Config) -> String {
     let mut hash = Sha256::new_with_prefix(NUMBERING);
-    // On topics of tables a DDL is no event.
+    // With per-table topics, a DDL is not an event.
     let routing = super::routing_name(config);
     let signal_table = super::debezium::signal_table_pattern(config);
     let counted = COUNTED.map(|name| config.text(name));
@@ -53,7 +54,7 @@ mod tests {
         }
     }
 
-    /// Else its texts would run together with empty ones.
+    /// A misspelled key would always read as empty, so the fingerprint would ignore it.
     #[test]
     fn each_key_is_one_that_the_connector_takes() {
         let definition = crate::settings::definition();

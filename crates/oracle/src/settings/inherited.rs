@@ -1,20 +1,20 @@
-//! What is taken for the sake of configurations of OSO's connector for Kafka Connect, whose keys these all are:
-//! keys that have no effect here, and keys of which one value is what is done here. Another value is refused, since
-//! somebody would get something else than they expect.
+//! Keys accepted for compatibility with OSO's Kafka Connect connector. Some have no effect, and
+//! others support only the value that matches Highwater's behavior. Any other value is rejected,
+//! because the user would not get what they expect.
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
 
-/// Its `connector.class`. Under this name a key that is not given means what it means there.
+/// The `connector.class` of OSO's connector. Under this class, an unset key has OSO's default.
 pub(crate) const CLASS: &str = "sh.oso.connect.oracle.OracleCdcSourceConnector";
 
-/// A key of which some values cannot be kept.
+/// A key for which only some values are supported.
 struct Fixed {
     key: &'static str,
-    /// What is taken, beside nothing.
+    /// The accepted values, besides the empty one.
     taken: &'static [&'static str],
-    /// What it means under [`CLASS`] where it is not given, if that is not taken.
+    /// The key's default under [`CLASS`], if that default is not supported.
     their_default: Option<&'static str>,
-    /// Why, and the remedy: the text of the reference and of the refusal.
+    /// The reason and the remedy, used in the reference and in the error message.
     why: &'static str,
 }
 
@@ -80,7 +80,7 @@ const FIXED: [Fixed; 8] = [
     ),
 ];
 
-/// Keys that tune what is done in another way here.
+/// Keys that are ignored, each with its explanation.
 const WITHOUT_EFFECT: [(&str, &str); 15] = [
     ("cdc.eos.batch.max.ms", "Ignored: a commit never waits for another commit."),
     ("cdc.mining.decode.threads", "Ignored: the mining thread also decodes."),
@@ -105,7 +105,7 @@ const WITHOUT_EFFECT: [(&str, &str); 15] = [
     ("cdc.kafka.bootstrap.servers", "Ignored: all topics are in the server's log."),
 ];
 
-/// The same of keys that may hold a secret.
+/// Ignored keys that may hold a secret, each with its explanation.
 const SECRETS_WITHOUT_EFFECT: [(&str, &str); 3] = [
     ("cdc.database.tls.truststore.password", "Ignored: Java truststores are not read."),
     ("cdc.journal.converter.<setting>", "Ignored: the journal has a fixed format."),
@@ -114,7 +114,7 @@ const SECRETS_WITHOUT_EFFECT: [(&str, &str); 3] = [
 
 pub(super) fn keys() -> Vec<ConfigKey> {
     let key = |kind, (name, text)| ConfigKey::new(name, kind, Some(""), Importance::Low, text);
-    // The driver's properties may hold a password, and are shown back by a validation.
+    // The driver's properties may hold a password, and validation echoes values back.
     let kind =
         |name: &str| if name.ends_with("properties") { KeyType::Password } else { KeyType::String };
     let fixed = FIXED.iter().map(|fixed| key(kind(fixed.key), (fixed.key, fixed.why)));
@@ -122,7 +122,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
     fixed.chain(idle).chain(SECRETS_WITHOUT_EFFECT.map(|it| key(KeyType::Password, it))).collect()
 }
 
-/// Values whose meaning cannot be kept.
+/// Returns a problem for each value that is not supported.
 pub(super) fn problems(config: &Config) -> impl Iterator<Item = Problem> {
     FIXED.iter().filter_map(|fixed| {
         let what = match config.text(fixed.key).trim() {

@@ -1,14 +1,14 @@
-//! The keys that the connector takes, by what they are about.
+//! The connector's configuration keys, grouped by subject.
 
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
 
-/// Key of the largest record: the worker's, which stops at a larger one. Read here, too, as nothing else may be
-/// larger.
+/// The worker's key for the maximum record size. The connector reads it too, because its other size
+/// limits must not exceed it.
 pub(crate) const RECORD_LIMIT: &str = "producer.override.max.request.size";
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The keys that the connector takes.
+/// Returns the definition of the connector's configuration keys.
 pub fn definition() -> ConfigDef {
     let parts = [
         database_keys(),
@@ -101,9 +101,8 @@ fn key_keys() -> Vec<ConfigKey> {
         /// needed. By default, the key is the primary key, or else the first unique index by name
         /// whose columns are all NOT NULL.
         "cdc.key.columns": String, Some(""), Medium;
-        /// How to handle a table without a key. fail: stop the task. rowid: use the ROWID as the
-        /// key; ALTER TABLE MOVE and row movement change the ROWID. none: write records without a
-        /// key.
+        /// Action for a table without a key. fail: stop the task. rowid: use the ROWID as the key;
+        /// ALTER TABLE MOVE and row movement change the ROWID. none: write records without a key.
         "cdc.key.missing": Choice(&["fail", "rowid", "none"]), Some("fail"), Medium;
         /// Whether to capture a database with multiple enabled redo threads (Real Application
         /// Clusters). The offset then has a threads field with the position of each thread. This
@@ -122,10 +121,10 @@ fn log_keys() -> Vec<ConfigKey> {
         /// mining step. archive_only: read only the archived logs of a primary, or of a physical
         /// standby that is open for reading; a change is captured after its log is archived.
         "cdc.capture.mode": Choice(&["online", "archive_only"]), Some("online"), High;
-        /// How LogMiner finds redo logs. logs: the connector adds each log by name. range: the
-        /// connector specifies an SCN range and the database finds the logs; this is the only mode
-        /// available inside a pluggable database. auto: range inside a pluggable database,
-        /// otherwise logs.
+        /// Method by which LogMiner finds redo logs. logs: the connector adds each log by name.
+        /// range: the connector specifies an SCN range and the database finds the logs; this is the
+        /// only mode available inside a pluggable database. auto: range inside a pluggable
+        /// database, otherwise logs.
         "cdc.mining.mode": Choice(&["auto", "logs", "range"]), Some("auto"), Low;
         /// SCN to start from when no offset is stored. A transaction that was open at this SCN and
         /// has since ended arrives without its earlier changes, so choose an SCN at which no
@@ -208,7 +207,7 @@ fn transaction_keys() -> Vec<ConfigKey> {
         /// Maximum time that a transaction may be open, in milliseconds; at least 1000, or -1 for
         /// no limit.
         "cdc.transaction.max.age.ms": Int { min: -1, max: i64::MAX }, Some("-1"), Medium;
-        /// How to handle a transaction that exceeds the maximum age. fail: stop with CDC-4004.
+        /// Action for a transaction that exceeds the maximum age. fail: stop with CDC-4004.
         /// discard: drop its changes, and write an event and a dead letter; if the transaction
         /// commits later, the task stops with CDC-7001.
         "cdc.transaction.max.age.action": Choice(&["fail", "discard"]), Some("fail"), Medium;
@@ -218,8 +217,8 @@ fn transaction_keys() -> Vec<ConfigKey> {
         /// exists.
         "cdc.transaction.orphan.check.interval.ms":
             Int { min: 1_000, max: DAY_MS }, Some("300000"), Low;
-        /// How to handle an orphaned transaction. release: drop it as rolled back, and write an
-        /// event; if the transaction commits later, the task stops with CDC-7001. fail: stop with
+        /// Action for an orphaned transaction. release: drop it as rolled back, and write an event;
+        /// if the transaction commits later, the task stops with CDC-7001. fail: stop with
         /// CDC-7002.
         "cdc.transaction.orphan.action": Choice(&["release", "fail"]), Some("release"), Low;
     }
@@ -230,26 +229,26 @@ fn value_keys() -> Vec<ConfigKey> {
     use Importance::{Low, Medium};
     use KeyType::{Choice, Int, String};
     keys! {
-        /// How to deliver large objects. skip: omit them from records. inline: deliver values that
-        /// are complete in the redo, and the placeholder for the others. reselect: like inline, but
-        /// read missing values from the table as of the commit, with one query per row; if the undo
-        /// has expired, the placeholder is delivered.
+        /// Delivery mode for large objects. skip: omit them from records. inline: deliver values
+        /// that are complete in the redo, and the placeholder for the others. reselect: like
+        /// inline, but read missing values from the table as of the commit, with one query per row;
+        /// if the undo has expired, the placeholder is delivered.
         "cdc.lob.mode": Choice(&["skip", "inline", "reselect"]), Some("skip"), Medium;
         /// Maximum size of a delivered large object, in bytes, 1 to 1073741824.
         "cdc.lob.max.bytes": Int { min: 1, max: 1 << 30 }, Some("1048576"), Medium;
-        /// How to handle a large object that exceeds cdc.lob.max.bytes. fail: stop with CDC-3003.
+        /// Action for a large object that exceeds cdc.lob.max.bytes. fail: stop with CDC-3003.
         /// placeholder: deliver the placeholder.
         "cdc.lob.oversize.action": Choice(&["fail", "placeholder"]), Some("fail"), Medium;
         /// Text delivered in place of a large object whose value is unknown, so that consumers can
         /// keep their current value. The hw.states header lists the affected columns.
         "cdc.unavailable.placeholder": String, Some("__cdc_unavailable_value"), Low;
-        /// How to handle a committed row that cannot be decoded, or any row that LogMiner reports
-        /// as UNSUPPORTED. fail: stop before the row with CDC-3001. dlq: write the row to
+        /// Action for a committed row that cannot be decoded, or any row that LogMiner reports as
+        /// UNSUPPORTED. fail: stop before the row with CDC-3001. dlq: write the row to
         /// cdc.dlq.topic and continue; consumers then have an incomplete copy of the table.
         "cdc.on.decode.error": Choice(&["fail", "dlq"]), Some("fail"), Medium;
-        /// How SQL_REDO escapes a quote inside a string. strict: quotes are doubled, as in SQL, and
-        /// anything else is an error. relaxed: for Oracle releases that may not double quotes in
-        /// strings longer than 4000 bytes (MAX_STRING_SIZE=EXTENDED); strict parsing is tried
+        /// Escaping of a quote inside a string in SQL_REDO. strict: quotes are doubled, as in SQL,
+        /// and anything else is an error. relaxed: for Oracle releases that may not double quotes
+        /// in strings longer than 4000 bytes (MAX_STRING_SIZE=EXTENDED); strict parsing is tried
         /// first.
         "cdc.decode.quoting": Choice(&["strict", "relaxed"]), Some("strict"), Low;
     }
@@ -330,21 +329,21 @@ fn running_keys() -> Vec<ConfigKey> {
         /// Time without a record after which a heartbeat stores the position, in milliseconds. With
         /// 0, a heartbeat is written only at startup.
         "cdc.heartbeat.interval.ms": Int { min: 0, max: DAY_MS }, Some("10000"), Low;
-        /// How long to retry an unreachable database before the task fails with CDC-1001 and
+        /// Maximum time to retry an unreachable database before the task fails with CDC-1001 and
         /// errors.retry.timeout applies, in milliseconds; at least 1000.
         "cdc.retry.max.time.ms": Int { min: 1_000, max: i64::MAX }, Some("86400000"), Medium;
         /// Additional error codes, such as ORA-12805, after which the session is reopened and the
         /// mining step is retried.
         "cdc.retry.extra.error.codes": List, Some(""), Low;
-        /// How long a stopping task waits for a database call before abandoning the call, in
-        /// milliseconds.
+        /// Maximum time that a stopping task waits for a database call before abandoning the call,
+        /// in milliseconds.
         "cdc.shutdown.timeout.ms": Int { min: 0, max: 600_000 }, Some("5000"), Low;
         /// Maximum number of records per poll, 1 to 1000000. The queue holds four times as many,
         /// and at least 1000. A record larger than 8 KiB counts as up to 256 records.
         "cdc.poll.max.records": Int { min: 1, max: 1_000_000 }, Some("2000"), Low;
-        /// How long a poll waits for its first record, in milliseconds, 0 to 10000. Each wait lasts
-        /// at least 10 ms and at most 150 ms. After reaching the end of the redo, mining pauses for
-        /// twice this value, and at least 100 ms.
+        /// Maximum time that a poll waits for its first record, in milliseconds, 0 to 10000. Each
+        /// wait lasts at least 10 ms and at most 150 ms. After reaching the end of the redo, mining
+        /// pauses for twice this value, and at least 100 ms.
         "cdc.poll.linger.ms": Int { min: 0, max: 10_000 }, Some("50"), Low;
     }
     .into()

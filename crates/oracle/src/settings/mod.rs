@@ -1,4 +1,4 @@
-//! The configuration: what the keys of a connector mean.
+//! Parses and validates the connector's configuration.
 
 mod database;
 pub(crate) mod debezium;
@@ -40,52 +40,53 @@ pub use parts::{QuerySettings, RecordSettings, TableSettings};
 pub use problems::problems;
 pub use topics::own_topics;
 
-/// A checked configuration.
+/// A validated configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The connector's name.
     pub name: String,
-    /// See [`DatabaseSettings`].
+    /// The database's address and login.
     pub database: DatabaseSettings,
-    /// See [`TableSettings`].
+    /// The captured tables and columns.
     pub tables: TableSettings,
-    /// How keys are chosen.
+    /// Rules for choosing record keys.
     pub keys: KeyRules,
-    /// See [`MiningSettings`].
+    /// Settings for mining redo.
     pub mining: MiningSettings,
-    /// See [`QuerySettings`].
+    /// Fetch sizes and timeouts of queries.
     pub queries: QuerySettings,
-    /// See [`BufferSettings`].
+    /// Memory and disk limits for open transactions.
     pub buffer: BufferSettings,
-    /// When and how open transactions go to the journal topic.
+    /// Settings for writing open transactions to the journal topic.
     pub journal: JournalSettings,
-    /// See [`AgeLimit`].
+    /// Maximum age of an open transaction.
     pub age: AgeLimit,
-    /// See [`OrphanSettings`].
+    /// Settings for detecting orphaned transactions.
     pub orphans: OrphanSettings,
-    /// See [`LobSettings`].
+    /// Settings for large objects.
     pub lobs: LobSettings,
-    /// See [`SnapshotSettings`].
+    /// Settings for snapshots.
     pub snapshot: SnapshotSettings,
-    /// `None` where no dictionaries are built.
+    /// The schedule of dictionary builds. `None` if builds are disabled.
     pub builds: Option<BuildSettings>,
-    /// See [`RecordSettings`].
+    /// Settings for building records.
     pub records: RecordSettings,
     /// The settings that Debezium's keys select.
     pub debezium: DebeziumSettings,
-    /// See [`OwnTopics`].
+    /// The connector's internal topics.
     pub topics: OwnTopics,
-    /// How `SQL_REDO` writes a quote inside of a text.
+    /// The way `SQL_REDO` escapes a quote inside a string.
     pub quoting: Quoting,
-    /// After how long without a record a heartbeat stores the position; `None`: only at a start.
+    /// Idle time after which a heartbeat stores the position. With `None`, a heartbeat is written
+    /// only at startup.
     pub heartbeat: Option<Duration>,
-    /// Records that one poll yields at most.
+    /// Maximum number of records per poll.
     pub poll_max_records: usize,
-    /// How long a poll waits for a first record.
+    /// Time that a poll waits for its first record.
     pub poll_linger: Duration,
-    /// See [`BatchLimits`].
+    /// Limits for batching database commits into one Kafka transaction.
     pub batch: BatchLimits,
-    /// How long a stop waits for the engine.
+    /// Time that a stopping task waits for the engine.
     pub shutdown_timeout: Duration,
     /// Whether a takeover reads open transactions from their start.
     pub(crate) checks_takeover: bool,
@@ -98,10 +99,10 @@ impl Settings {
         key.is_none_or(|key| key.is_empty() || names.iter().any(|name| name.as_bytes() == key))
     }
 
-    /// What a configuration that fits [`definition`] means.
+    /// Validates and reads a configuration that conforms to [`definition`].
     ///
     /// # Errors
-    /// All that does not hold together, by the key that is at fault.
+    /// Returns every problem found, each with the key at fault.
     pub fn new(config: &Config) -> Result<Self, Vec<Problem>> {
         let problems = problems(config);
         if !problems.is_empty() {
@@ -144,7 +145,7 @@ impl Settings {
     }
 }
 
-/// Where the records of a connector with this configuration go.
+/// Returns the routing of the connector's records: a trail or per-table topics.
 pub fn routing(config: &Config) -> Routing {
     let prefix = config.text("cdc.topic.prefix").to_owned();
     match routing_name(config) {
@@ -153,7 +154,7 @@ pub fn routing(config: &Config) -> Routing {
     }
 }
 
-/// `topic.routing`, or what it is where it is not given.
+/// Returns `topic.routing`, or its default for the connector's class.
 fn routing_name(config: &Config) -> &str {
     match config.text("topic.routing") {
         "" if config.class() == INHERITED_CLASS => "table",

@@ -1,4 +1,4 @@
-//! Settings of the parts of the engine that have none of their own.
+//! Settings types and readers for engine components that have no settings module of their own.
 
 use std::time::Duration;
 
@@ -12,56 +12,58 @@ use crate::transaction::orphans::{OrphanAction, OrphanSettings};
 
 use super::{routing, size};
 
-/// Which tables and columns are captured.
+/// The filters for captured tables and columns.
 #[derive(Clone, Debug)]
 pub struct TableSettings {
-    /// Tables.
+    /// Filter that selects the captured tables.
     pub tables: TableFilter,
-    /// Columns that are left out.
+    /// Filter that excludes and masks columns.
     pub columns: ColumnFilter,
 }
 
-/// How statements are run.
+/// Fetch sizes, timeouts and other settings of database queries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuerySettings {
-    /// Most rows of redo that the server sends at a time.
+    /// Maximum number of redo rows per fetch.
     pub fetch_size: usize,
-    /// The same of a table.
+    /// Maximum number of table rows per fetch.
     pub table_fetch_size: usize,
     /// The most connections that read a snapshot chunk.
     pub table_readers: usize,
-    /// How long the statement of a step may run.
+    /// Timeout for the query of a mining step.
     pub timeout: Duration,
-    /// Most items of an IN list.
+    /// Maximum number of items in an IN list.
     pub in_list_max: usize,
-    /// `ORA-` numbers that pass by themselves, beside those that are known to.
+    /// Additional `ORA-` numbers to treat as transient.
     pub transient_errors: Vec<u32>,
 }
 
-/// How records are made.
+/// Settings for building records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordSettings {
-    /// `cdc.topic.prefix`: the trail's name, or what the names of tables' topics begin with.
+    /// `cdc.topic.prefix`: the trail's name, or the prefix of the per-table topics.
     pub prefix: String,
-    /// See [`Routing`].
+    /// The routing of records: a trail or per-table topics.
     pub routing: Routing,
-    /// Template of the names of tables' topics, where one is given.
+    /// Template for per-table topic names, if one is configured.
     pub template: Option<String>,
     /// Whether a tombstone follows a DELETE on the topic of a table.
     pub has_tombstones: bool,
-    /// Stands for a value that is not known.
+    /// Text delivered in place of an unknown value.
     pub placeholder: String,
-    /// See [`OversizedLob`].
+    /// The policy for oversized large objects.
     pub oversized: OversizedLob,
-    /// See [`OnDecodeError`].
+    /// The policy for undecodable rows.
     pub on_decode_error: OnDecodeError,
-    /// See [`SplitLimits`].
+    /// The limits above which a transaction is split.
     pub split: SplitLimits,
 }
 
 impl TableSettings {
+    /// Reads the table and column patterns.
+    ///
     /// # Errors
-    /// When no table is named, or a pattern is no regular expression.
+    /// Fails if no table is included, or a pattern is not a valid regular expression.
     pub(super) fn read(config: &Config) -> Result<Self, Problem> {
         let is_case_sensitive = config.flag("cdc.tables.case.sensitive");
         let [mut include, exclude, columns] = PATTERNS.map(|key| patterns(config.text(key)));
@@ -93,8 +95,10 @@ fn no_pattern(key: &str, error: &impl std::fmt::Display) -> Problem {
 }
 
 impl QuerySettings {
+    /// Reads the query settings.
+    ///
     /// # Errors
-    /// When an error is not named as Oracle names it.
+    /// Fails if an extra error code is not of the form `ORA-nnnnn`.
     pub(super) fn read(config: &Config) -> Result<Self, Problem> {
         let errors = config.list("cdc.retry.extra.error.codes").into_iter().map(ora_number);
         Ok(Self {
@@ -115,22 +119,22 @@ fn ora_number(name: &str) -> Result<u32, Problem> {
     })
 }
 
-/// Bytes of a chunk's record beside its payload, at most: its key, and what it says of the payload.
+/// Maximum overhead of a chunk's record in bytes: its key and the metadata of its payload.
 const CHUNK_HEAD: usize = 2_048;
 
-/// When and how open transactions go to the journal topic.
+/// Reads the settings for the journal topic.
 pub(super) fn journal(config: &Config) -> JournalSettings {
     let payload = size(config, "cdc.txjournal.chunk.max.bytes").saturating_sub(CHUNK_HEAD);
     JournalSettings {
         server: config.text("cdc.topic.prefix").to_owned(),
         threshold: config.millis("cdc.txjournal.threshold.ms"),
         threshold_changes: config.int("cdc.txjournal.threshold.events").unsigned_abs(),
-        // It is written as base64.
+        // The payload is written as base64.
         chunk_bytes: payload / 4 * 3,
     }
 }
 
-/// How long transactions may be open.
+/// Reads the age limit for open transactions.
 pub(super) fn age(config: &Config) -> AgeLimit {
     let is_bound = config.int("cdc.transaction.max.age.ms") >= 0;
     AgeLimit {
@@ -142,7 +146,7 @@ pub(super) fn age(config: &Config) -> AgeLimit {
     }
 }
 
-/// When orphans are looked for, and what is done with them.
+/// Reads the settings for orphan detection.
 pub(super) fn orphans(config: &Config) -> OrphanSettings {
     OrphanSettings {
         interval: config.millis("cdc.transaction.orphan.check.interval.ms"),

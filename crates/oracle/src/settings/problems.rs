@@ -1,4 +1,4 @@
-//! Values that each fit their key and do not hold together.
+//! Validation of the configuration beyond the type and range of each key.
 
 use highwater_connector::{Config, Problem};
 
@@ -8,7 +8,7 @@ use super::parts::{QuerySettings, TableSettings};
 use super::{debezium, inherited, keys_of, routing_name, snapshot, topics};
 use crate::delivery::Template;
 
-/// All that does not hold together, by the key that is at fault.
+/// Returns every problem of a configuration, each with the key at fault.
 pub fn problems(config: &Config) -> Vec<Problem> {
     let found = [
         DatabaseSettings::read(config).err(),
@@ -33,7 +33,7 @@ fn problem(key: &str, what: impl Into<String>) -> Option<Problem> {
     Some(Problem::new(key, what))
 }
 
-/// A session that names ranges is inside of one pluggable database.
+/// Rejects several PDBs in range mode, where the session is inside a single PDB.
 fn containers(config: &Config) -> Option<Problem> {
     let count = config.list("cdc.database.pdbs").len();
     if config.text("cdc.mining.mode") != "range" || count < 2 {
@@ -78,7 +78,8 @@ fn routing(config: &Config) -> Option<Problem> {
     has_template.then(|| Problem::new("cdc.topic.template", needs))
 }
 
-/// The worker lets a connector write to topics below its prefix alone.
+/// Validates the topic template. It must begin with the prefix, because the worker lets a connector
+/// write only to such topics.
 fn template(config: &Config) -> Option<Problem> {
     let template = config.text("cdc.topic.template");
     if template.is_empty() {

@@ -1,4 +1,4 @@
-//! Configurations of tests.
+//! Configurations for tests.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use highwater_connector::{Config, ConfigKey, Importance, KeyType};
 
 use super::definition;
 
-/// The least that a configuration has, with other values for some keys.
+/// Returns a minimal configuration, with `pairs` added or overridden.
 pub(crate) fn config(pairs: &[(&str, &str)]) -> Config {
     let least = [
         ("cdc.database.host", "db"),

@@ -1,4 +1,4 @@
-//! The keys of snapshots and of dictionary builds, and what they mean.
+//! The configuration keys and settings of snapshots and dictionary builds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem, keys}
 use super::{DatabaseSettings, Target, size};
 use crate::snapshot::{SnapshotMode, SnapshotSettings};
 
-/// When and where dictionaries are built.
+/// The schedule and target database of dictionary builds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BuildSettings {
-    /// From one to the next.
+    /// Time between builds.
     pub interval: Duration,
-    /// Of the first one, in seconds since midnight by the database's clock.
+    /// Time of the first build, in seconds since midnight on the database's clock.
     pub time_of_day_s: i64,
     /// The primary database.
     pub database: DatabaseSettings,
@@ -82,8 +82,10 @@ pub(super) fn build_keys() -> Vec<ConfigKey> {
     .into()
 }
 
+/// Reads the snapshot settings.
+///
 /// # Errors
-/// When a condition is none.
+/// Fails if a table's condition is invalid.
 pub(super) fn snapshot(config: &Config) -> Result<SnapshotSettings, Problem> {
     let below = config.below(OVERRIDE);
     let condition = |table: &str| match check_condition(below.text(table)) {
@@ -115,10 +117,10 @@ pub(super) fn threads(config: &Config) -> usize {
     threads
 }
 
-/// `None` where no builds are asked for.
+/// Reads the dictionary build settings. Returns `None` if builds are disabled.
 ///
 /// # Errors
-/// When it is not clear when or where.
+/// Fails if the time, the interval or the URL is invalid.
 pub(super) fn builds(config: &Config) -> Result<Option<BuildSettings>, Problem> {
     let [every, at, url] = [
         "cdc.dictionary.build.interval.ms",
@@ -128,7 +130,7 @@ pub(super) fn builds(config: &Config) -> Result<Option<BuildSettings>, Problem> 
     let time_of_day_s = time_of_day_s(config.text(at));
     let time_of_day_s =
         time_of_day_s.ok_or_else(|| Problem::new(at, "must be a time of day such as 02:00"))?;
-    // What is wrong with the database's own keys is said of those.
+    // Problems with the database's own keys are reported under those keys.
     let mut database = match (config.int(every), DatabaseSettings::read(config)) {
         (1..60_000, _) => return Err(Problem::new(every, "must be 0 or at least 60000")),
         (0, _) | (_, Err(_)) => return Ok(None),

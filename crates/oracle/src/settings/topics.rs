@@ -1,4 +1,4 @@
-//! Topics of the engine's own records.
+//! The configured names of the connector's internal topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use highwater_connector::{Config, Problem};
 
 use crate::delivery::OwnTopics;
 
-/// The topics of a connector with this configuration.
+/// Returns the internal topics of a connector with this configuration.
 pub fn own_topics(config: &Config) -> OwnTopics {
     let mut own = OwnTopics::of(config.text("cdc.topic.prefix"));
     for (key, topic) in keyed(&mut own) {
@@ -18,7 +18,7 @@ pub fn own_topics(config: &Config) -> OwnTopics {
     own
 }
 
-/// Those that a key may name.
+/// Returns the configurable topics, each with its key.
 fn keyed(own: &mut OwnTopics) -> [(&'static str, &mut Arc<str>); 5] {
     [
         ("cdc.ops.topic", &mut own.ops),
@@ -29,7 +29,7 @@ fn keyed(own: &mut OwnTopics) -> [(&'static str, &mut Arc<str>); 5] {
     ]
 }
 
-/// Records of two kinds must not meet in one topic.
+/// Returns a problem if a topic name is invalid or is used for two kinds of records.
 pub(super) fn problem(config: &Config) -> Option<Problem> {
     let prefix = config.text("cdc.topic.prefix");
     let mut own = own_topics(config);
@@ -39,7 +39,7 @@ pub(super) fn problem(config: &Config) -> Option<Problem> {
     ]);
     keyed(&mut own).into_iter().find_map(|(key, name)| {
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        // Without a name of its own the prefix is at fault.
+        // An invalid default name is reported under the prefix's key.
         let is_given = !config.text(key).is_empty();
         if is_given && (name.len() > 249 || !name.bytes().all(fits)) {
             return Some(Problem::new(

@@ -6,25 +6,25 @@ use super::error::StatementError;
 use crate::schema::ddl_class::{DdlClass, classify, table_named};
 use crate::schema::ddl_words::words;
 
-/// What a DDL does.
+/// The kind of a DDL statement.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DdlKind {
-    /// Makes a table.
+    /// Creates a table.
     CreateTable,
-    /// Changes a table.
+    /// Alters a table.
     AlterTable,
-    /// Gives a table another name.
+    /// Renames a table.
     RenameTable,
     /// Drops a table.
     DropTable,
-    /// Takes all rows out of a table.
+    /// Truncates a table.
     TruncateTable,
     /// Anything else.
     Other,
 }
 
 impl DdlKind {
-    /// The name that scripts know it by.
+    /// Returns the kind's stable name in machine-readable output.
     pub const fn text(self) -> &'static str {
         match self {
             Self::CreateTable => "create_table",
@@ -37,21 +37,22 @@ impl DdlKind {
     }
 }
 
-/// The head of a DDL. Names are as the dictionary has them: in capitals unless they are quoted.
+/// The kind and table of a DDL. Names are in the dictionary's spelling: upper case unless quoted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DdlHead<'a> {
-    /// See [`DdlKind`].
+    /// The kind of statement.
     pub kind: DdlKind,
-    /// Owner of the table, where the text names it.
+    /// The table's owner, if the statement names it.
     pub owner: Option<Cow<'a, str>>,
-    /// The table; of a renaming its name before. `None` for [`DdlKind::Other`].
+    /// The table; for a rename, its old name. `None` for [`DdlKind::Other`].
     pub table: Option<Cow<'a, str>>,
 }
 
-/// Reads the head of a DDL. Its text is the user's own, so comments may stand anywhere.
+/// Parses the kind and table of a DDL. The text is as the user wrote it, so comments may appear
+/// anywhere.
 ///
 /// # Errors
-/// When no word begins it, or a table's name does not follow where it must.
+/// Fails if the text has no words, or a required table name is missing.
 pub fn read_ddl(sql: &str) -> Result<DdlHead<'_>, StatementError> {
     let missing = |expected| StatementError::unexpected(sql.len(), expected);
     let mut first = words(sql);

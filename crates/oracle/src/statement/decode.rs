@@ -1,5 +1,5 @@
-//! The tool behind `highwater oracle decode`: a row of the log as a line of JSON becomes what was read of it,
-//! as another.
+//! The decoder behind `highwater oracle decode`: reads a LogMiner row as one JSON line, and writes
+//! the parsed result as another.
 
 use serde_json::{Map, Value, json};
 
@@ -10,9 +10,11 @@ use super::{
 };
 use crate::Verb;
 
-/// Decodes a row. `line` is a JSON object: `sql` (or `csf_parts`, the texts of a chain of rows),
-/// `op_code`, and an `id` that comes back. The answer has what was read, or an `error` with its `code`,
-/// `message` and place (`at`, in bytes of the text, or of a line that is no JSON).
+/// Decodes one row.
+///
+/// `line` is a JSON object with `sql` (or `csf_parts`, the texts of continued rows), `op_code`, and
+/// an `id` that is echoed. The result holds the parsed row, or an `error` with `code`, `message`
+/// and `at`. `at` is a byte offset into the SQL, or into the line if that is not JSON.
 #[must_use]
 pub fn decode_line(line: &str, quoting: Quoting) -> String {
     let value = serde_json::from_str::<Value>(line);
@@ -26,7 +28,7 @@ pub fn decode_line(line: &str, quoting: Quoting) -> String {
     Value::Object(answer).to_string()
 }
 
-/// Why a line has no answer.
+/// The reason why a line could not be decoded.
 struct Fault {
     code: &'static str,
     message: String,
@@ -34,7 +36,7 @@ struct Fault {
 }
 
 impl Fault {
-    /// Syntax errors name a place and no value.
+    /// Converts a JSON syntax error, which gives a position but no value.
     fn line(error: &serde_json::Error) -> Self {
         let at = error.column().saturating_sub(1);
         Self { code: "no_json", message: format!("the line is not valid JSON: {error}"), at }
@@ -79,7 +81,7 @@ fn decode(line: &Value, quoting: Quoting) -> Result<Members, Fault> {
     })
 }
 
-/// The text of a row, or of a chain of rows joined. A row without text has null there.
+/// Returns a row's SQL, or the joined SQL of continued rows. Null counts as empty.
 fn sql(line: &Value) -> Option<String> {
     if let Some(parts) = line.get("csf_parts") {
         return parts.as_array()?.iter().map(Value::as_str).collect();
@@ -90,7 +92,7 @@ fn sql(line: &Value) -> Option<String> {
     }
 }
 
-/// Operations whose text says no more than their code.
+/// Returns the name of an operation whose text needs no parsing.
 const fn plain(code: u64) -> &'static str {
     match code {
         0 => "internal",
@@ -106,7 +108,7 @@ const fn plain(code: u64) -> &'static str {
     }
 }
 
-/// The members that every answer has.
+/// Returns the members that every result has.
 fn members(op: &str, owner: Option<&str>, table: Option<&str>) -> Members {
     let mut members = Members::new();
     members.insert("op".to_owned(), op.into());
@@ -182,7 +184,7 @@ fn hinted(value: Value) -> Value {
     members.into()
 }
 
-/// The row of a column that is written, and what is said of the column.
+/// Returns the result for a write to a large column: its row, and the extra member `said`.
 fn written(op: &str, row: Option<&WrittenRow<'_>>, said: (&str, Value)) -> Members {
     let owner = row.map(|row| row.owner.as_ref());
     let mut members = members(op, owner, row.map(|row| row.table.as_ref()));

@@ -1,26 +1,26 @@
-//! Why a text cannot be read.
+//! Errors from parsing redo SQL.
 
 use std::fmt;
 
 use thiserror::Error;
 
-/// What kind of fault a text has.
+/// The kind of a parse error.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum StatementErrorKind {
-    /// Something stands where LogMiner never writes it.
+    /// A token appears where LogMiner never writes it.
     UnexpectedToken,
     /// The text ends inside a quoted literal.
     UnterminatedLiteral,
     /// An INSERT has more or fewer values than columns.
     ColumnValueCount,
-    /// The argument of HEXTORAW is no whole number of bytes in hexadecimal.
+    /// The argument of HEXTORAW is not a whole number of hexadecimal bytes.
     BadHex,
-    /// A backslash in UNISTR begins no UTF-16 code unit, or half a surrogate pair stands alone.
+    /// A backslash in UNISTR does not begin a UTF-16 code unit, or a surrogate is unpaired.
     BadUnistrEscape,
 }
 
 impl StatementErrorKind {
-    /// The name that scripts know it by.
+    /// Returns the kind's stable name in machine-readable output.
     pub const fn text(self) -> &'static str {
         match self {
             Self::UnexpectedToken => "unexpected_token",
@@ -38,43 +38,43 @@ impl fmt::Display for StatementErrorKind {
     }
 }
 
-/// A text that cannot be read. It says what was expected where, and never quotes the text: the values of
-/// a row are in it.
+/// A parse error, with its position and the expected input. It never quotes the text, which
+/// contains row values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("{kind} at byte {at}: expected {expected}")]
 pub struct StatementError {
-    /// See [`StatementErrorKind`].
+    /// The kind of error.
     pub kind: StatementErrorKind,
     /// Offset of the fault in the text, in bytes.
     pub at: usize,
-    /// What should have stood there, in words.
+    /// Description of the expected input.
     pub expected: &'static str,
 }
 
 impl StatementError {
-    /// Something else than what was expected.
+    /// Creates the error for an unexpected token.
     pub(crate) const fn unexpected(at: usize, expected: &'static str) -> Self {
         Self { kind: StatementErrorKind::UnexpectedToken, at, expected }
     }
 
-    /// A literal that begins here and has no end.
+    /// Creates the error for an unterminated literal that begins at `at`.
     pub(crate) const fn unterminated(at: usize) -> Self {
         let expected = "the end of the literal that begins here";
         Self { kind: StatementErrorKind::UnterminatedLiteral, at, expected }
     }
 
-    /// A list of values that ends, or goes on, here.
+    /// Creates the error for a list with too few or too many values.
     pub(crate) const fn count(at: usize) -> Self {
         let expected = "one value for each column";
         Self { kind: StatementErrorKind::ColumnValueCount, at, expected }
     }
 
-    /// A digit that is none, or is without its partner.
+    /// Creates the error for an invalid or unpaired hexadecimal digit.
     pub(crate) const fn hex(at: usize) -> Self {
         Self { kind: StatementErrorKind::BadHex, at, expected: "two hexadecimal digits per byte" }
     }
 
-    /// A backslash that begins no code unit.
+    /// Creates the error for an invalid UNISTR escape.
     pub(crate) const fn unistr(at: usize) -> Self {
         let expected = "a code unit of four hexadecimal digits, both halves of a surrogate pair, or a second backslash";
         Self { kind: StatementErrorKind::BadUnistrEscape, at, expected }

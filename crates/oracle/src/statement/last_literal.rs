@@ -1,5 +1,5 @@
-//! A literal that ends with the last quote of its text, so that its end is plain though the quotes inside
-//! may stand alone.
+//! Literals that end at the last quote of their text. Their end is unambiguous, even if the quotes
+//! inside are not doubled.
 
 use std::borrow::Cow;
 
@@ -8,9 +8,11 @@ use memchr::memchr_iter;
 use super::error::StatementError;
 use super::scanner::Quoted;
 
-/// The literal as it is meant. XML pieces and extended strings have their inner quotes doubled or not; the
-/// amount that the text gives tells which. Where it fits neither, or is not there, quotes that can be pairs
-/// are pairs, as SQL has it.
+/// Returns the unescaped text of a literal.
+///
+/// XML pieces and extended strings may or may not have their inner quotes doubled, and the declared
+/// `amount` decides. If it is absent or matches neither reading, paired quotes are treated as
+/// escapes, as in SQL.
 pub(super) fn meant(
     written: Quoted<'_>,
     amount: Option<u64>,
@@ -27,12 +29,13 @@ pub(super) fn meant(
     }
 }
 
-/// Amounts count characters, or bytes; the manual leaves it open.
+/// Returns true if `amount` equals the text's length in characters or in bytes. Oracle's manual
+/// does not say which it counts.
 fn is_long(text: &str, amount: u64) -> bool {
     [text.len(), text.chars().count()].iter().any(|length| u64::try_from(*length) == Ok(amount))
 }
 
-/// Whether every quote has its partner beside it.
+/// Returns true if every quote is doubled.
 fn in_pairs(raw: &str) -> bool {
     let mut quotes = memchr_iter(b'\'', raw.as_bytes());
     while let Some(first) = quotes.next() {

@@ -19,34 +19,34 @@ pub enum Literal<'a> {
     National(Cow<'a, str>),
     /// `TO_DATE('value', 'mask')`.
     Date {
-        /// The date in words of the mask.
+        /// The date, formatted by the mask.
         value: Cow<'a, str>,
-        /// How the value is written.
+        /// The format mask.
         mask: Cow<'a, str>,
     },
     /// `TO_TIMESTAMP('value')`, with a mask on some releases.
     Timestamp {
-        /// The timestamp in the session's format, or in words of the mask.
+        /// The timestamp, in the mask's format or else the session's.
         value: Cow<'a, str>,
-        /// How the value is written.
+        /// The format mask, if the release writes one.
         mask: Option<Cow<'a, str>>,
     },
     /// `TO_TIMESTAMP_TZ('value')`; without an offset for a column WITH LOCAL TIME ZONE.
     TimestampTz {
-        /// The timestamp in the session's format, or in words of the mask.
+        /// The timestamp, in the mask's format or else the session's.
         value: Cow<'a, str>,
-        /// How the value is written.
+        /// The format mask, if the release writes one.
         mask: Option<Cow<'a, str>>,
     },
     /// `TO_YMINTERVAL('+YYYY-MM')`.
     YearToMonth(Cow<'a, str>),
     /// `TO_DSINTERVAL('+DDDDD HH:MM:SS.ffffff')`.
     DayToSecond(Cow<'a, str>),
-    /// `HEXTORAW('hex')`: whole bytes in hexadecimal digits, of which there may be none.
+    /// `HEXTORAW('hex')`: zero or more bytes as hexadecimal digits.
     Raw(Cow<'a, str>),
-    /// `EMPTY_CLOB()`: what the object holds is in later rows.
+    /// `EMPTY_CLOB()`. Any content follows in later rows.
     EmptyClob,
-    /// `EMPTY_BLOB()`: what the object holds is in later rows.
+    /// `EMPTY_BLOB()`. Any content follows in later rows.
     EmptyBlob,
     /// A value that is marked `/* JSON */`.
     Json(Box<Self>),
@@ -55,7 +55,7 @@ pub enum Literal<'a> {
 }
 
 impl Literal<'_> {
-    /// The same value, apart from the text that it was read from.
+    /// Converts the literal into one that does not borrow from the statement.
     #[must_use]
     pub fn into_owned(self) -> Literal<'static> {
         fn own(text: Cow<'_, str>) -> Cow<'static, str> {
@@ -84,14 +84,15 @@ impl Literal<'_> {
     }
 }
 
-/// Reads the value that is next.
+/// Parses the next value.
 pub(super) fn literal<'a>(scanner: &mut Scanner<'a>) -> Result<Literal<'a>, StatementError> {
     let mut literal = Literal::Null;
     read(scanner, &mut literal)?;
     Ok(literal)
 }
 
-/// Reads the value that is next into its place: to move it there would cost as much as to read it.
+/// Parses the next value directly into `place`, because moving it there would cost as much as
+/// parsing it.
 pub(super) fn read<'a>(
     scanner: &mut Scanner<'a>,
     place: &mut Literal<'a>,
@@ -124,7 +125,7 @@ fn number<'a>(scanner: &mut Scanner<'a>) -> Result<Literal<'a>, StatementError> 
     Ok(Literal::Text(Cow::Borrowed(text)))
 }
 
-/// A value behind its hint, which has none itself: so nothing is nested.
+/// Parses the value after a JSON hint. A second hint is rejected, so values cannot nest.
 fn unhinted<'a>(scanner: &mut Scanner<'a>) -> Result<Literal<'a>, StatementError> {
     match scanner.peek() {
         Some(b'/') => Err(value_expected(scanner.at())),
@@ -145,7 +146,7 @@ fn hint(scanner: &mut Scanner<'_>) -> Result<(), StatementError> {
     }
 }
 
-/// A value that begins with a word.
+/// Parses a value that begins with a word, such as a function call.
 #[inline(always)]
 fn call<'a>(scanner: &mut Scanner<'a>, place: &mut Literal<'a>) -> Result<(), StatementError> {
     let at = scanner.at();
@@ -176,7 +177,7 @@ fn call<'a>(scanner: &mut Scanner<'a>, place: &mut Literal<'a>) -> Result<(), St
     Ok(())
 }
 
-/// A value of a function that is not called as often.
+/// Parses a call of one of the less common functions.
 #[inline(never)]
 fn called<'a>(
     scanner: &mut Scanner<'a>,
@@ -232,7 +233,7 @@ impl Function {
         ("CHR", Self::Chr),
     ];
 
-    /// The function of a name, in any case; those that most values have are told soonest.
+    /// Looks up a function by name, ignoring case. The most common names are matched first.
     #[inline(always)]
     fn named(word: &str) -> Option<Self> {
         match word {
@@ -272,7 +273,7 @@ fn argument<'a>(scanner: &mut Scanner<'a>) -> Result<Quoted<'a>, StatementError>
     Ok(argument)
 }
 
-/// A date and its mask.
+/// Parses the arguments of `TO_DATE`: the value and its mask.
 #[inline(always)]
 fn dated<'a>(scanner: &mut Scanner<'a>) -> Result<(Cow<'a, str>, Cow<'a, str>), StatementError> {
     open(scanner)?;
@@ -306,8 +307,8 @@ fn hexadecimal(digits: Quoted<'_>) -> Result<&str, StatementError> {
     }
 }
 
-/// `CHR(n)`, with which some releases write line breaks. Beyond ASCII its meaning depends on the
-/// character set of the database.
+/// Parses `CHR(n)`, with which some releases write line breaks. Only ASCII is accepted, because
+/// other codes depend on the database's character set.
 fn character(scanner: &mut Scanner<'_>) -> Result<String, StatementError> {
     open(scanner)?;
     let at = scanner.at();
@@ -317,7 +318,7 @@ fn character(scanner: &mut Scanner<'_>) -> Result<String, StatementError> {
     Ok(char::from(code).to_string())
 }
 
-/// `UNISTR('text')`, and what is joined to it: a long value comes in pieces.
+/// Parses `UNISTR('text')` and anything concatenated to it. A long value is written in pieces.
 fn national<'a>(scanner: &mut Scanner<'a>) -> Result<Literal<'a>, StatementError> {
     let piece = unistr_argument(scanner)?;
     if !piece.raw.contains('\\') && scanner.peek() != Some(b'|') {
@@ -335,7 +336,7 @@ fn unistr_argument<'a>(scanner: &mut Scanner<'a>) -> Result<Quoted<'a>, Statemen
     Ok(piece)
 }
 
-/// What `||` joins to a national text, and the whole.
+/// Appends the pieces concatenated with `||` to a national text, and returns the result.
 fn pieces<'a>(
     scanner: &mut Scanner<'a>,
     mut text: National,
@@ -355,7 +356,7 @@ fn pieces<'a>(
     Ok(Literal::National(Cow::Owned(text.finish()?)))
 }
 
-/// What `||` joins to a text or to bytes, and the whole.
+/// Appends the pieces concatenated with `||` to a text or raw value, and returns the result.
 #[inline(never)]
 fn joined<'a>(
     scanner: &mut Scanner<'a>,
@@ -393,8 +394,9 @@ fn joined<'a>(
     Ok(whole)
 }
 
-/// Whether the name of an object type's constructor is next, such as `MDSYS.SDO_GEOMETRY`; it is taken.
-/// Only XMLTYPE and BFILENAME have no owner. Other functions are none: nothing would know their value.
+/// Consumes the name of an object type's constructor, such as `MDSYS.SDO_GEOMETRY`, and returns
+/// true if it is one. Only XMLTYPE and BFILENAME need no owner. Other functions are rejected,
+/// because their value is unknown.
 pub(super) fn constructor_name(scanner: &mut Scanner<'_>) -> bool {
     let word = scanner.peek_word();
     let is_built_in = ["xmltype", "bfilename"].iter().any(|it| word.eq_ignore_ascii_case(it));
@@ -414,7 +416,7 @@ pub(super) fn constructor_name(scanner: &mut Scanner<'_>) -> bool {
     }
 }
 
-/// A constructor with its arguments, up to the bracket that closes them.
+/// Parses a constructor call up to its closing parenthesis.
 fn constructor<'a>(scanner: &mut Scanner<'a>) -> Result<Literal<'a>, StatementError> {
     let from = scanner.at();
     if !constructor_name(scanner) || !scanner.eat(b'(') {

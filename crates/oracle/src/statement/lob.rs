@@ -1,7 +1,7 @@
-//! The PL/SQL blocks in which LogMiner writes changes of large objects.
+//! Parses the PL/SQL blocks in which LogMiner writes changes to large objects.
 //!
-//! A block selects the locator of one object and then writes, cuts or blanks a part of it. Some releases
-//! give the select and each part in rows of their own.
+//! A block selects one object's locator and then writes, trims or erases part of it. Some releases
+//! put the select and each call in separate rows.
 
 use std::borrow::Cow;
 
@@ -10,49 +10,49 @@ use super::literal::{Literal, literal};
 use super::scanner::Scanner;
 use super::written_column::{WrittenColumn, WrittenRow, selected};
 
-/// What a block does to a large object.
+/// A parsed PL/SQL block that operates on a large object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobStatement<'a> {
-    /// Column of the object; `None` where the block goes on with the locator of an earlier row.
+    /// The object's column. `None` if the block uses the locator of an earlier row.
     pub column: Option<Cow<'a, str>>,
-    /// Its row, likewise.
+    /// The object's table row. `None` if the block uses the locator of an earlier row.
     pub row: Option<WrittenRow<'a>>,
-    /// See [`LobPiece`].
+    /// The operation on the object.
     pub piece: LobPiece<'a>,
 }
 
-/// A change of a large object. Amounts and offsets count characters (a supplementary one is one), or bytes
-/// of a BLOB; offsets begin with 1.
+/// An operation on a large object. Amounts and offsets count code points, or bytes for a BLOB.
+/// Offsets start at 1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LobPiece<'a> {
-    /// None yet: the locator alone was selected.
+    /// The locator was selected, and nothing was changed.
     Locator,
-    /// Data was written over what is at the offset.
+    /// Data was written at an offset.
     Write {
         /// [`Literal::Text`], [`Literal::National`] or [`Literal::Raw`].
         data: Literal<'a>,
-        /// How much the block says that it writes.
+        /// The length that the block declares for the data.
         amount: u64,
-        /// Where.
+        /// The offset of the write, starting at 1.
         offset: u64,
     },
-    /// What is beyond a length was cut off.
+    /// The object was truncated.
     Trim {
-        /// The length that is left.
+        /// The new length.
         length: u64,
     },
-    /// A part was overwritten with blanks, or bytes of zero.
+    /// A range was overwritten with spaces or zero bytes.
     Erase {
-        /// How much.
+        /// The length of the range.
         amount: u64,
-        /// Where it begins.
+        /// The start of the range, counted from 1.
         offset: u64,
     },
 }
 
 impl LobPiece<'_> {
-    /// Whether a write says that it writes more or less than its data: a sign that the text went through
-    /// another character set. Nothing may be built on such data.
+    /// Returns true if a write's declared amount differs from its data's length. That indicates a
+    /// character set conversion, so the data must not be used.
     #[must_use]
     pub fn amount_differs(&self) -> bool {
         let Self::Write { data, amount, .. } = self else { return false };
@@ -65,10 +65,10 @@ impl LobPiece<'_> {
     }
 }
 
-/// Reads the text of a row that selects a locator, or writes, cuts or blanks an object.
+/// Parses the SQL of a row that selects a locator, or writes, trims or erases a large object.
 ///
 /// # Errors
-/// When it is anything else than LogMiner writes.
+/// Fails if the text is not in LogMiner's format.
 pub fn read_lob(sql: &str) -> Result<LobStatement<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     let written = if scanner.keyword("declare") {
@@ -131,7 +131,7 @@ pub(super) fn comma(scanner: &mut Scanner<'_>) -> Result<(), StatementError> {
     scanner.expect(b',', "a comma")
 }
 
-/// What assignments have put into variables.
+/// The variables that a block has assigned so far.
 #[derive(Default)]
 struct Body<'a> {
     data: Option<(&'a str, Literal<'a>)>,
@@ -182,7 +182,7 @@ impl<'a> Body<'a> {
         semicolon(scanner)
     }
 
-    /// Reads a call behind the name of its package.
+    /// Parses a procedure call after `dbms_lob`.
     fn call(self, scanner: &mut Scanner<'a>) -> Result<LobPiece<'a>, StatementError> {
         scanner.expect(b'.', "a dot and the procedure name")?;
         let at = scanner.at();

@@ -1,9 +1,9 @@
-//! Reads what LogMiner writes into `SQL_REDO`: names and values of a row, pieces of large values, the head
-//! of a DDL.
+//! Parsers for LogMiner's `SQL_REDO`: the names and values of a row, pieces of large values, and
+//! the head of a DDL.
 //!
-//! The texts are generated, so the grammar is narrow: names in double quotes, values in single quotes,
-//! conditions of equality joined by AND. What does not fit is refused with its place; nothing is guessed,
-//! save where [`Quoting::Relaxed`] asks for it. The readers work on bytes and borrow from the text.
+//! The SQL is generated, so the grammar is narrow: names in double quotes, values in single quotes,
+//! and equality conditions joined by AND. Anything else is rejected with its position. Nothing is
+//! guessed, except under [`Quoting::Relaxed`]. The parsers work on bytes and borrow from the text.
 
 mod ddl;
 mod decode;
@@ -31,13 +31,13 @@ pub use string_32k::{StringPiece, read_string_begin, read_string_write};
 pub use written_column::{WrittenColumn, WrittenRow};
 pub use xml::{XmlPiece, read_xml_begin, read_xml_write};
 
-/// How quotes inside a literal are written.
+/// The escaping of quotes inside a literal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Quoting {
-    /// Doubled, as SQL wants it.
+    /// Quotes are doubled, as in standard SQL.
     #[default]
     Strict,
-    /// Perhaps not doubled, as some releases do with strings above 4000 bytes (`MAX_STRING_SIZE=EXTENDED`).
-    /// The strict reading is tried first.
+    /// Quotes may be undoubled, as some releases write them in strings above 4000 bytes
+    /// (`MAX_STRING_SIZE=EXTENDED`). Strict parsing is tried first.
     Relaxed,
 }

@@ -1,22 +1,21 @@
-//! National text: the escapes of UNISTR.
+//! Decodes the escapes of `UNISTR` literals.
 
 use memchr::memchr2;
 
 use super::error::StatementError;
 use super::scanner::Quoted;
 
-/// National text as it is put together from pieces. A piece may end between the halves of a surrogate
-/// pair.
+/// A national text being assembled from pieces. A piece may end in the middle of a surrogate pair.
 #[derive(Default)]
 pub(super) struct National {
     text: String,
-    /// First half of a pair whose second has not come, and where it is written.
+    /// A pending high surrogate and its byte offset in the statement.
     high: Option<(u16, usize)>,
 }
 
 impl National {
-    /// Adds the argument of a UNISTR: a backslash and four hexadecimal digits are one UTF-16 code unit, two
-    /// backslashes are one.
+    /// Appends the argument of a `UNISTR`. A backslash with four hexadecimal digits is one UTF-16
+    /// code unit, and two backslashes are one backslash.
     pub(super) fn push(&mut self, piece: Quoted<'_>) -> Result<(), StatementError> {
         let raw = piece.raw;
         let mut from = 0;
@@ -70,7 +69,7 @@ impl National {
         Ok(())
     }
 
-    /// The whole.
+    /// Returns the complete text. Fails if it ends with an unpaired surrogate.
     pub(super) fn finish(self) -> Result<String, StatementError> {
         match self.high {
             Some((_, at)) => Err(StatementError::unistr(at)),

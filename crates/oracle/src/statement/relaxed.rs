@@ -1,28 +1,30 @@
-//! Where a literal ends whose inner quotes LogMiner has not doubled, as it does with extended strings.
+//! Finds the end of a literal whose inner quotes LogMiner has not doubled, as happens with extended
+//! strings.
 //!
-//! A quote ends a literal only if what LogMiner writes next stands behind it, in its own spacing. That is a
-//! guess: a value that imitates it is cut there. So this reading is tried only where the strict one failed.
+//! A quote ends the literal only if it is followed by what LogMiner would write next, with
+//! LogMiner's spacing. This is a heuristic: a value that imitates that text is truncated there. It
+//! is therefore used only after strict parsing has failed.
 
 use super::literal::constructor_name;
 use super::scanner::Scanner;
 
-/// The list that a literal stands in.
+/// The clause that contains a literal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum List {
-    /// Behind VALUES.
+    /// The VALUES list.
     Values,
-    /// Behind SET.
+    /// The SET clause.
     Assignments,
-    /// Behind WHERE.
+    /// The WHERE clause.
     Terms,
 }
 
-/// What may stand behind the closing quote of a literal.
+/// The context that determines what may follow a literal's closing quote.
 #[derive(Clone, Copy)]
 pub(super) struct Closing<'a> {
-    /// See [`List`].
+    /// The current clause.
     pub(super) list: List,
-    /// What stands for the table before its columns.
+    /// The table alias that prefixes column names, if any.
     pub(super) alias: Option<&'a str>,
 }
 
@@ -31,7 +33,7 @@ impl<'a> Closing<'a> {
         Self { list: List::Values, alias: None }
     }
 
-    /// Whether a literal can have ended where the scanner stands.
+    /// Returns true if a literal can end at the scanner's position.
     pub(super) fn closes(self, mut behind: Scanner<'a>, in_call: bool) -> bool {
         if in_call && !behind.eat(b')') {
             return false;
@@ -53,7 +55,7 @@ impl<'a> Closing<'a> {
         }
     }
 
-    /// Whether a term of the WHERE clause begins behind a word.
+    /// Returns true if `rest` is `word` followed by a term of a WHERE clause.
     fn is_condition(self, rest: &str, word: &str) -> bool {
         let Some(term) = rest.strip_prefix(word) else { return false };
         let is_row_id = self.unaliased(term).is_some_and(|term| term.starts_with("ROWID = '"));
@@ -74,7 +76,7 @@ impl<'a> Closing<'a> {
     }
 }
 
-/// Whether a text begins as a literal does that LogMiner writes.
+/// Returns true if the text begins like a literal that LogMiner writes.
 fn is_literal(text: &str) -> bool {
     const BEGINNINGS: [&str; 9] = [
         "'",

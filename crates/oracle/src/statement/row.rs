@@ -1,4 +1,4 @@
-//! INSERT, UPDATE and DELETE.
+//! Parses INSERT, UPDATE and DELETE statements.
 
 use std::borrow::Cow;
 
@@ -12,32 +12,32 @@ use crate::Verb;
 /// Columns with their values, in the order of the text.
 pub type Columns<'a> = Vec<(Cow<'a, str>, Literal<'a>)>;
 
-/// What a statement does to one row. A column that a text names twice is here twice.
+/// A parsed INSERT, UPDATE or DELETE of one row. A column that the SQL names twice appears twice.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowStatement<'a> {
-    /// What is done.
+    /// The kind of statement.
     pub verb: Verb,
     /// Owner of the table.
     pub owner: Cow<'a, str>,
-    /// Table.
+    /// The table's name.
     pub table: Cow<'a, str>,
-    /// Columns of the WHERE clause: the row as it was.
+    /// The columns of the WHERE clause, with the row's old values.
     pub before: Columns<'a>,
-    /// Columns of SET, or of INSERT: what the row became.
+    /// The columns of SET or INSERT, with the row's new values.
     pub after: Columns<'a>,
-    /// The row's id, where the WHERE clause has it.
+    /// The ROWID, if the WHERE clause has one.
     pub row_id: Option<Cow<'a, str>>,
 }
 
-/// A list of columns begins with room for so many: what an allocator gives fast.
+/// Initial capacity of a column list, small enough for the allocator's fast path.
 const COLUMNS: usize = 12;
 
-/// Reads the text of an INSERT, UPDATE or DELETE. Whether it is the one that the operation code says, the
-/// caller compares.
+/// Parses an INSERT, UPDATE or DELETE. The caller must check that the verb matches the operation
+/// code.
 ///
 /// # Errors
-/// When it is anything else than LogMiner writes; under [`Quoting::Relaxed`] the fault of the strict
-/// reading is said.
+/// Fails if the text is not in LogMiner's format. Under [`Quoting::Relaxed`], the error is that of
+/// strict parsing.
 pub fn read_row(sql: &str, quoting: Quoting) -> Result<RowStatement<'_>, StatementError> {
     match (statement(Scanner::new(sql)), quoting) {
         (Err(fault), Quoting::Relaxed) => statement(Scanner::relaxed(sql)).map_err(|_| fault),
@@ -135,7 +135,7 @@ pub(super) fn table<'a>(
     Ok((owner, scanner.name()?))
 }
 
-/// Reads what stands for the table before its columns, if a word other than the next keyword is there.
+/// Parses a table alias, if the next word is not `keyword`.
 pub(super) fn alias<'a>(scanner: &mut Scanner<'a>, keyword: &str) -> Option<&'a str> {
     let word = scanner.peek_word();
     if word.is_empty() || word.eq_ignore_ascii_case(keyword) {
@@ -170,7 +170,7 @@ fn assignments<'a>(
     }
 }
 
-/// Passes over the alias before a column, if it is there.
+/// Skips the alias before a column name, if present.
 #[inline(always)]
 pub(super) fn unalias(
     scanner: &mut Scanner<'_>,
@@ -184,7 +184,7 @@ pub(super) fn unalias(
     Ok(())
 }
 
-/// Columns of a WHERE clause, and the row's id.
+/// The columns and the ROWID of a WHERE clause.
 pub(super) type Condition<'a> = (Columns<'a>, Option<Cow<'a, str>>);
 
 /// Reads a WHERE clause, if there is one.
@@ -227,8 +227,8 @@ fn null(scanner: &mut Scanner<'_>) -> Result<(), StatementError> {
     Err(StatementError::unexpected(at, "an equals sign or IS NULL"))
 }
 
-/// Adds a column with the value that is next. Most values are plain: what they are made of is written once,
-/// in its place.
+/// Parses the next value and appends it with its column. Most values are plain strings, which are
+/// written directly into place.
 #[inline(always)]
 fn push<'a>(
     scanner: &mut Scanner<'a>,

@@ -1,4 +1,4 @@
-//! The tokens of what LogMiner writes, read from bytes. Every token may have blanks before it.
+//! A byte-level tokenizer for LogMiner's SQL. Whitespace may precede any token.
 
 use std::borrow::Cow;
 
@@ -13,32 +13,33 @@ use super::search::find;
 pub(super) struct Scanner<'a> {
     text: &'a str,
     at: usize,
-    /// How the end of a literal is told when quotes inside may be undoubled; `None` reads strictly.
+    /// The context for finding the end of a literal with undoubled quotes. `None` for strict
+    /// parsing.
     pub(super) closing: Option<Closing<'a>>,
 }
 
 const QUOTED: &str = "a literal in single quotes";
 
-/// What stands between two quotes.
+/// The text between two quotes.
 #[derive(Clone, Copy)]
 pub(super) struct Quoted<'a> {
-    /// The text as it is written.
+    /// The text as written, with its escapes.
     pub(super) raw: &'a str,
-    /// Where it begins, in bytes.
+    /// Byte offset of the text in the statement.
     pub(super) from: usize,
-    /// Whether a pair of quotes in it stands for one.
+    /// Whether the text contains doubled quotes that must be unescaped.
     pub(super) is_doubled: bool,
 }
 
 impl<'a> Quoted<'a> {
-    /// The text as it is meant.
+    /// Returns the unescaped text.
     #[inline(always)]
     pub(super) fn text(self) -> Cow<'a, str> {
         if self.is_doubled { Cow::Owned(single(self.raw, b'\'')) } else { Cow::Borrowed(self.raw) }
     }
 }
 
-/// A text in which each pair of a quote becomes one.
+/// Replaces each doubled quote with a single one.
 #[cold]
 fn single(raw: &str, quote: u8) -> String {
     let mut text = String::with_capacity(raw.len());
@@ -61,19 +62,19 @@ impl<'a> Scanner<'a> {
         Self { text, at: 0, closing: Some(Closing::new()) }
     }
 
-    /// Where the next token begins.
+    /// Returns the byte offset of the next token.
     #[inline]
     pub(super) fn at(&mut self) -> usize {
         self.blanks();
         self.at
     }
 
-    /// What has not been read.
+    /// Returns the unread text.
     pub(super) fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
 
-    /// What was read since an offset.
+    /// Returns the text read since byte offset `from`.
     pub(super) fn since(&self, from: usize) -> &'a str {
         &self.text[from..self.at]
     }
@@ -90,14 +91,14 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The first byte of the next token.
+    /// Returns the first byte of the next token.
     #[inline]
     pub(super) fn peek(&mut self) -> Option<u8> {
         self.blanks();
         self.byte()
     }
 
-    /// Takes a mark if it is next.
+    /// Consumes the byte `mark` and returns true if it is next.
     #[inline]
     pub(super) fn eat(&mut self, mark: u8) -> bool {
         let is_next = self.peek() == Some(mark);
@@ -105,7 +106,7 @@ impl<'a> Scanner<'a> {
         is_next
     }
 
-    /// Takes marks that stand together, if they are next.
+    /// Consumes the string `marks` and returns true if it is next.
     pub(super) fn eat_all(&mut self, marks: &str) -> bool {
         self.blanks();
         let is_next = self.rest().starts_with(marks);
@@ -113,7 +114,7 @@ impl<'a> Scanner<'a> {
         is_next
     }
 
-    /// Passes over one character.
+    /// Skips one character.
     pub(super) fn skip(&mut self) {
         self.at += self.rest().chars().next().map_or(0, char::len_utf8);
     }
@@ -127,8 +128,8 @@ impl<'a> Scanner<'a> {
         if self.eat(mark) { Ok(()) } else { Err(StatementError::unexpected(self.at, expected)) }
     }
 
-    /// The word that is next: letters, digits and what else an unquoted name may have; empty if
-    /// something else is next.
+    /// Returns the next word without consuming it. It is empty if the next token is not an unquoted
+    /// name, keyword or number.
     #[inline]
     pub(super) fn peek_word(&mut self) -> &'a str {
         self.blanks();
@@ -137,19 +138,20 @@ impl<'a> Scanner<'a> {
         &rest[..end]
     }
 
-    /// Takes the word that is next; it may be empty.
+    /// Consumes and returns the next word, which may be empty.
     pub(super) fn word(&mut self) -> &'a str {
         let word = self.peek_word();
         self.take_word(word);
         word
     }
 
-    /// Takes a word that [`peek_word`](Self::peek_word) gave.
+    /// Consumes a word that [`peek_word`](Self::peek_word) returned.
     pub(super) const fn take_word(&mut self, word: &str) {
         self.at += word.len();
     }
 
-    /// Takes a keyword if it is next, in any case; that of LogMiner is told soonest.
+    /// Consumes a keyword, ignoring case, and returns true if it is next. An exact match is the
+    /// fast path.
     #[inline]
     pub(super) fn keyword(&mut self, keyword: &str) -> bool {
         self.blanks();
@@ -172,7 +174,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Takes a quoted name.
+    /// Consumes a double-quoted name.
     #[inline(always)]
     pub(super) fn name(&mut self) -> Result<Cow<'a, str>, StatementError> {
         const EXPECTED: &str = "a name in double quotes";
@@ -187,7 +189,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Takes a quoted literal, whose inner quotes are doubled.
+    /// Consumes a single-quoted literal whose inner quotes are doubled.
     #[inline(always)]
     pub(super) fn quoted(&mut self) -> Result<Quoted<'a>, StatementError> {
         self.blanks();
@@ -196,8 +198,8 @@ impl<'a> Scanner<'a> {
         self.until(b'\'').ok_or(StatementError::unterminated(open))
     }
 
-    /// Takes quoted data of a column. Under the relaxed reading its inner quotes may stand alone.
-    /// `in_call` says that a bracket must close behind it.
+    /// Consumes a column's quoted value. In relaxed mode its inner quotes may be undoubled. If
+    /// `in_call` is true, a closing parenthesis must follow.
     #[inline(always)]
     pub(super) fn data(&mut self, in_call: bool) -> Result<Quoted<'a>, StatementError> {
         match self.closing {
@@ -221,7 +223,7 @@ impl<'a> Scanner<'a> {
             .ok_or(StatementError::unterminated(open))
     }
 
-    /// Takes data from an offset to the first quote that can close it.
+    /// Consumes data from byte offset `from` up to the first quote that can close it.
     fn undoubled(
         &mut self,
         closing: Closing<'a>,
@@ -236,7 +238,7 @@ impl<'a> Scanner<'a> {
         Some(Quoted { raw: &data[..end], from, is_doubled: false })
     }
 
-    /// Takes a literal that ends with the last quote of the text.
+    /// Consumes a literal that ends at the last quote of the text.
     pub(super) fn quoted_to_last(&mut self) -> Result<Quoted<'a>, StatementError> {
         self.blanks();
         let open = self.at;
@@ -248,8 +250,8 @@ impl<'a> Scanner<'a> {
         Ok(Quoted { raw: &rest[..end], from, is_doubled: false })
     }
 
-    /// Takes a literal that is as it is written: none of its quotes is doubled, and nothing is joined to it.
-    /// `None` for any other, of which nothing is taken.
+    /// Consumes a literal that has no doubled quotes and no concatenation. For any other token,
+    /// returns `None` and consumes nothing.
     #[inline(always)]
     pub(super) fn plain(&mut self) -> Option<&'a str> {
         if self.peek() != Some(b'\'') || self.closing.is_some() {
@@ -266,7 +268,8 @@ impl<'a> Scanner<'a> {
         Some(&self.text[from..end])
     }
 
-    /// Whether a literal goes on behind a quote: the quote is doubled, or something is joined to it.
+    /// Returns true if a literal continues after a quote, because the quote is doubled or a
+    /// concatenation follows.
     #[inline(always)]
     fn goes_on(&self, behind: usize) -> bool {
         let bytes = self.text.as_bytes().get(behind..).unwrap_or_default();
@@ -274,7 +277,7 @@ impl<'a> Scanner<'a> {
         bytes.first() == Some(&b'\'') || next == Some(&b'|')
     }
 
-    /// Takes what stands before a quote that is not doubled, and the quote; `None` if there is none.
+    /// Consumes text up to and including the next undoubled quote. Returns `None` if there is none.
     #[inline(always)]
     fn until(&mut self, quote: u8) -> Option<Quoted<'a>> {
         let (from, bytes) = (self.at, self.text.as_bytes());
@@ -286,7 +289,7 @@ impl<'a> Scanner<'a> {
         Some(Quoted { raw: &self.text[from..end], from, is_doubled: false })
     }
 
-    /// The same, where the first quote is doubled.
+    /// Slow path of `until` for text that contains a doubled quote.
     #[cold]
     fn until_single(&mut self, quote: u8, from: usize, mut end: usize) -> Option<Quoted<'a>> {
         let bytes = self.text.as_bytes();
@@ -297,7 +300,7 @@ impl<'a> Scanner<'a> {
         Some(Quoted { raw: &self.text[from..end], from, is_doubled: true })
     }
 
-    /// Takes a whole number without a sign.
+    /// Consumes an unsigned integer.
     pub(super) fn number(&mut self) -> Result<u64, StatementError> {
         let at = self.at();
         let word = self.word();
@@ -306,7 +309,7 @@ impl<'a> Scanner<'a> {
         number.ok_or(StatementError::unexpected(at, "an integer"))
     }
 
-    /// The text is over; a semicolon may stand before its end.
+    /// Requires the end of the text, after an optional semicolon.
     pub(super) fn end(&mut self) -> Result<(), StatementError> {
         self.eat(b';');
         self.expect_end()
@@ -320,7 +323,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Letters of an unquoted name. Those beyond ASCII may be in it too.
+/// Returns true for a byte allowed in an unquoted name, which includes all non-ASCII bytes.
 const fn is_word(byte: u8) -> bool {
     WORD[byte as usize]
 }

@@ -1,18 +1,18 @@
-//! The next mark in a text whose names and values are mostly short.
+//! A byte search optimized for the short names and values of redo SQL.
 
 use memchr::memchr;
 
-/// How many pieces are looked at before the search is handed to `memchr`, whose preparation costs as much
-/// as that.
+/// Number of 16-byte pieces searched before falling back to `memchr`, whose setup costs about as
+/// much.
 const PIECES: usize = 2;
 
-/// Most names fit into one, so that nothing branches on their length.
+/// A 16-byte piece of text. Most names fit in one, so the search does not branch on their length.
 type Piece = [u8; 16];
 
 const ONES: u128 = u128::from_ne_bytes([0x01; 16]);
 const HIGH_BITS: u128 = u128::from_ne_bytes([0x80; 16]);
 
-/// The first place of a mark at or behind an offset.
+/// Returns the index of the first `mark` at or after `from`.
 #[inline(always)]
 pub(super) fn find(mark: u8, bytes: &[u8], from: usize) -> Option<usize> {
     let mut rest = bytes.get(from..)?;
@@ -33,8 +33,8 @@ fn far(mark: u8, rest: &[u8], at: usize) -> Option<usize> {
     memchr(mark, rest).map(|place| at + place)
 }
 
-/// A byte that equals the mark becomes zero, and the lowest zero is the only one whose high bit is sure to
-/// be set by taking one away.
+/// Returns the index of the first `mark` in a piece. XOR turns matching bytes into zero, and
+/// subtracting one from each byte reliably flags only the lowest zero.
 #[inline]
 const fn find_in(mark: u8, piece: &Piece) -> Option<usize> {
     let differences = u128::from_le_bytes(*piece) ^ (ONES * mark as u128);

@@ -1,5 +1,5 @@
-//! Strings above 4000 bytes, which come in rows of their own: one that names column and row in a statement
-//! held as text, then pieces.
+//! Parses the rows of strings above 4000 bytes. The first row names the column and table row in an
+//! embedded statement, and the following rows hold the pieces.
 
 use std::borrow::Cow;
 
@@ -12,18 +12,18 @@ use super::written_column::{WrittenColumn, updated};
 /// A piece of a long string.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StringPiece<'a> {
-    /// What follows the pieces before it.
+    /// The text to append.
     pub text: Cow<'a, str>,
-    /// Its length in characters, where the row says it as a number.
+    /// The declared length in characters, if the row gives it as a number.
     pub amount: Option<u64>,
 }
 
-/// Reads the row that begins a long string (operation code 91). It holds an UPDATE as a literal, whose quotes
-/// are doubled once more.
+/// Parses the row that begins a long string (operation code 91). It contains an UPDATE as a
+/// literal, with its quotes doubled once more.
 ///
 /// # Errors
-/// When it is anything else than LogMiner writes. The place of a fault inside the UPDATE counts from the
-/// UPDATE's beginning.
+/// Fails if the text is not in LogMiner's format. For an error inside the UPDATE, the offset is
+/// relative to the UPDATE's start.
 pub fn read_string_begin(sql: &str) -> Result<WrittenColumn<'static>, StatementError> {
     let mut scanner = Scanner::new(sql);
     scanner.expect_keyword("declare")?;
@@ -49,7 +49,7 @@ fn create_temporary(scanner: &mut Scanner<'_>) -> Result<(), StatementError> {
     semicolon(scanner)
 }
 
-/// Reads the variable that stands for the value: a colon and the column's name.
+/// Parses the bind variable for the value: a colon and the column's name.
 fn bound(scanner: &mut Scanner<'_>, column: &str) -> Result<(), StatementError> {
     scanner.expect(b':', "a bind variable")?;
     if scanner.peek() == Some(b'"') {
@@ -60,11 +60,11 @@ fn bound(scanner: &mut Scanner<'_>, column: &str) -> Result<(), StatementError> 
     Ok(())
 }
 
-/// Reads a piece of a long string (operation code 92): an assignment of the buffer, and the call that
-/// appends it.
+/// Parses a piece of a long string (operation code 92): an assignment to the buffer, and the call
+/// that appends it.
 ///
 /// # Errors
-/// When it is anything else than LogMiner writes.
+/// Fails if the text is not in LogMiner's format.
 pub fn read_string_write(sql: &str) -> Result<StringPiece<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     let buffer = variable(&mut scanner)?;

@@ -1,10 +1,10 @@
-//! Writes what was read as a text again, which the strict reading takes for the same.
+//! Writes parsed statements back as SQL that strict parsing reads identically.
 
 use super::{Columns, Literal, RowStatement, WrittenColumn};
 use crate::Verb;
 
 impl RowStatement<'_> {
-    /// The statement.
+    /// Returns the statement as SQL.
     pub fn to_sql(&self) -> String {
         let table = format!("{}.{}", name(&self.owner), name(&self.table));
         let condition = condition(&self.before, self.row_id.as_deref());
@@ -23,7 +23,7 @@ impl RowStatement<'_> {
 }
 
 impl WrittenColumn<'_> {
-    /// A block that selects its locator, and does nothing with it.
+    /// Returns a PL/SQL block that only selects this column's locator.
     pub fn to_sql(&self) -> String {
         let Self { column, row } = self;
         let (column, owner, table) = (name(column), name(&row.owner), name(&row.table));

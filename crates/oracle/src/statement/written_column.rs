@@ -1,4 +1,4 @@
-//! A column whose value comes in rows of its own: the text that begins it names column and row.
+//! Parses the header that names the column and table row of a value written in separate redo rows.
 
 use std::borrow::Cow;
 
@@ -7,30 +7,30 @@ use super::literal::Literal;
 use super::row::{Columns, alias, condition, table, unalias};
 use super::scanner::Scanner;
 
-/// The row that a column is written of.
+/// The table row whose column is being written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WrittenRow<'a> {
     /// Owner of the table.
     pub owner: Cow<'a, str>,
-    /// Table.
+    /// The table's name.
     pub table: Cow<'a, str>,
-    /// Columns of the WHERE clause, by which the row is found.
+    /// The columns of the WHERE clause, which identify the row.
     pub before: Columns<'a>,
-    /// The row's id, where the WHERE clause has it.
+    /// The ROWID, if the WHERE clause has one.
     pub row_id: Option<Cow<'a, str>>,
 }
 
-/// A column that the rows behind this one write.
+/// A column whose value is written by the following redo rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WrittenColumn<'a> {
-    /// Its name.
+    /// The column's name.
     pub column: Cow<'a, str>,
-    /// Its row.
+    /// The table row that contains the column.
     pub row: WrittenRow<'a>,
 }
 
 impl WrittenColumn<'_> {
-    /// The same, apart from the text that it was read from.
+    /// Converts this into a value that does not borrow from the statement.
     #[must_use]
     pub fn into_owned(self) -> WrittenColumn<'static> {
         fn own(text: Cow<'_, str>) -> Cow<'static, str> {
@@ -49,7 +49,8 @@ impl WrittenColumn<'_> {
     }
 }
 
-/// Reads `select "COLUMN" from …`, up to the end of its WHERE clause; `into` reads what stands before FROM.
+/// Parses `select "COLUMN" from …` up to the end of its WHERE clause. `into` parses the part before
+/// FROM.
 pub(super) fn selected<'a>(
     scanner: &mut Scanner<'a>,
     into: fn(&mut Scanner<'a>) -> Result<(), StatementError>,
@@ -59,7 +60,7 @@ pub(super) fn selected<'a>(
     into(scanner)?;
     scanner.expect_keyword("from")?;
     let (owner, table) = table(scanner)?;
-    // The one word other than WHERE that may follow is no alias.
+    // FOR (of FOR UPDATE) may follow the table name, and is not an alias.
     let alias = match scanner.peek_word() {
         word if word.eq_ignore_ascii_case("for") => None,
         _ => alias(scanner, "where"),
@@ -68,8 +69,8 @@ pub(super) fn selected<'a>(
     Ok(WrittenColumn { column, row: WrittenRow { owner, table, before, row_id } })
 }
 
-/// Reads `update … set "COLUMN" = …`, up to the end of the text; `bound` reads the variable that stands for
-/// the value.
+/// Parses `update … set "COLUMN" = …` up to the end of the text. `bound` parses the bind variable
+/// for the value.
 pub(super) fn updated<'a>(
     scanner: &mut Scanner<'a>,
     bound: fn(&mut Scanner<'a>, &str) -> Result<(), StatementError>,

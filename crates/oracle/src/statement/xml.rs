@@ -1,7 +1,8 @@
-//! XML documents, which come in rows of their own: one that names column and row, then pieces.
+//! Parses the rows of XML documents. The first row names the column and table row, and the
+//! following rows hold the pieces.
 //!
-//! A document stored as binary is begun by a select and its pieces are assignments to `XML_REDO`; one stored
-//! as text is begun by an update and its pieces are the bare text.
+//! A document stored as binary begins with a select, and its pieces are assignments to `XML_REDO`.
+//! One stored as text begins with an update, and its pieces are the bare text.
 
 use std::borrow::Cow;
 
@@ -14,17 +15,18 @@ use super::written_column::{WrittenColumn, selected, updated};
 /// A piece of an XML document.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct XmlPiece<'a> {
-    /// [`Literal::Text`]; [`Literal::Raw`] for bytes in the character set of the database, which may end
-    /// inside a character; [`Literal::Null`] where the column became null.
+    /// The content: [`Literal::Text`], [`Literal::Raw`] or [`Literal::Null`]. Raw bytes are in the
+    /// database's character set and may end inside a character. Null means that the column became
+    /// NULL.
     pub data: Literal<'a>,
-    /// How much the row says that it writes; `None` where it does not say it.
+    /// The declared length of the piece, if the row gives one.
     pub amount: Option<u64>,
 }
 
-/// Reads the row that begins a document (operation code 68).
+/// Parses the row that begins a document (operation code 68).
 ///
 /// # Errors
-/// When it is anything else than LogMiner writes.
+/// Fails if the text is not in LogMiner's format.
 pub fn read_xml_begin(sql: &str) -> Result<WrittenColumn<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     if scanner.peek_word().eq_ignore_ascii_case("update") {
@@ -48,11 +50,10 @@ fn constructed(scanner: &mut Scanner<'_>) -> Result<(), StatementError> {
     scanner.expect(b')', "a closing parenthesis")
 }
 
-/// Reads a piece of a document (operation code 70).
+/// Parses a piece of a document (operation code 70).
 ///
 /// # Errors
-/// When it begins as an assignment to `XML_REDO` and is anything else than LogMiner writes. Every other
-/// text is a piece itself.
+/// Fails on a malformed assignment to `XML_REDO`. Any other text is itself the piece.
 pub fn read_xml_write(sql: &str) -> Result<XmlPiece<'_>, StatementError> {
     let mut scanner = Scanner::new(sql);
     if !(scanner.keyword("xml_redo") && scanner.eat_all(":=")) {
@@ -71,7 +72,7 @@ pub fn read_xml_write(sql: &str) -> Result<XmlPiece<'_>, StatementError> {
     Ok(XmlPiece { data: Literal::Text(meant(written, amount)?), amount })
 }
 
-/// Reads `('hex')`. Of a piece that continues in further rows, LogMiner leaves the closing quote out.
+/// Parses `('hex')`. LogMiner omits the closing quote of a piece that continues in further rows.
 fn hexadecimal<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, StatementError> {
     scanner.expect(b'(', "an opening parenthesis")?;
     scanner.expect(b'\'', "a literal in single quotes")?;

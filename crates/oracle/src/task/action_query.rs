@@ -9,17 +9,17 @@ use tokio::sync::watch;
 use crate::settings::Settings;
 use crate::{ErrorClass, OracleError, Session, Sessions};
 
-/// The least pause after the query failed.
+/// Minimum pause after the query fails.
 const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
-/// Repeats the query until it is dropped.
+/// Handle of the thread that repeats the query. Dropping it stops the thread.
 pub(super) struct ActionQuery {
     failure: watch::Receiver<Option<String>>,
     _running: Sender<()>,
 }
 
 impl ActionQuery {
-    /// Returns `None` if there is no query, or heartbeats are off.
+    /// Starts the thread. Returns `None` if there is no query or heartbeats are off.
     pub(super) fn spawn(
         settings: &Arc<Settings>,
         sessions: &Arc<dyn Sessions>,

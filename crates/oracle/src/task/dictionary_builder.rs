@@ -1,5 +1,5 @@
-//! Dictionaries are built into the redo, where that was asked for. A build takes minutes, so it
-//! has a thread and a session of its own.
+//! Builds dictionaries into the redo, if configured. A build takes minutes, so it has its own
+//! thread and session.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
@@ -10,18 +10,18 @@ use crate::{ErrorClass, LogPlace, LogQuery, OracleError, Scn, Session, SessionEr
 
 const DAY_S: i64 = 86_400;
 
-/// After a build that failed.
+/// Delay before a failed build is retried.
 const AGAIN: Duration = Duration::from_secs(600);
 
-/// Builds until it is dropped; one that is under way then ends by itself.
+/// Handle of the build thread. Dropping it stops the thread after any build in progress.
 pub(crate) struct DictionaryBuilder {
-    /// What came of each build.
+    /// The result of each build.
     pub(crate) outcomes: Receiver<Result<(), SessionError>>,
     _lives: Sender<()>,
 }
 
 impl DictionaryBuilder {
-    /// One that does nothing where no builds are asked for.
+    /// Starts the build thread. If builds are disabled, returns a handle without a thread.
     pub(crate) fn spawn(
         settings: &Settings,
         sessions: &Arc<dyn Sessions>,
@@ -63,13 +63,14 @@ impl Building {
         }
     }
 
-    /// At a start only where the archive holds none. Says when the next one is due.
+    /// Builds a dictionary and returns the time until the next build. At startup, it builds only if
+    /// the archived logs contain none.
     fn build(&self, is_first: bool) -> Result<Duration, SessionError> {
         let mut session = self.sessions.open(&self.builds.database, &self.queries)?;
         let due = (self.builds.time_of_day_s - session.utc_offset_s()?).rem_euclid(DAY_S);
         if !is_first || !has_dictionary(&mut *session)? {
             session.build_dictionary()?;
-            // Where nobody listens any more, the next wait ends the thread.
+            // If the receiver is gone, the next wait ends the thread.
             let _ = self.told.send(Ok(()));
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -95,8 +96,8 @@ fn has_dictionary(session: &mut dyn Session) -> Result<bool, SessionError> {
     Ok(false)
 }
 
-/// Builds are due at that second of 1 January 1970 and at each interval since, so that restarts neither put them
-/// off nor bring more.
+/// Returns the time until the next build. Builds are due at second `first_s` of 1 January 1970 and
+/// at every interval since, so restarts neither delay nor add builds.
 fn until_next(now_s: u64, first_s: u64, interval_s: u64) -> Duration {
     let interval_s = interval_s.max(1);
     Duration::from_secs(interval_s - now_s.saturating_sub(first_s) % interval_s)

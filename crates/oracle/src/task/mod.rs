@@ -23,10 +23,10 @@ use crate::{OracleError, Session};
 use action_query::ActionQuery;
 use thread::EngineThread;
 
-/// Bound of one poll; the contract is 200 ms.
+/// Maximum duration of one poll. The task contract allows 200 ms.
 const POLL: Duration = Duration::from_millis(150);
 
-/// A poll waits so long at least where nothing is there, or the worker would ask without a pause.
+/// Minimum wait of an empty poll, so that the worker does not spin.
 const SHORTEST_POLL: Duration = Duration::from_millis(10);
 
 /// One running reader of an Oracle database.
@@ -42,7 +42,7 @@ impl OracleTask {
         Self { settings: Arc::new(settings), sessions, engine: None, action_query: None }
     }
 
-    /// Why the engine ended by itself.
+    /// Joins an engine that stopped by itself, and returns its error.
     async fn ended(&mut self) -> ConnectorError {
         let why = match self.engine.take() {
             Some(engine) => engine.end(self.settings.shutdown_timeout).await,
@@ -132,13 +132,13 @@ impl SourceTask for OracleTask {
                 self.settings.batch.join(&mut items);
                 Ok(items)
             }
-            // Nothing is lost: what was not received waits on.
+            // The timeout loses nothing, because unreceived items stay in the queue.
             Err(_) => Ok(Vec::new()),
         }
     }
 
-    /// LogMiner keeps nothing for whoever reads, so the database is told nothing; the engine removes from
-    /// the journal what is not needed by it.
+    /// Passes the stored position to the engine, which removes obsolete journal chunks. LogMiner
+    /// keeps no state for its readers, so the database is not notified.
     async fn committed(&mut self, position: &dyn Position) -> Result<(), ConnectorError> {
         if let Some(engine) = &self.engine {
             engine.stored.send_replace(Some(position.offset()));

@@ -1,4 +1,4 @@
-//! The topics that an engine reads, through the worker: its journal, and its signals.
+//! Reads the engine's journal and signal topics through the worker.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,13 +13,13 @@ use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 use crate::transaction::journal::record::JournalRecord;
 
-/// How often signals are looked for.
+/// Interval between polls of the signal topics.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Signals that are taken at a look; the others wait for the next.
+/// Maximum number of signals taken per poll of a topic. The rest wait for the next poll.
 const MOST_SIGNALS: usize = 64;
 
-/// Read on the engine's thread.
+/// Blocking access to the journal and signal topics, for the engine's thread.
 pub(crate) struct SideTopics {
     store: Arc<dyn TaskStore>,
     settings: Arc<Settings>,
@@ -28,12 +28,12 @@ pub(crate) struct SideTopics {
 }
 
 impl SideTopics {
-    /// Made within the runtime.
+    /// Creates the reader. Must be called inside the Tokio runtime.
     pub(crate) fn new(store: Arc<dyn TaskStore>, settings: Arc<Settings>) -> Self {
         Self { store, settings, runtime: Handle::current(), next_look: Instant::now() }
     }
 
-    /// The offset of the last record among the signals.
+    /// Returns the offset of the last record in the signal topic.
     pub(crate) fn last_signal(&self) -> Result<Option<u64>, OracleError> {
         let mut last = None;
         self.read_back(&self.settings.topics.signals, 0, &mut |at, _| last = Some(at))?;

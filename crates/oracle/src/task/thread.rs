@@ -1,4 +1,4 @@
-//! An engine on a thread of its own, and the queue behind it.
+//! Runs an engine on its own thread, with a queue for its output.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::settings::Settings;
 /// The shortest pause after a step that reached the end of the redo.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// What comes out of an engine that runs.
+/// The task's handle to a running engine.
 pub(crate) struct EngineThread {
-    /// What it delivers, in order; ends with it.
+    /// The engine's output, in order. The channel closes when the engine ends.
     items: mpsc::Receiver<Vec<SourceItem>>,
-    /// What was received and not taken so far.
+    /// Items received from the channel but not yet returned.
     received: VecDeque<SourceItem>,
-    /// How far it is; `None` until its first turn.
+    /// The engine's progress. `None` until its first turn.
     pub(crate) progress: watch::Receiver<Option<EngineProgress>>,
-    /// What was stored, for the engine.
+    /// Sends stored offsets to the engine.
     pub(crate) stored: watch::Sender<Option<SourceOffset>>,
     opened: oneshot::Receiver<SourceOffset>,
     go: Option<oneshot::Sender<()>>,
@@ -36,7 +36,7 @@ pub(crate) struct EngineThread {
 }
 
 impl EngineThread {
-    /// Begins to open an engine. It reads no redo before [`go`](Self::go).
+    /// Starts the thread and opens the engine. It reads no redo until [`go`](Self::go) is called.
     pub(crate) fn spawn(
         settings: Arc<Settings>,
         sessions: Arc<dyn Sessions>,
@@ -62,8 +62,8 @@ impl EngineThread {
         Ok(Self { items, received, progress, stored, opened, go: Some(go), is_stopped, work })
     }
 
-    /// The next items, one at least and so many at most; none where it has ended. Nothing is lost when the
-    /// wait is given up.
+    /// Waits for the next items and returns at most `most`. An empty result means that the engine
+    /// has ended. Cancelling the wait loses nothing.
     pub(crate) async fn next(&mut self, most: usize) -> Vec<SourceItem> {
         if self.received.is_empty() {
             let Some(items) = self.items.recv().await else { return Vec::new() };
@@ -73,7 +73,7 @@ impl EngineThread {
             return std::mem::take(&mut self.received).into();
         }
         let mut next = Vec::with_capacity(most.min(self.received.len() + self.items.len() * BATCH));
-        // No more than the queue holds, however fast it is filled again.
+        // Take at most one queue's worth, however fast the engine refills it.
         for _ in 0..self.items.max_capacity() {
             let room = most - next.len();
             next.extend(self.received.drain(..room.min(self.received.len())));
@@ -85,21 +85,22 @@ impl EngineThread {
         next
     }
 
-    /// The position that it starts from; `None` if it could not be opened.
+    /// Waits for the engine to open and returns its starting position, or `None` if opening failed.
     pub(crate) async fn opened(&mut self) -> Option<SourceOffset> {
         (&mut self.opened).await.ok()
     }
 
-    /// Lets it read redo.
+    /// Lets the engine start reading redo.
     pub(crate) fn go(&mut self) {
         if let Some(go) = self.go.take() {
-            // One that has ended says why when it is asked for items.
+            // If the engine has ended, the next poll reports its error.
             let _ = go.send(());
         }
     }
 
-    /// Ends it, and says why it ended: `None` where it was only told to, or takes too long to say. It is
-    /// left alone then: a call of the database that hangs ends with its own time-out.
+    /// Stops the engine and returns its error, if any. Returns `None` if it stopped on request or
+    /// did not end within `patience`. In the latter case the thread is abandoned; a hung database
+    /// call ends with its own timeout.
     pub(crate) async fn end(mut self, patience: Duration) -> Option<Stopped> {
         self.is_stopped.store(true, Ordering::Release);
         self.items.close();
@@ -109,17 +110,18 @@ impl EngineThread {
         let Ok(joined) = tokio::time::timeout(patience, joined).await else { return None };
         match joined {
             Ok(Ok(ended)) => ended.err().filter(|why| !matches!(why, Stopped::Closed(_))),
-            // The worker knows what to do about a task that panics.
+            // The worker handles a task's panic.
             Ok(Err(panic)) => std::panic::resume_unwind(panic),
             Err(_) => None,
         }
     }
 }
 
-/// Puts an engine's records where the task takes them; waits where there is no room.
+/// The bounded queue from the engine to the task. Sending blocks while it is full.
 #[derive(Clone)]
 struct Queue {
-    /// Records go in batches: to wake the task costs as much as to make some records.
+    /// Records are sent in batches, because waking the task costs as much as building several
+    /// records.
     items: mpsc::Sender<Vec<SourceItem>>,
     stored: watch::Receiver<Option<SourceOffset>>,
     is_stopped: Arc<AtomicBool>,
@@ -162,7 +164,7 @@ impl Outlet for Queue {
     }
 }
 
-/// What the thread begins with.
+/// The state with which the engine's thread starts.
 struct Starting {
     settings: Arc<Settings>,
     sessions: Arc<dyn Sessions>,

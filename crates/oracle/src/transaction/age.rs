@@ -1,33 +1,33 @@
-//! How long a transaction may be open.
+//! The age limit for open transactions.
 
 use std::time::{Duration, Instant};
 
 use super::entry::Entry;
 use crate::{Code, OracleError, TransactionKey};
 
-/// What is done with a transaction that is too old (`cdc.transaction.max.age.action`).
+/// Policy for a transaction that exceeds the age limit (`cdc.transaction.max.age.action`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AgeAction {
     /// The task stops.
     Fail,
-    /// It is dropped, and told where events are told; a COMMIT that comes all the same stops the task.
+    /// The transaction is discarded and reported as an event. A later COMMIT of it stops the task.
     Discard,
 }
 
-/// The age from which a transaction is too old, counted from when it was first seen.
+/// The maximum age of an open transaction, counted from when it was first seen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AgeLimit {
     /// `cdc.transaction.max.age.ms`; `None` for no limit.
     pub max: Option<Duration>,
-    /// See [`AgeAction`].
+    /// The action for a transaction that is too old.
     pub action: AgeAction,
 }
 
 impl AgeLimit {
-    /// The transactions that are to be dropped, oldest first.
+    /// Returns the transactions to discard, oldest first.
     ///
     /// # Errors
-    /// CDC-4004 where the action is to stop and one is too old.
+    /// Fails with CDC-4004 if one is too old and the action is to fail.
     pub fn check<'a>(
         &self,
         entries: impl IntoIterator<Item = &'a Entry>,
@@ -67,7 +67,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Transactions 1, 2 and 3, a second after each other.
+    /// Returns a buffer with transactions 1, 2 and 3, opened one second apart.
     fn three(begun: Instant) -> Held {
         let mut held = buffer(u64::MAX, 0);
         for number in [2u8, 1, 3] {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey};
 
-/// Points from which transactions are open, ordered, so that the oldest is found at once.
+/// The starting points of open transactions per thread, sorted so that the oldest is found quickly.
 #[derive(Debug, Default)]
 pub(super) struct OpenBounds {
     threads: BTreeMap<RedoThread, ThreadBounds>,
 }
 
-/// Redo of a private strand reaches the log late, under its old SCN: the lowest SCN and the lowest
-/// address may be those of two transactions.
+/// The bounds of one thread. The lowest SCN and the lowest address may belong to different
+/// transactions, because a private strand's redo reaches the log late, under its old SCN.
 #[derive(Debug, Default)]
 struct ThreadBounds {
     scns: BTreeSet<(Scn, TransactionKey)>,
@@ -19,14 +19,14 @@ struct ThreadBounds {
 }
 
 impl OpenBounds {
-    /// A transaction is open from a point on.
+    /// Records that a transaction is open from `point` on.
     pub(super) fn insert(&mut self, key: TransactionKey, point: &RedoPoint) {
         let thread = self.threads.entry(point.thread).or_default();
         thread.scns.insert((point.scn, key));
         thread.addresses.extend(point.address.map(|address| (address, key)));
     }
 
-    /// Takes back what was inserted.
+    /// Removes a point added by `insert`.
     pub(super) fn remove(&mut self, key: TransactionKey, point: &RedoPoint) {
         if let Some(thread) = self.threads.get_mut(&point.thread) {
             thread.scns.remove(&(point.scn, key));
@@ -36,8 +36,8 @@ impl OpenBounds {
         }
     }
 
-    /// One point for each thread with open work: the lowest SCN and the lowest address of it. Without
-    /// an address where some of the work has none.
+    /// Returns the lowest SCN and address of each thread with open work. The address is `None` if
+    /// any of that work has none.
     pub(super) fn oldest(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.threads.iter().filter_map(|(&thread, bounds)| {
             let &(scn, _) = bounds.scns.first()?;

@@ -1,4 +1,4 @@
-//! The transactions that are open, by their keys.
+//! The buffer of open transactions.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -12,18 +12,19 @@ use super::spill::frame::Frame;
 use super::undo::{Undo, UndoCounts};
 use crate::{Change, Code, Committed, OracleError, RedoPoint, TransactionKey, Xid};
 
-/// How much open transactions may hold, and where.
+/// Memory and disk limits for open transactions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BufferSettings {
-    /// `cdc.buffer.memory.max.bytes`: above it the largest transactions move to disk.
+    /// `cdc.buffer.memory.max.bytes`: the memory limit, above which the largest transactions spill
+    /// to disk.
     pub memory_max_bytes: u64,
     /// `cdc.buffer.spill.dir`: a directory that no other connector uses.
     pub spill_dir: PathBuf,
-    /// `cdc.buffer.spill.max.bytes`: above it the task stops.
+    /// `cdc.buffer.spill.max.bytes`: the disk limit, above which the task stops.
     pub spill_max_bytes: u64,
 }
 
-/// What the buffer has done.
+/// Cumulative counters of the buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BufferCounts {
     /// Transactions that were opened.
@@ -34,11 +35,12 @@ pub struct BufferCounts {
     pub dropped: u64,
     /// Transactions that were moved to disk.
     pub spilled: u64,
-    /// What became of rows of rollbacks, in transactions that have ended.
+    /// Outcomes of the undo rows of transactions that have ended.
     pub undo: UndoCounts,
 }
 
-/// Open transactions. Their changes wait here, in memory up to a bound and on disk beyond it.
+/// The buffer of open transactions. Their changes are held in memory up to a limit, and on disk
+/// beyond it.
 #[derive(Debug)]
 pub struct Buffer {
     entries: HashMap<TransactionKey, Entry>,
@@ -51,10 +53,10 @@ pub struct Buffer {
 }
 
 impl Buffer {
-    /// An empty buffer. Files that an earlier start left in the directory are removed.
+    /// Creates an empty buffer, and removes files that an earlier run left in the spill directory.
     ///
     /// # Errors
-    /// CDC-4001 when the directory cannot be made or cleared.
+    /// Fails with CDC-4001 if the directory cannot be created or cleared.
     pub fn new(settings: &BufferSettings) -> Result<Self, OracleError> {
         let directory = SpillDirectory::open(&settings.spill_dir, settings.spill_max_bytes)
             .map_err(|error| exhausted(&error, &[]))?;
@@ -69,17 +71,17 @@ impl Buffer {
         })
     }
 
-    /// Remembers a START row. It opens nothing: most transactions change no captured row.
+    /// Records a START row. It opens no entry, because most transactions change no captured row.
     pub fn start(&mut self, key: TransactionKey, start: Start) {
         if rule!("xid.zero_start", !key.xid.is_zero() => true) {
             self.starts.put(key, start);
         }
     }
 
-    /// Adds a change to its transaction, which its first change opens.
+    /// Adds a change to its transaction. The first change opens the transaction.
     ///
     /// # Errors
-    /// CDC-3002 when the key is no transaction's; CDC-4001 when the disk is full.
+    /// Fails with CDC-3002 if the transaction ID is invalid, and with CDC-4001 if the disk is full.
     pub fn add(
         &mut self,
         key: TransactionKey,
@@ -116,11 +118,12 @@ impl Buffer {
         Ok(self.entries.entry(key).or_insert(entry))
     }
 
-    /// Takes back the change that a row of a rollback means. Without an open transaction it means
-    /// nothing that is held.
+    /// Applies an undo row to its transaction. If the transaction is not buffered, the row is only
+    /// counted.
     ///
     /// # Errors
-    /// CDC-3002 when spilled changes cannot be read back; CDC-4001 when the disk is full.
+    /// Fails with CDC-3002 if spilled changes cannot be read back, and with CDC-4001 if the disk is
+    /// full.
     pub fn undo(&mut self, key: TransactionKey, undo: &Undo) -> Result<(), OracleError> {
         let Some(entry) = self.entries.get_mut(&key) else {
             self.counts.undo.unmatched += 1;
@@ -135,12 +138,13 @@ impl Buffer {
         self.keep_bound(key, is_write_due)
     }
 
-    /// Takes out a transaction as its COMMIT row says; `None` if it has no captured change. Where all
-    /// its changes were taken back, it comes with none. Its memory and its file are given back when it
-    /// is dropped.
+    /// Removes a committed transaction and returns it, or `None` if it had no captured change. If
+    /// all its changes were undone, it is returned empty. Its memory and spill file are released
+    /// when the result is dropped.
     ///
     /// # Errors
-    /// CDC-3002 when spilled changes cannot be read back; so, too, may each change.
+    /// Fails with CDC-3002 if spilled changes cannot be read back. Reading each change can fail in
+    /// the same way.
     pub fn commit(
         &mut self,
         key: TransactionKey,
@@ -155,8 +159,8 @@ impl Buffer {
         entry.into_committed(commit, time_us).map(Some)
     }
 
-    /// Drops a transaction: it was rolled back, released or discarded. Says which; `None` if it has no
-    /// captured change.
+    /// Drops a transaction that was rolled back, released or discarded. Returns its summary, or
+    /// `None` if it had no captured change.
     pub fn rollback(&mut self, key: TransactionKey) -> Option<EntrySummary> {
         self.starts.remove(key);
         let entry = self.take(key)?;
@@ -164,12 +168,12 @@ impl Buffer {
         Some(entry.summary())
     }
 
-    /// A ROLLBACK row without the sequence of its transaction ends a rollback, and perhaps only one to
-    /// a savepoint: the transaction is dropped if every change of it was taken back. Says which was
-    /// dropped.
+    /// Handles a ROLLBACK row that lacks its transaction's sequence, which may end only a rollback
+    /// to a savepoint. Drops the transaction and returns its summary if all its changes were
+    /// undone.
     ///
     /// # Errors
-    /// CDC-3002 when spilled changes cannot be read back.
+    /// Fails with CDC-3002 if spilled changes cannot be read back.
     pub fn partial_rollback(
         &mut self,
         key: TransactionKey,
@@ -191,11 +195,11 @@ impl Buffer {
         Some(entry)
     }
 
-    /// Adds frames of a transaction again as the journal has them. Its START row precedes the first;
-    /// [`journaled`](Self::journaled) follows the last.
+    /// Adds a transaction's frames from the journal. Record its START row first, and call
+    /// [`journaled`](Self::journaled) after the last frame.
     ///
     /// # Errors
-    /// As [`add`](Self::add) and [`undo`](Self::undo).
+    /// Same as [`add`](Self::add) and [`undo`](Self::undo).
     pub fn restore(
         &mut self,
         key: TransactionKey,
@@ -211,7 +215,8 @@ impl Buffer {
         Ok(())
     }
 
-    /// All frames of a transaction are in the journal: it holds no restart until the next one.
+    /// Marks all of a transaction's frames as journaled, so that it does not hold the position back
+    /// until its next frame.
     pub fn journaled(&mut self, key: TransactionKey) {
         if let Some(entry) = self.entries.get_mut(&key) {
             entry.bounds().for_each(|bound| self.bounds.remove(key, &bound));
@@ -220,55 +225,57 @@ impl Buffer {
         }
     }
 
-    /// From where a restart has to read, one point for each thread with open work. Its SCN and its
-    /// address are the lowest there, perhaps of two transactions.
+    /// Returns the point from which a restart must read, for each thread with open work. The lowest
+    /// SCN and the lowest address may belong to different transactions.
     pub fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.bounds.oldest()
     }
 
-    /// An open transaction.
+    /// Returns an open transaction by key.
     pub fn get(&self, key: TransactionKey) -> Option<&Entry> {
         self.entries.get(&key)
     }
 
-    /// All open transactions, in no order.
+    /// Returns all open transactions, in no particular order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.values()
     }
 
-    /// How many transactions are open.
+    /// Returns the number of open transactions.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none is open.
+    /// Returns true if no transaction is open.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Bytes of memory, those of committed transactions that are still read among them.
+    /// Returns the memory in use, in bytes, including committed transactions that are still being
+    /// delivered.
     pub fn memory_bytes(&self) -> u64 {
         self.memory.bytes()
     }
 
-    /// Bytes on disk, those of committed transactions that are still read among them.
+    /// Returns the disk space in use, in bytes, including committed transactions that are still
+    /// being delivered.
     pub fn spilled_bytes(&self) -> u64 {
         self.directory.bytes()
     }
 
-    /// What was done so far.
+    /// Returns the cumulative counters.
     pub const fn counts(&self) -> BufferCounts {
         self.counts
     }
 
-    /// The transactions that hold most, largest first.
+    /// Returns summaries of the `count` largest transactions, largest first.
     pub fn largest(&self, count: usize) -> Vec<EntrySummary> {
         let mut all: Vec<&Entry> = self.entries.values().collect();
         all.sort_by_key(|entry| std::cmp::Reverse(entry.bytes()));
         all.into_iter().take(count).map(Entry::summary).collect()
     }
 
-    /// Moves transactions to disk, those that hold most first, until the memory is within its bound.
+    /// Spills transactions to disk, largest first, until memory use is within its limit.
     fn keep_bound(&mut self, key: TransactionKey, is_write_due: bool) -> Result<(), OracleError> {
         if is_write_due {
             self.spill(key)?;
@@ -291,8 +298,9 @@ impl Buffer {
     }
 }
 
-/// START rows of transactions that may be open. An undo slot serves one transaction at a time, so a
-/// later START in it says that the earlier one has ended, whether or not its end was read.
+/// The START rows of transactions that may be open, by undo slot. A slot serves one transaction at
+/// a time, so a later START shows that the earlier transaction has ended, even if its end was not
+/// read.
 #[derive(Debug, Default)]
 struct Starts(HashMap<TransactionKey, (u32, Start)>);
 
@@ -400,7 +408,7 @@ mod tests {
         assert_eq!(held.buffer.starts.0.len(), 1, "START rows do not gather");
     }
 
-    // dbz-2683: nor does a START row of zeros.
+    // dbz-2683: an all-zero START row opens nothing either.
     #[test]
     fn what_names_no_transaction_opens_nothing() {
         let mut held = buffer(u64::MAX, 0);
@@ -567,7 +575,8 @@ mod tests {
         assert_eq!(error.code, Code::BufferExhausted);
     }
 
-    /// A spilled transaction of some changes and one undo, and its file.
+    /// Returns a buffer with a spilled transaction of several changes and one undo, and its spill
+    /// file.
     fn spilled() -> (Held, PathBuf) {
         let mut held = buffer(0, u64::MAX);
         for at in 0..12 {

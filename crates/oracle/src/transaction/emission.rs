@@ -1,4 +1,4 @@
-//! The surviving changes of a committed transaction, read one after the other.
+//! Iterates over the changes of a committed transaction that were not undone.
 
 use super::fates::{Fate, Fates};
 use super::meter::Held;
@@ -6,20 +6,22 @@ use super::spill::log::LoggedChanges;
 use super::spill::reader::damaged;
 use crate::{Change, LobValue, OracleError};
 
-/// Changes that survived. Their memory and their file are given back when it is dropped.
+/// Iterator over the changes that were not undone. Dropping it releases their memory and spill
+/// file.
 pub(super) struct SurvivingChanges {
     log: LoggedChanges,
     fates: Fates,
-    /// How many changes were logged.
+    /// Number of changes in the log, including undone ones.
     logged: u64,
-    /// Number of the change that is read next.
+    /// Index of the next change to read.
     next: u64,
     has_failed: bool,
     _memory: Held,
 }
 
 impl SurvivingChanges {
-    /// The changes of a log, of which `logged` were written, by their fates.
+    /// Creates the iterator over a log of `logged` changes. `fates` records which of them were
+    /// undone.
     pub(super) const fn new(log: LoggedChanges, fates: Fates, logged: u64, memory: Held) -> Self {
         Self { log, fates, logged, next: 0, has_failed: false, _memory: memory }
     }
@@ -50,7 +52,7 @@ impl SurvivingChanges {
 impl Iterator for SurvivingChanges {
     type Item = Result<Change, OracleError>;
 
-    /// After an error there is nothing more.
+    /// Returns the next change. The iteration ends after an error.
     fn next(&mut self) -> Option<Self::Item> {
         if self.has_failed {
             return None;

@@ -14,23 +14,25 @@ use crate::{Change, ClientSession, Committed, OracleError, RedoPoint, RedoThread
 /// The START row of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Start {
-    /// Where it stands.
+    /// Position of the START row.
     pub at: RedoPoint,
-    /// User who began the transaction, where the redo says it.
+    /// The user who began the transaction, if the redo records it.
     pub user: Option<String>,
-    /// Session that began it.
+    /// The session that began the transaction.
     pub session: ClientSession,
 }
 
-/// A transaction with row changes, not ended so far.
+/// An open transaction that has captured row changes.
 ///
-/// # For the journal
-/// Its frames are all its changes and undos in the order in which they were added, also changes that
-/// were taken back since: [`frames_to_journal`](Self::frames_to_journal) gives those that were added
-/// after the last flush, and `Buffer::journaled` says that they are all journaled now. Added in the
-/// same order, by `Buffer::restore`, they make the same transaction: an undo needs no resolved target.
-/// What is journaled holds no restart: from then on the transaction holds one at the first frame that
-/// is not, and while there is none not at all, however long it is idle.
+/// # Journaling
+/// A transaction's frames are all its changes and undos in the order in which they were added,
+/// including changes that were later undone. [`frames_to_journal`](Self::frames_to_journal) returns
+/// those added since the last flush, and `Buffer::journaled` marks them all as journaled.
+/// `Buffer::restore` rebuilds the same transaction from them in the same order, so an undo needs no
+/// resolved target.
+///
+/// Journaled frames do not hold the position back. The transaction holds it only at its first
+/// unjournaled frame, and not at all while there is none, however long it is idle.
 #[derive(Debug)]
 pub struct Entry {
     key: TransactionKey,
@@ -40,7 +42,7 @@ pub struct Entry {
     last: RedoPoint,
     /// The ROWID of the last row that was added.
     last_row_id: String,
-    /// One a thread; nearly always one in all.
+    /// One span per redo thread. There is almost always only one.
     spans: Vec<Span>,
     log: FrameLog,
     survivors: Survivors,
@@ -48,43 +50,44 @@ pub struct Entry {
     memory: Held,
 }
 
-/// What a transaction wrote in one redo thread.
+/// The range of a transaction's redo in one thread.
 #[derive(Clone, Copy, Debug)]
 struct Span {
-    /// From where a restart has to read it: its first frame that is not journaled.
+    /// The first frame that is not journaled, from which a restart must read. `None` if all are
+    /// journaled.
     bound: Option<RedoPoint>,
     last: RedoPoint,
 }
 
-/// How far a transaction is in the journal.
+/// The journaled prefix of a transaction.
 #[derive(Clone, Copy, Debug)]
 struct Journaled {
-    /// Bytes of the frames that are.
+    /// Size of the journaled frames, in bytes.
     frames: u64,
     last: RedoPoint,
 }
 
-/// A transaction in figures, for errors and operators.
+/// Summary of an open transaction, for errors and operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EntrySummary {
-    /// Its key.
+    /// The transaction's key.
     pub key: TransactionKey,
-    /// User who began it, where the redo says it.
+    /// The user who began the transaction, if the redo records it.
     pub user: Option<String>,
-    /// Its first captured row.
+    /// Position of the first captured row.
     pub first: RedoPoint,
-    /// When it was first seen.
+    /// Time at which the transaction was first seen.
     pub opened: Instant,
-    /// Changes it holds, taken back or not.
+    /// Number of changes, including undone ones.
     pub changes: u64,
-    /// Bytes it holds in memory.
+    /// Memory in use, in bytes.
     pub memory_bytes: u64,
-    /// Bytes it holds on disk.
+    /// Disk space in use, in bytes.
     pub spilled_bytes: u64,
 }
 
 impl Entry {
-    /// A transaction that its first captured row opens.
+    /// Opens a transaction at its first captured row.
     pub(super) fn open(
         key: TransactionKey,
         first: RedoPoint,
@@ -107,22 +110,22 @@ impl Entry {
         }
     }
 
-    /// Its key.
+    /// Returns the transaction's key.
     pub const fn key(&self) -> TransactionKey {
         self.key
     }
 
-    /// Its START row, where that was read.
+    /// Returns the START row, if it was read.
     pub const fn start(&self) -> Option<&Start> {
         self.start.as_ref()
     }
 
-    /// Its first captured row.
+    /// Returns the position of the first captured row.
     pub const fn first(&self) -> RedoPoint {
         self.first
     }
 
-    /// The last row that was added.
+    /// Returns the position of the last row added.
     pub const fn last(&self) -> RedoPoint {
         self.last
     }
@@ -132,50 +135,50 @@ impl Entry {
         (self.last_row_id == row_id).then_some(self.last)
     }
 
-    /// When it was first seen.
+    /// Returns the time at which the transaction was first seen.
     pub const fn opened(&self) -> Instant {
         self.opened
     }
 
-    /// For how long it is open.
+    /// Returns the time since the transaction was first seen.
     pub fn age(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.opened)
     }
 
-    /// How many changes it holds, taken back or not.
+    /// Returns the number of changes, including undone ones.
     pub const fn changes(&self) -> u64 {
         self.log.changes()
     }
 
-    /// How many rows of rollbacks it holds.
+    /// Returns the number of undo rows.
     pub const fn undos(&self) -> u64 {
         self.log.undos()
     }
 
-    /// Bytes it holds on disk; 0 if it was not spilled.
+    /// Returns the disk space in use, in bytes. It is 0 if the transaction was not spilled.
     pub fn spilled_bytes(&self) -> u64 {
         self.log.spilled()
     }
 
-    /// The last row that is in the journal; `None` if nothing of it is.
+    /// Returns the position of the last journaled row, or `None` if nothing is journaled.
     pub fn last_journaled(&self) -> Option<RedoPoint> {
         self.journaled.map(|journaled| journaled.last)
     }
 
-    /// Frames that are not in the journal so far, oldest first.
+    /// Returns the frames that are not yet journaled, oldest first.
     ///
     /// # Errors
-    /// When they cannot be read back from disk; so, too, may each of them.
+    /// Fails if they cannot be read back from disk. Reading each frame can fail in the same way.
     pub fn frames_to_journal(&self) -> Result<Frames<'_>, OracleError> {
         self.log.read(self.journaled.map_or(0, |journaled| journaled.frames))
     }
 
-    /// Whether there are frames that are not in the journal.
+    /// Returns true if some frames are not yet journaled.
     pub fn has_frames_to_journal(&self) -> bool {
         self.journaled.map_or(0, |journaled| journaled.frames) < self.log.len()
     }
 
-    /// The transaction in figures.
+    /// Returns a summary of the transaction.
     pub fn summary(&self) -> EntrySummary {
         EntrySummary {
             key: self.key,
@@ -188,7 +191,7 @@ impl Entry {
         }
     }
 
-    /// Bytes it holds in memory and on disk.
+    /// Returns the total bytes in memory and on disk.
     pub(super) fn bytes(&self) -> u64 {
         self.memory.bytes() + self.spilled_bytes()
     }
@@ -197,12 +200,12 @@ impl Entry {
         self.start.as_ref().and_then(|start| start.user.clone())
     }
 
-    /// From where a restart has to read it, one point at most a thread.
+    /// Returns the points from which a restart must read this transaction, at most one per thread.
     pub(super) fn bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.spans.iter().filter_map(|span| span.bound)
     }
 
-    /// Whether a restart has to read rows of this thread.
+    /// Returns true if a restart must read this transaction's rows from `thread`.
     pub(super) fn is_bound_in(&self, thread: RedoThread) -> bool {
         self.bounds().any(|bound| bound.thread == thread)
     }
@@ -222,7 +225,7 @@ impl Entry {
         self.count_memory();
     }
 
-    /// Adds an undo, and takes back the change that it means.
+    /// Adds an undo row, and reverses the change that it refers to.
     pub(super) fn undo(&mut self, undo: &Undo) -> Result<(), OracleError> {
         self.log.push_undo(undo);
         self.reach(undo.at, &undo.row_id);
@@ -243,7 +246,7 @@ impl Entry {
         }
     }
 
-    /// All its frames are in the journal.
+    /// Marks all frames as journaled.
     pub(super) fn journaled(&mut self) {
         self.journaled = Some(Journaled { frames: self.log.len(), last: self.last });
         for span in &mut self.spans {
@@ -251,41 +254,41 @@ impl Entry {
         }
     }
 
-    /// Bytes that spilling would free.
+    /// Returns the number of bytes that spilling would free.
     pub(super) const fn spillable(&self) -> usize {
         self.log.spillable()
     }
 
-    /// Whether it was spilled and has gathered enough to write.
+    /// Returns true if the transaction is spilled and has buffered enough for another write.
     pub(super) const fn is_write_due(&self) -> bool {
         self.log.is_write_due()
     }
 
-    /// Moves its frames to disk.
+    /// Moves the transaction's frames to disk.
     pub(super) fn spill(&mut self, directory: &mut SpillDirectory) -> Result<(), SpillError> {
         let spilled = self.log.spill(self.key, directory);
         self.count_memory();
         spilled
     }
 
-    /// Finds out what all undos mean.
+    /// Resolves all pending undo rows to their changes.
     pub(super) fn settle(&mut self) -> Result<(), OracleError> {
         let settled = self.survivors.settle(&self.log);
         self.count_memory();
         settled
     }
 
-    /// What became of its undos; exact once settled.
+    /// Returns the outcomes of the undo rows. They are exact only after `settle`.
     pub(super) const fn undo_counts(&self) -> UndoCounts {
         self.survivors.counts()
     }
 
-    /// Whether every change was taken back, once settled.
+    /// Returns true if every change was undone. Call `settle` first.
     pub(super) const fn is_undone(&self) -> bool {
         self.survivors.counts().removed == self.log.changes()
     }
 
-    /// The settled transaction as it commits.
+    /// Converts the transaction into a committed one. Call `settle` first.
     pub(super) fn into_committed(
         self,
         commit: RedoPoint,

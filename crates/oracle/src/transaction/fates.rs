@@ -1,20 +1,22 @@
-//! Which changes of a transaction were taken back: two bits a change, from the first undo on.
+//! Tracks which changes of a transaction were undone, with two bits per change. Nothing is
+//! allocated before the first undo.
 
-/// What became of a change.
+/// The state of a change after undo rows were applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
-    /// It stands.
+    /// The change was not undone.
     Stands,
-    /// It is kept as an update whose large objects are unavailable, and is not taken back again.
+    /// The change is kept as an update whose large objects are unavailable. It cannot be undone
+    /// again.
     Downgraded,
-    /// It is gone.
+    /// The change was undone.
     Removed,
 }
 
-/// The fates of the changes of a transaction, by their numbers.
+/// The undo state of each change of a transaction, by index.
 #[derive(Debug, Default)]
 pub(super) struct Fates {
-    /// 32 changes a word; what lies beyond stands.
+    /// Bitmap with 32 changes per word. Changes beyond its end were not undone.
     words: Vec<u64>,
     removed: u64,
     downgraded: u64,
@@ -23,7 +25,7 @@ pub(super) struct Fates {
 const CHANGES: u64 = 32;
 
 impl Fates {
-    /// What became of a change.
+    /// Returns the state of a change.
     pub(super) fn get(&self, number: u64) -> Fate {
         let word = self.words.get((number / CHANGES) as usize).copied().unwrap_or_default();
         match word >> shift(number) & 0b11 {
@@ -33,30 +35,30 @@ impl Fates {
         }
     }
 
-    /// Downgrades a change that stands.
+    /// Marks an intact change as downgraded.
     pub(super) fn downgrade(&mut self, number: u64) {
         *self.word(number) |= 0b01 << shift(number);
         self.downgraded += 1;
     }
 
-    /// Removes a change that stands or was downgraded.
+    /// Marks an intact or downgraded change as removed.
     pub(super) fn remove(&mut self, number: u64) {
         self.downgraded -= u64::from(self.get(number) == Fate::Downgraded);
         *self.word(number) |= 0b10 << shift(number);
         self.removed += 1;
     }
 
-    /// How many are gone.
+    /// Returns the number of removed changes.
     pub(super) const fn removed(&self) -> u64 {
         self.removed
     }
 
-    /// How many are downgraded and not gone.
+    /// Returns the number of changes that are downgraded and not removed.
     pub(super) const fn downgraded(&self) -> u64 {
         self.downgraded
     }
 
-    /// Bytes that it holds.
+    /// Returns the memory in use, in bytes.
     pub(super) const fn memory(&self) -> usize {
         self.words.capacity() * size_of::<u64>()
     }

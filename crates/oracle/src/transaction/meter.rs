@@ -1,25 +1,25 @@
-//! Bytes that are held, counted where they are taken and given back where they are dropped.
+//! Accounting of bytes in use, released automatically when their holder is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A sum of bytes that several holders share.
+/// A byte counter shared by several holders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Meter(Arc<AtomicU64>);
 
 impl Meter {
-    /// The sum now.
+    /// Returns the current total in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// A holder of nothing yet.
+    /// Returns a new holder with zero bytes.
     pub(super) fn holder(&self) -> Held {
         Held { meter: self.clone(), bytes: 0 }
     }
 }
 
-/// What one holder has in the sum; gives it back when dropped.
+/// One holder's share of a meter. It is released on drop.
 #[derive(Debug)]
 pub(super) struct Held {
     meter: Meter,
@@ -27,12 +27,12 @@ pub(super) struct Held {
 }
 
 impl Held {
-    /// How much is held.
+    /// Returns this holder's share in bytes.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Holds so much from now on.
+    /// Sets this holder's share, and adjusts the total.
     pub(super) fn set(&mut self, bytes: u64) {
         if bytes > self.bytes {
             self.meter.0.fetch_add(bytes - self.bytes, Ordering::Relaxed);

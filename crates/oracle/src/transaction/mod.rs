@@ -1,4 +1,4 @@
-//! Open transactions: their changes wait here, in memory or on disk, until their end is seen.
+//! Buffers the changes of open transactions, in memory or on disk, until they commit or roll back.
 
 pub mod age;
 mod bounds;

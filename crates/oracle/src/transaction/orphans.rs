@@ -1,8 +1,8 @@
-//! Finds transactions whose end will never be read: their sessions are gone, and the database does not
-//! know them any more.
+//! Detects orphaned transactions, whose end will never be read: their sessions are gone, and the
+//! database no longer lists them.
 //!
-//! Nothing is asked here. The caller reads the database and brings the answers, so that a check that
-//! fails half way has changed nothing.
+//! This module does no I/O. The caller queries the database and passes in the results, so a check
+//! that fails midway changes nothing.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -10,80 +10,83 @@ use std::time::{Duration, Instant};
 use super::entry::{Entry, EntrySummary};
 use crate::{ClientSession, Code, OracleError, RedoPoint, Scn, TransactionKey};
 
-/// What is done with an orphan (`cdc.transaction.orphan.action`).
+/// Policy for an orphaned transaction (`cdc.transaction.orphan.action`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OrphanAction {
-    /// It is dropped as if it were rolled back; a COMMIT that comes all the same stops the task.
+    /// The transaction is dropped as if rolled back. A later COMMIT of it stops the task.
     Release,
     /// The task stops.
     Fail,
 }
 
-/// When orphans are looked for, and what is done with them.
+/// The interval of orphan checks, and the action for an orphan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OrphanSettings {
-    /// `cdc.transaction.orphan.check.interval.ms`; younger transactions are not looked at.
+    /// `cdc.transaction.orphan.check.interval.ms`. Transactions younger than this are not checked.
     pub interval: Duration,
-    /// See [`OrphanAction`].
+    /// The action for an orphan.
     pub action: OrphanAction,
 }
 
-/// What the database says at a check.
+/// The database's open transactions and SCN at the time of a check.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenInDatabase<'a> {
     /// Transactions that are open in any instance (`GV$TRANSACTION`).
     pub transactions: &'a HashSet<TransactionKey>,
-    /// Its current SCN, read after `transactions`: what is not among them ended at or below it.
+    /// The current SCN, read after `transactions`. Any unlisted transaction ended at or below it.
     pub scn: Scn,
 }
 
-/// A transaction that the database does not know and whose end was not read where it must be.
+/// A possible orphan: the database no longer lists it, and its end was not found in the redo that
+/// must contain it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Suspect {
     /// The transaction.
     pub transaction: EntrySummary,
-    /// The session that must be gone, too; `None` where no START row named it.
+    /// The client session, which must also be gone. `None` if no START row named one.
     pub session: Option<ClientSession>,
 }
 
-/// Looks for orphans, which takes two checks at least.
+/// Detects orphaned transactions. Detection takes at least two checks.
 #[derive(Debug)]
 pub struct OrphanWatch {
     settings: OrphanSettings,
     checked: Instant,
     /// Transactions that were absent at the last check.
     absent: HashMap<TransactionKey, Absence>,
-    /// The same of those with a change that waits for its large objects.
+    /// Transactions that were absent at the last check and have a change waiting for its large
+    /// objects.
     absent_waiting: HashMap<TransactionKey, Absence>,
 }
 
-/// Since when a transaction is absent.
+/// The first check at which a transaction was absent.
 #[derive(Clone, Copy, Debug)]
 struct Absence {
-    /// Its first row: a later transaction may have the same key, and has not been absent before.
+    /// The transaction's first row, which distinguishes it from a later one with the same key.
     first: RedoPoint,
-    /// The SCN of the first check that did not find it.
+    /// The SCN of the first check that did not find the transaction.
     scn: Scn,
 }
 
 impl OrphanWatch {
-    /// The first check is due an interval from now.
+    /// Creates a watch whose first check is due one interval after `now`.
     pub fn new(settings: OrphanSettings, now: Instant) -> Self {
         Self { settings, checked: now, absent: HashMap::new(), absent_waiting: HashMap::new() }
     }
 
-    /// Whether the database must be asked.
+    /// Returns true if the interval has passed and a transaction is old enough to be checked.
     pub fn is_due<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>, now: Instant) -> bool {
         self.is_time(now) && entries.into_iter().any(|entry| self.is_old(entry, now))
     }
 
-    /// Whether the interval has passed since the last check.
+    /// Returns true if the interval has passed since the last check.
     pub fn is_time(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.checked) >= self.settings.interval
     }
 
-    /// Of changes that wait for their large objects, the transactions of which no more redo can come. Such a
-    /// change is in no buffer and no journal, and would hold the position for ever.
+    /// Returns the transactions in `waiting` for which no more redo can arrive. A change that waits
+    /// for its large objects is in neither the buffer nor the journal, and would hold the position
+    /// back forever.
     pub fn abandoned(
         &mut self,
         database: OpenInDatabase<'_>,
@@ -104,9 +107,8 @@ impl OrphanWatch {
         entry.age(now) > self.settings.interval
     }
 
-    /// Takes what the database says. `mined` is the first SCN that was not read, the lowest over all
-    /// threads. Returns those that may be orphans: each that has a session is one if that session is
-    /// gone.
+    /// Runs a check and returns the possible orphans. `mined` is the first unread SCN, the lowest
+    /// of all threads. A suspect that has a session is an orphan only if that session is gone.
     pub fn check<'a>(
         &mut self,
         database: OpenInDatabase<'_>,
@@ -135,10 +137,11 @@ impl OrphanWatch {
         suspects
     }
 
-    /// Whether a suspect is to be dropped: not while its session is alive.
+    /// Returns true if a suspect must be released, which is never the case while its session is
+    /// alive.
     ///
     /// # Errors
-    /// CDC-7002 where the action is to stop.
+    /// Fails with CDC-7002 if the action is to fail.
     pub fn is_released(&self, suspect: &Suspect, is_alive: bool) -> Result<bool, OracleError> {
         match self.settings.action {
             _ if rule!("orphans.session", is_alive => false) => Ok(false),
@@ -148,7 +151,7 @@ impl OrphanWatch {
     }
 }
 
-/// Numbers of a session are 0 where LogMiner does not know it.
+/// Creates a suspect. LogMiner reports an unknown session as number 0.
 fn suspect(entry: &Entry) -> Suspect {
     let session = entry.start().map(|start| &start.session);
     let session = session.filter(|session| session.number != 0).cloned();
@@ -182,7 +185,7 @@ mod tests {
     }
 
     impl Check {
-        /// Transaction 1 with a session, and 2 without, both open from the start.
+        /// Opens transaction 1 with a session, and transaction 2 without one.
         fn new(action: OrphanAction) -> Self {
             let begun = Instant::now();
             let mut held = buffer(u64::MAX, 0);
@@ -261,7 +264,8 @@ mod tests {
     fn a_later_transaction_of_the_same_key_was_not_absent_before() {
         let mut check = Check::new(OrphanAction::Release);
         check.check(6, &[], 5_000, 4_000);
-        // The first ends in redo that is read between the checks, and the second where none is.
+        // The first transaction ends in redo that is mined between the checks, and the second ends
+        // in unmined redo.
         check.held.buffer.rollback(key(1));
         let again = change(9, Verb::Insert, "AAAR3qAAEAAAACXAA1");
         check.held.buffer.add(key(1), again, check.begun).unwrap();

@@ -1,10 +1,9 @@
-//! Which changes of a transaction stand after its rollbacks, found with bounded memory however many
-//! there are.
+//! Resolves a transaction's undo rows to its changes, with bounded memory however many there are.
 //!
-//! Rollbacks take changes back from the newest on, so the newest standing change is nearly always the
-//! one that is meant, and only the end of the log is held. An undo of an older change waits until that
-//! change is the newest of those that stand, or until all is settled at the commit. Undos of one row
-//! say nothing about other rows, so waiting changes no result.
+//! Rollbacks undo changes from the newest to the oldest, so an undo almost always refers to the
+//! newest remaining change, and only the end of the log is cached. An undo of an older change waits
+//! until that change is the newest remaining one, or until the commit. Undos of different rows are
+//! independent, so waiting does not change the result.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -14,31 +13,31 @@ use super::sweep::sweep;
 use super::undo::{ChangeKey, Undo, UndoCounts, Verdict, verdict};
 use crate::{Image, OracleError, Verb};
 
-/// So many changes are held at most; then they are read again from the log when they are needed.
+/// Maximum number of cached changes. Beyond it, changes are reread from the log when needed.
 const HELD: usize = if cfg!(test) { 6 } else { 4096 };
 
-/// So many undos wait at most; then they are settled by reading the log once.
+/// Maximum number of waiting undos. Beyond it, they are resolved in one pass over the log.
 const WAITING: usize = if cfg!(test) { 5 } else { 1 << 16 };
 
-/// About what a change that is held, or an undo that waits, costs.
+/// Approximate memory per cached change or waiting undo, in bytes.
 const COST: usize = 200;
 
-/// What names a frame in a log.
+/// The identifying fields of a frame in a log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Mark {
     /// A change.
     Change(ChangeKey),
-    /// An undo, by the verb of its row.
+    /// An undo row.
     Undo {
-        /// Its verb.
+        /// The verb of the undo row itself.
         verb: Verb,
-        /// Its row's id.
+        /// The ROWID of the affected row.
         row_id: Box<str>,
     },
 }
 
 impl Mark {
-    /// The id of the row that it names.
+    /// Returns the ROWID of the affected row.
     pub(super) fn row_id(&self) -> &str {
         match self {
             Self::Change(key) => &key.row_id,
@@ -49,38 +48,38 @@ impl Mark {
 
 /// A log that can be read from its end in blocks.
 pub(super) trait Blocks {
-    /// How many blocks there are.
+    /// Returns the number of blocks.
     fn blocks(&self) -> usize;
 
-    /// Numbers of the changes in a block.
+    /// Returns the range of change indexes in a block.
     fn numbers(&self, block: usize) -> Range<u64>;
 
-    /// The frames of a block, oldest first.
+    /// Returns the identifying fields of a block's frames, oldest first.
     fn marks(&self, block: usize) -> Result<Vec<Mark>, OracleError>;
 }
 
-/// Which changes of a transaction stand.
+/// Tracks which changes of a transaction remain after its undo rows.
 #[derive(Debug, Default)]
 pub(super) struct Survivors {
     fates: Fates,
     unmatched: u64,
-    /// From the first undo on.
+    /// Cache of the newest remaining changes. It is filled only when an undo needs it.
     newest: Option<Newest>,
     waiting: Waiting,
-    /// Row of the change that was downgraded last, while its undos may go on.
+    /// ROWID of the change that was just downgraded, while further undos of it may follow.
     downgraded: Option<Box<str>>,
 }
 
-/// The newest changes that stand, oldest first.
+/// The newest changes that were not undone, oldest first.
 #[derive(Debug)]
 struct Newest {
     keys: Vec<ChangeKey>,
-    /// How many blocks are not read.
+    /// Number of blocks not yet read into the cache.
     unread: usize,
 }
 
 impl Survivors {
-    /// What became of the undos so far.
+    /// Returns the outcomes of the undo rows so far.
     pub(super) const fn counts(&self) -> UndoCounts {
         UndoCounts {
             removed: self.fates.removed(),
@@ -89,13 +88,13 @@ impl Survivors {
         }
     }
 
-    /// Bytes of memory.
+    /// Returns the memory in use, in bytes.
     pub(super) fn memory(&self) -> usize {
         let held = self.newest.as_ref().map_or(0, |newest| newest.keys.len());
         self.fates.memory() + (held + self.waiting.count) * COST
     }
 
-    /// The fates of all changes, once settled.
+    /// Returns the undo state of all changes. Call `settle` first.
     pub(super) fn into_fates(self) -> Fates {
         self.fates
     }
@@ -111,7 +110,7 @@ impl Survivors {
         }
     }
 
-    /// Takes back what an undo means. `changes` is how many changes precede it.
+    /// Applies an undo row. `changes` is the number of changes that precede it.
     pub(super) fn undo(
         &mut self,
         undo: &Undo,
@@ -152,9 +151,9 @@ impl Survivors {
         }
     }
 
-    /// The newest standing change is not meant. An undo that follows those of a downgraded change of
-    /// its row takes one more call of that change back: anything else on the row is older than the
-    /// newest.
+    /// Handles an undo that does not refer to the newest remaining change. If it directly follows
+    /// the undo of a downgraded change of the same row, it reverses another call of that change.
+    /// Otherwise it waits for an older change.
     fn older(
         &mut self,
         undo: &Undo,
@@ -171,7 +170,8 @@ impl Survivors {
         if self.waiting.count > WAITING { self.settle_waiting(log) } else { Ok(()) }
     }
 
-    /// Takes the newest standing change out of those held, after the undos that wait for it.
+    /// Removes and returns the newest remaining change from the cache, after applying the undos
+    /// that wait for it.
     fn surface(&mut self, log: &impl Blocks) -> Result<Option<ChangeKey>, OracleError> {
         while let Some(top) = self.pop(log)? {
             if self.stands(&top) {
@@ -200,7 +200,7 @@ impl Survivors {
         }
     }
 
-    /// Applies the undos that wait for a change, and says whether it stands.
+    /// Applies the undos that wait for a change, and returns true if the change remains.
     fn stands(&mut self, key: &ChangeKey) -> bool {
         while let Some((place, undo)) = self.waiting.first_for(key) {
             match verdict(undo, key.verb) {
@@ -222,7 +222,8 @@ impl Survivors {
         true
     }
 
-    /// One change of large objects may be several calls, and an undo takes one of them back.
+    /// Undoes a change. A locator change is only downgraded, because it may consist of several
+    /// calls and an undo reverses one.
     fn take(&mut self, key: &ChangeKey) {
         match key.image {
             Image::Statement => self.fates.remove(key.number),
@@ -230,13 +231,13 @@ impl Survivors {
         }
     }
 
-    /// Finds out what became of every change.
+    /// Determines the final state of every change.
     pub(super) fn settle(&mut self, log: &impl Blocks) -> Result<(), OracleError> {
         self.settle_waiting(log)?;
         sweep(&mut self.fates, log)
     }
 
-    /// Finds the changes that waiting undos mean; afterwards none waits.
+    /// Resolves all waiting undos in one backward pass over the log.
     fn settle_waiting(&mut self, log: &impl Blocks) -> Result<(), OracleError> {
         for block in (0..log.blocks()).rev() {
             if self.waiting.count == 0 {
@@ -261,7 +262,7 @@ fn standing(marks: Vec<Mark>, fates: &Fates) -> Vec<ChangeKey> {
     marks.into_iter().filter_map(change).collect()
 }
 
-/// Undos whose change was not the newest of those that stood.
+/// Undos that did not refer to the newest remaining change, by ROWID.
 #[derive(Debug, Default)]
 struct Waiting {
     rows: HashMap<Box<str>, VecDeque<WaitingUndo>>,
@@ -270,7 +271,7 @@ struct Waiting {
 
 #[derive(Clone, Copy, Debug)]
 struct WaitingUndo {
-    /// How many changes precede it.
+    /// Number of changes that precede the undo.
     changes: u64,
     verb: Verb,
 }
@@ -282,7 +283,8 @@ impl Waiting {
         self.count += 1;
     }
 
-    /// The first undo of the row after the change: its place among those of the row, and its verb.
+    /// Returns the first waiting undo of the change's row that follows the change, as its index in
+    /// the row's queue and its verb.
     fn first_for(&self, key: &ChangeKey) -> Option<(usize, Verb)> {
         let row = self.rows.get(&key.row_id)?;
         let place = row.partition_point(|undo| undo.changes <= key.number);

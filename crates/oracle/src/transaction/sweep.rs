@@ -1,7 +1,7 @@
-//! Removes what was kept of large objects of rows that are not there any more.
+//! Removes downgraded large object changes whose rows no longer exist.
 //!
-//! A change of large objects is downgraded by an undo, not removed, as it may be several calls. Where
-//! the insert of its row was taken back, too, all its calls were.
+//! An undo only downgrades a large object change, because the change may consist of several calls.
+//! If the row's insert was undone too, all of those calls were undone.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -11,10 +11,10 @@ use crate::transaction::survivors::{Blocks, Mark};
 use crate::transaction::undo::ChangeKey;
 use crate::{OracleError, Verb};
 
-/// The log is read once for about so many changes.
+/// Approximate number of downgraded changes handled per pass over the log.
 const SWEPT: u64 = if cfg!(test) { 2 } else { 1 << 16 };
 
-/// Removes downgraded changes whose row was taken back.
+/// Removes the downgraded changes whose row was rolled back.
 pub(super) fn sweep(fates: &mut Fates, log: &impl Blocks) -> Result<(), OracleError> {
     if fates.downgraded() == 0 {
         return Ok(());
@@ -57,7 +57,7 @@ fn downgraded_rows(
     Ok(rows)
 }
 
-/// What was done to a row and not undone so far, oldest first.
+/// The operations on a row that have not been undone so far, oldest first.
 #[derive(Default)]
 struct RowHistory(Vec<Event>);
 
@@ -65,7 +65,7 @@ struct RowHistory(Vec<Event>);
 enum Event {
     Insert,
     Delete,
-    /// A downgraded change, by its number.
+    /// A downgraded change, by its index.
     Downgraded(u64),
 }
 
@@ -79,8 +79,8 @@ impl RowHistory {
         }
     }
 
-    /// All that was done to the row since its insert goes. An insert that lacked its row's id is not
-    /// among the events: then it was the first of them, or the first after the last delete.
+    /// Removes everything done to the row since its insert. An insert with a placeholder ROWID is
+    /// not among the events; it would precede them all, or follow the last delete.
     fn undo_insert(&mut self, fates: &mut Fates) {
         while let Some(Event::Downgraded(number)) = self.0.last() {
             fates.remove(*number);

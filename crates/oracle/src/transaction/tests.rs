@@ -1,4 +1,4 @@
-//! Tests over several parts, and the models that they are held against.
+//! Tests across several components, and their reference models.
 
 pub(crate) mod buffer_model;
 mod buffer_truth;

@@ -1,47 +1,46 @@
-//! Rows that take back earlier changes of their transaction, and which change each of them means.
+//! Undo rows, and the rules that match them to earlier changes of their transaction.
 //!
-//! A rollback to a savepoint, or of one failed statement, takes changes back from the newest to the
-//! oldest, each by a row of the inverse verb with the ROWID of the changed row. Its redo address is
-//! its own and names no change, so the row's id and the order have to.
+//! A rollback to a savepoint, or of one failed statement, undoes changes from the newest to the
+//! oldest. Each undo is a row with the inverse verb and the ROWID of the changed row. Its redo
+//! address does not refer to the change, so the match relies on the ROWID and the order.
 
 use std::sync::Arc;
 
 use super::lob::row_id::PLACEHOLDER;
 use crate::{Image, RedoPoint, TableName, Verb};
 
-/// A row with `ROLLBACK` = 1: it takes one earlier change of its transaction back.
+/// A row with `ROLLBACK` = 1, which undoes one earlier change of its transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Undo {
-    /// Where its redo stands.
+    /// Position of the undo row.
     pub at: RedoPoint,
-    /// Verb of the row itself: [`Verb::Delete`] takes an insert back.
+    /// The verb of the undo row itself: [`Verb::Delete`] undoes an insert.
     pub verb: Verb,
     /// Table of the row.
     pub table: Arc<TableName>,
-    /// The row's id. It is the real one also where the change had only a placeholder.
+    /// The ROWID. It is the real one even if the change had only a placeholder.
     pub row_id: Box<str>,
 }
 
-/// Whether a change lacks its row's id: it has the placeholder, with or without more behind it that
-/// tells such changes apart.
+/// Returns true if a change has the placeholder ROWID or a synthetic one derived from it.
 fn lacks_row_id(change: &ChangeKey) -> bool {
     change.row_id.starts_with(PLACEHOLDER)
 }
 
-/// What became of the changes that rows of rollbacks took back.
+/// Counts of the outcomes of undo rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct UndoCounts {
-    /// Changes that are gone.
+    /// Number of changes that were removed.
     pub removed: u64,
-    /// Changes of large objects alone that are kept as updates with unavailable values: one may hold
-    /// several calls, of which the row takes back one.
+    /// Number of locator changes kept as updates with unavailable values. Such a change may hold
+    /// several calls, and an undo row reverses only one.
     pub downgraded: u64,
-    /// Rows of rollbacks that met no change.
+    /// Number of undo rows that matched no change.
     pub unmatched: u64,
 }
 
 impl UndoCounts {
-    /// Adds those of another.
+    /// Adds another set of counts to this one.
     pub(super) const fn add(&mut self, other: Self) {
         self.removed += other.removed;
         self.downgraded += other.downgraded;
@@ -49,43 +48,45 @@ impl UndoCounts {
     }
 }
 
-/// What names a change that may still be taken back.
+/// The fields that identify a change for matching with undo rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ChangeKey {
-    /// Its number in the transaction, from 0.
+    /// The change's index in the transaction, from 0.
     pub(super) number: u64,
-    /// Its verb.
+    /// The kind of change.
     pub(super) verb: Verb,
-    /// What its text is.
+    /// The kind of SQL text that the change has.
     pub(super) image: Image,
-    /// Its table.
+    /// The changed table.
     pub(super) table: Arc<TableName>,
-    /// Its row's id.
+    /// The changed row's ROWID.
     pub(super) row_id: Box<str>,
 }
 
-/// What an undo does to the newest surviving change of its row.
+/// The effect of an undo row on the newest remaining change of its row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// It takes this one back.
+    /// The undo reverses this change.
     Takes,
-    /// This one is gone, as the row is put back to before it; the undo means an earlier one.
+    /// The undo reverses an earlier change and restores the row to before this one, so this change
+    /// is removed too.
     Voids,
-    /// It is left over from a change of large objects that was downgraded.
+    /// The undo is left over from a downgraded large object change, and has no effect.
     Surplus,
 }
 
 impl Undo {
-    /// Whether the newest surviving change of the transaction is meant although it lacks its row's id.
+    /// Returns true if this undo refers to the transaction's newest remaining change, although that
+    /// change lacks its real ROWID.
     pub(super) fn takes_placeholder(&self, newest: &ChangeKey) -> bool {
         lacks_row_id(newest) && newest.table == self.table && newest.verb.inverse() == self.verb
     }
 }
 
-/// What a row of a rollback with this verb does to the newest surviving change of its row.
+/// Returns the effect of an undo row with verb `undo` on the newest remaining change of its row.
 ///
-/// An UPDATE never takes an INSERT or a DELETE back: several calls on a large object are one change
-/// with several undos, and those that are left over would take the row itself.
+/// An UPDATE never undoes an INSERT or a DELETE. Several calls on a large object form one change
+/// with several undos, and the leftover undos would otherwise remove the row itself.
 pub(super) fn verdict(undo: Verb, newest: Verb) -> Verdict {
     if newest.inverse() == undo {
         Verdict::Takes

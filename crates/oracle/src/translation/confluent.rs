@@ -1,4 +1,4 @@
-//! The properties of Confluent's Oracle CDC Source, self-managed and of Confluent Cloud.
+//! Translation rules for Confluent's Oracle CDC Source, both self-managed and on Confluent Cloud.
 
 use highwater_connector::Fate;
 
@@ -89,18 +89,19 @@ fn sid(it: &mut Translator<'_>, sid: &str) -> (Fate, String) {
     }
 }
 
-/// What Confluent's names begin with.
+/// Returns the PDB or SID with which Confluent's table names begin.
 fn database<'a>(it: &Translator<'a>) -> &'a str {
     it.given("oracle.pdb.name").or_else(|| it.given("oracle.sid")).unwrap_or_default()
 }
 
-/// Without containers Confluent's names begin with the SID, and ours with the schema.
+/// Translates a table pattern. Without containers, Confluent's names begin with the SID, and
+/// Highwater's with the schema.
 fn tables(it: &mut Translator<'_>, key: &str, pattern: &str) -> (Fate, String) {
     if pattern.trim().is_empty() {
         return (Fate::Dropped, "the value is empty".to_owned());
     }
     if it.given("oracle.pdb.name").is_some() {
-        // In parentheses a comma parts nothing.
+        // The parentheses keep a comma in the pattern from splitting the list.
         return it.mapped(key, &format!("(?:{pattern})"));
     }
     let heads = ["[.]", r"\.", "."].map(|dot| format!("{}{dot}", database(it)));
@@ -113,7 +114,8 @@ fn tables(it: &mut Translator<'_>, key: &str, pattern: &str) -> (Fate, String) {
     }
 }
 
-/// Only where a name begins: a schema may be called like the database.
+/// Removes `head` from the start of each alternative only, because a schema may have the same name
+/// as the database.
 fn without(pattern: &str, head: &str) -> String {
     let alternative = |text: &str| match text.split_once(head) {
         Some((before, rest)) if before.trim_matches(['^', '(']).is_empty() => {
@@ -124,7 +126,8 @@ fn without(pattern: &str, head: &str) -> String {
     pattern.split('|').map(alternative).collect::<Vec<_>>().join("|")
 }
 
-/// Topics keep their names where these begin with a fixed word, which becomes the prefix.
+/// Translates the topic template. Topics keep their names if these begin with a fixed word, which
+/// becomes the prefix.
 fn template(it: &mut Translator<'_>, template: &str) -> (Fate, String) {
     let name = it.given("name").unwrap_or("oracle");
     let ours = template

@@ -1,4 +1,4 @@
-//! The properties of Debezium's Oracle connector, releases 1 to 3.
+//! Translation rules for Debezium's Oracle connector, releases 1 to 3.
 
 use highwater_connector::{Fate, patterns};
 
@@ -178,7 +178,7 @@ const RULES: Rules = &[
     ),
 ];
 
-/// What stands behind a schema for all its tables.
+/// Pattern suffix that matches every table of a schema.
 const ANY_TABLE: &str = r"\.[^.]+";
 
 fn defaults(old: &Properties) -> Vec<(&'static str, &'static str)> {
@@ -213,14 +213,14 @@ fn adapter(_: &mut Translator<'_>, adapter: &str) -> (Fate, String) {
     }
 }
 
-/// Debezium's topics do not name the pluggable database.
+/// Translates the topic prefix, and sets a template without the PDB, as in Debezium's topic names.
 fn prefix(it: &mut Translator<'_>, prefix: &str) -> (Fate, String) {
     it.new.set("cdc.topic.template", "${prefix}.${schema}.${table}");
     it.mapped("cdc.topic.prefix", prefix)
 }
 
-/// Debezium's patterns begin with the schema, ours with the pluggable database. They are added to those that the
-/// key has.
+/// Translates a pattern list and appends it to `key`. Debezium's patterns begin with the schema,
+/// and Highwater's with the PDB.
 fn qualified(it: &mut Translator<'_>, key: &str, list: &str, behind: &str) -> (Fate, String) {
     let pdb = it.given("database.pdb.name").map_or(String::new(), |_| r"[^.]+\.".to_owned());
     let new =
@@ -229,7 +229,8 @@ fn qualified(it: &mut Translator<'_>, key: &str, list: &str, behind: &str) -> (F
     it.mapped(key, &all.join(","))
 }
 
-/// A whole name is matched anyway, and an anchor would never match in the middle of ours.
+/// Removes the anchors from a pattern. The whole name is matched anyway, and an anchor would never
+/// match in the middle of the translated pattern.
 fn unanchored(pattern: &str) -> String {
     let (mut plain, mut before) = (String::new(), ' ');
     let mut letters = pattern.chars().peekable();
@@ -256,7 +257,8 @@ fn schemas(it: &mut Translator<'_>, list: &str) -> (Fate, String) {
     }
 }
 
-/// Debezium takes patterns, and we names.
+/// Translates `message.key.columns`. Debezium accepts patterns there, but `cdc.key.columns` accepts
+/// only names.
 fn key_columns(it: &mut Translator<'_>, keys: &str) -> (Fate, String) {
     let plain = keys.replace(r"\.", ".").replace(r"\$", "$");
     if plain.contains(['*', '+', '?', '|', '(', '[', '{', '^', '\\']) {

@@ -1,5 +1,5 @@
-//! Translates the configuration of Debezium's or Confluent's Oracle connector, and says what became of each
-//! property. What is not known is left to a person, by name.
+//! Translates the configuration of Debezium's or Confluent's Oracle connector, and reports the
+//! outcome for each property. An unknown property is listed by name for manual translation.
 //!
 //! ```
 //! use highwater_connector::Fate;
@@ -35,31 +35,33 @@ use rule::{Rule, Rules, Translator};
 
 type Properties = BTreeMap<String, String>;
 
-/// What is known beside the old configuration.
+/// Options for a translation, in addition to the old configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Terms {
-    /// The old connector's offsets, as Kafka Connect's REST API gives them: the new one begins where they stand.
+    /// The old connector's offsets, as returned by Kafka Connect's REST API. The new connector
+    /// starts from them.
     pub offsets: Option<Value>,
-    /// Whether consumers are ready for Highwater's own formats. Otherwise Debezium's formats are kept, and
-    /// Confluent's are left to a person.
+    /// Whether consumers are ready for Highwater's own formats. Otherwise Debezium's formats are
+    /// kept, and Confluent's are reported as manual work.
     pub accepts_forms: bool,
 }
 
-/// A connector that is translated.
+/// The translation rules for one third-party connector.
 struct Product {
     classes: &'static [&'static str],
-    /// What it does without being told, where that is not what ours does.
+    /// Returns the connector's defaults that differ from Highwater's.
     defaults: fn(&Properties) -> Vec<(&'static str, &'static str)>,
     rules: Rules,
-    /// The rules that keep its record formats, which come first. Empty if the formats cannot be kept.
+    /// The rules that keep the connector's record formats. They take precedence, and are empty if
+    /// the formats cannot be kept.
     format_rules: Rules,
-    /// How its records differ from ours, whatever is configured.
+    /// Description of how the connector's records differ from Highwater's in any configuration.
     forms: &'static str,
-    /// From where nothing is lost, by its offsets.
+    /// Derives from the connector's offsets an SCN from which no change is lost.
     start: fn(&Properties, &[takeover::Entry]) -> Result<Scn, String>,
 }
 
-/// Keys of Kafka Connect, for both.
+/// Rules for Kafka Connect's own keys, which apply to both connectors.
 const OF_THE_WORKER: Rules = &[
     ("name", Rule::By(name)),
     ("tasks.max", Rule::Dropped("the connector always runs one task")),
@@ -84,7 +86,8 @@ const OF_THE_WORKER: Rules = &[
 /// Translates a configuration.
 ///
 /// # Errors
-/// When it is of another connector, or the offsets name no SCN from which nothing is lost.
+/// Fails if the connector class is not supported, or the offsets give no SCN from which no change
+/// is lost.
 pub fn translate(old: &Properties, terms: &Terms) -> Result<Translation, String> {
     let product = product(old)?;
     let mut all = old.clone();
@@ -95,7 +98,7 @@ pub fn translate(old: &Properties, terms: &Terms) -> Result<Translation, String>
     let mut it = Translator { old: &all, new: Translation::default(), terms };
     it.new.set("connector.class", "oracle");
     it.new.set("topic.routing", "table");
-    // Both deliver a table that has no key.
+    // Both connectors deliver tables that have no key.
     it.new.set("cdc.key.missing", "none");
     let format_rules = if terms.accepts_forms { &[] } else { product.format_rules };
     if format_rules.is_empty() {
@@ -132,7 +135,8 @@ fn product(old: &Properties) -> Result<&'static Product, String> {
     })
 }
 
-/// Offsets are stored by name, and the old one's must not be taken for ours.
+/// Gives the connector a new name. Offsets are stored by name, and the old connector's must not be
+/// read as Highwater's.
 fn name(it: &mut Translator<'_>, value: &str) -> (Fate, String) {
     it.new.set("name", format!("{value}-highwater"));
     (

@@ -1,34 +1,35 @@
-//! What is done with a property, and the doing of it.
+//! Translation rules for single properties, and their application.
 
 use highwater_connector::{Fate, Translation};
 
 use super::{Properties, Terms};
 
-/// Properties with blanks between them, and their rule; one that ends in `*` stands for all that begin so. The
-/// first that fits counts.
+/// A list of space-separated property names, each entry with its rule. A name that ends in `*`
+/// matches by prefix. The first match wins.
 pub(super) type Rules = &'static [(&'static str, Rule)];
 
-/// What is done with a property.
+/// The translation rule for a property.
 pub(super) enum Rule {
-    /// It is the worker's, here too.
+    /// The property is copied unchanged.
     Kept,
-    /// It is this key.
+    /// The property is renamed to this key.
     Renamed(&'static str),
-    /// It is this key, and its values, with blanks between them, are those. Another is left to a person.
+    /// The property is renamed, and its value is mapped from a space-separated list of old values.
+    /// Any other value needs manual work.
     Chosen(&'static str, &'static [(&'static str, &'static str)]),
-    /// Why it is not needed.
+    /// The property is dropped for this reason.
     Dropped(&'static str),
-    /// What a person has to do, unless it is empty or false.
+    /// The property needs this manual work, unless it is empty or false.
     Manual(&'static str),
-    /// It shapes records, which have this form here.
+    /// The property affects the record format. The text describes Highwater's format.
     Form(&'static str),
-    /// A function sets what takes its place, and tells.
+    /// A function sets the replacement keys and returns the outcome.
     By(fn(&mut Translator<'_>, &str) -> (Fate, String)),
 }
 
-/// A translation that is being made.
+/// A translation in progress.
 pub(super) struct Translator<'a> {
-    /// With the defaults that matter.
+    /// The old configuration, including its relevant defaults.
     pub(super) old: &'a Properties,
     pub(super) new: Translation,
     pub(super) terms: &'a Terms,
@@ -57,7 +58,7 @@ impl<'a> Translator<'a> {
         self.new.tell(key, fate, note);
     }
 
-    /// An old property that has a value.
+    /// Returns an old property's value, unless it is blank.
     pub(super) fn given(&self, key: &str) -> Option<&'a str> {
         self.old.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
@@ -86,7 +87,8 @@ impl<'a> Translator<'a> {
         (Fate::Mapped, format!("{key}={new}"))
     }
 
-    /// Consumers would break at what nobody has told them of.
+    /// Reports a change of the record format. It counts as manual work unless accepted, because it
+    /// would break unprepared consumers.
     pub(super) fn form(&mut self, key: &str, ours: &str) {
         match self.terms.accepts_forms {
             true => self.new.tell(key, Fate::Changed, ours),
@@ -103,7 +105,7 @@ fn stands_for(name: &str, key: &str) -> bool {
     name.strip_suffix('*').map_or(name == key, |head| key.starts_with(head))
 }
 
-/// `heartbeat.interval.ms` of both, where 0 is the default and means none.
+/// Translates `heartbeat.interval.ms` of either connector, where the default 0 disables heartbeats.
 pub(super) fn heartbeat(it: &mut Translator<'_>, value: &str) -> (Fate, String) {
     match value.trim() {
         "0" => (
@@ -115,7 +117,7 @@ pub(super) fn heartbeat(it: &mut Translator<'_>, value: &str) -> (Fate, String) 
     }
 }
 
-/// An age above which a transaction is dropped; none below 1.
+/// Translates the age above which a transaction is discarded. A value below 1 means no limit.
 pub(super) fn discarded_after(it: &mut Translator<'_>, millis: Option<i64>) -> (Fate, String) {
     match millis {
         None => (Fate::Manual, "is not a number; see cdc.transaction.max.age.ms".to_owned()),

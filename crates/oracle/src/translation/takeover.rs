@@ -1,5 +1,6 @@
-//! The SCN at which to take over from another connector: one at or before the beginning of every transaction that
-//! it has not delivered. What it has delivered since comes again.
+//! Finds the SCN at which to take over from another connector: at or before the start of every
+//! transaction that it has not delivered. Changes that it delivered after that SCN are delivered
+//! again.
 
 use highwater_connector::{SourceOffset, SourcePartition};
 use serde::Deserialize;
@@ -15,7 +16,7 @@ pub(super) struct Entry {
     offset: SourceOffset,
 }
 
-/// Those of an answer, or of the list in it.
+/// Parses the offsets from a REST response, or from the bare list inside it.
 pub(super) fn entries(offsets: &Value) -> Result<Vec<Entry>, String> {
     let list = offsets.get("offsets").unwrap_or(offsets);
     Vec::deserialize(list).map_err(|_| {
@@ -23,7 +24,8 @@ pub(super) fn entries(offsets: &Value) -> Result<Vec<Entry>, String> {
     })
 }
 
-/// Debezium's `scn` is where it would mine again. Transactions that were open at its snapshot may be older.
+/// Returns the takeover SCN from Debezium's offset. Its `scn` is where it would resume mining, but
+/// transactions that were open at its snapshot may be older.
 pub(super) fn of_debezium(old: &Properties, entries: &[Entry]) -> Result<Scn, String> {
     let prefix = old.get("topic.prefix").or_else(|| old.get("database.server.name"));
     let is_its = |entry: &&Entry| {
@@ -46,7 +48,8 @@ pub(super) fn of_debezium(old: &Properties, entries: &[Entry]) -> Result<Scn, St
     })
 }
 
-/// `snapshot` is `true` in older releases, and the kind of the snapshot in newer ones.
+/// Returns true if the offset was stored during a snapshot. `snapshot` is `true` in older releases,
+/// and the snapshot's kind in newer ones.
 fn is_in_snapshot(offset: &SourceOffset) -> bool {
     let is_on = |field| {
         let value = offset.0.get(field).unwrap_or(&Value::Null);
@@ -55,7 +58,8 @@ fn is_in_snapshot(offset: &SourceOffset) -> bool {
     (is_on("snapshot") && !is_on("snapshot_completed")) || is_on("incremental_snapshot_collections")
 }
 
-/// Confluent has an offset for the redo, and one for each table, which may lag behind it.
+/// Returns the lowest SCN of Confluent's offsets. It has one for the redo, and one per table that
+/// may lag behind.
 pub(super) fn of_confluent(entries: &[Entry]) -> Result<Scn, String> {
     if !entries.iter().any(|entry| entry.partition.0.contains_key("sidPdb")) {
         return Err("the offsets do not include the redo offset (the one with sidPdb)".to_owned());
@@ -63,7 +67,7 @@ pub(super) fn of_confluent(entries: &[Entry]) -> Result<Scn, String> {
     entries.iter().try_fold(Scn::MAX, |lowest, entry| Ok(lowest.min(scn(&entry.offset)?)))
 }
 
-/// 0 would mean the present to `cdc.start.scn`.
+/// Returns an offset's SCN. It rejects 0, which `cdc.start.scn` would read as the current SCN.
 fn scn(offset: &SourceOffset) -> Result<Scn, String> {
     let scn = offset.number("scn").filter(|scn| *scn > 0);
     scn.map(|scn| Scn(scn.unsigned_abs())).ok_or_else(|| "an offset has no scn".to_owned())

@@ -30,7 +30,7 @@ fn translated(old: Value, more: Value) -> Translation {
     tried(old, more, None).unwrap()
 }
 
-/// What the new connector makes of it.
+/// Returns the settings that the new connector reads from a translation.
 fn settings(new: &Translation) -> Settings {
     let mut own = new.config.clone();
     own.retain(|key, _| key != "name" && key != "connector.class");

@@ -1,4 +1,4 @@
-//! The connector as the worker drives it, over a simulated database.
+//! Tests of the connector as the worker drives it, against a simulated database.
 
 mod debezium;
 mod orders;
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 const JOURNAL: &str = "shop.cdc.txjournal";
 
-/// Sessions with one simulation, or none while it is away.
+/// A session factory for one simulation. `None` simulates an unreachable database.
 struct Simulated(Mutex<Option<Simulation>>);
 
 impl Simulated {
@@ -46,7 +46,7 @@ impl Sessions for Simulated {
     }
 }
 
-/// What was stored without records, and what is in the journal.
+/// A task store that holds the directly stored offsets and the journal's records.
 #[derive(Default)]
 struct Stored(Mutex<Vec<SourceOffset>>, Mutex<Vec<OwnRecord>>);
 
@@ -131,7 +131,8 @@ async fn records(task: &mut dyn SourceTask) -> Vec<SourceRecord> {
     records
 }
 
-/// The redo position and number of each change, and the position behind all.
+/// Polls until the task is idle. Returns each change's redo position and index, and the last
+/// offset.
 async fn drain(task: &mut dyn SourceTask) -> (Vec<String>, Option<SourceOffset>) {
     let records = records(task).await;
     (changes(&records), records.last().map(|last| last.position.offset()))
@@ -158,7 +159,7 @@ async fn the_first_position_is_stored_before_any_redo_is_read() {
     assert!(task.facts().iter().any(|(name, _)| *name == "mined_to_scn"));
     task.stop().await;
 
-    // From the first position all comes again, and from the last one nothing.
+    // A restart from the first position repeats all changes, and one from the last repeats none.
     let mut again = bench.start(Some(first[0].clone())).await.unwrap();
     assert_eq!(drain(&mut *again).await.0, changes);
     again.stop().await;
@@ -221,7 +222,7 @@ async fn a_database_that_is_away_is_tried_again_and_redo_that_is_missing_is_not(
     let [startup, .., stop] = &told[..] else { panic!("{told:?}") };
     assert_eq!(startup["type"], "startup");
     assert_eq!((&stop["type"], &stop["details"]["code"]), (&json!("stop"), &json!(failed.code)));
-    // It is the last record of all, and its position no later than that of the one before.
+    // The stop event is the last record, and it does not advance the position.
     let [.., before, last] = &records[..] else { panic!("{} records", records.len()) };
     assert_eq!(event(last).as_ref(), Some(stop));
     assert_eq!(last.position.offset(), before.position.offset());
@@ -234,7 +235,7 @@ fn record(item: SourceItem) -> Option<SourceRecord> {
     }
 }
 
-/// What a record of the ops topic tells.
+/// Parses a record of the ops topic. Returns `None` for other topics.
 fn event(record: &SourceRecord) -> Option<Value> {
     let is_event = &*record.topic == "shop.cdc.ops";
     is_event.then(|| serde_json::from_slice(record.value.as_ref().unwrap()).unwrap())
@@ -257,7 +258,8 @@ async fn a_task_ends_while_its_database_is_lost() {
     stop.await.expect("the engine ends before the shutdown timeout");
 }
 
-/// The event's position used to cover the whole commit, so a crash after it lost the rest.
+/// If the event's position covered the whole commit, a crash after the event would lose the
+/// remaining changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reconnect_during_a_transaction_is_reported_after_it() {
     let simulation = Simulation::at(SimulationSettings::seeded(3).with(Quirk::LobPieces), 200);
@@ -325,7 +327,7 @@ async fn a_long_transaction_comes_back_from_the_journal() {
     let whole: Vec<SourceRecord> = before.iter().chain(&after).cloned().collect();
     assert!(live(&whole) < live(&before) + 10, "what has ended is removed");
 
-    // The same as without a journal and without a stop.
+    // The result must equal a run without a journal or a restart.
     let bench = Bench::new(Simulated::of(&simulation));
     let mut undisturbed = bench.start(Some(first)).await.unwrap();
     assert_eq!(drain(&mut *undisturbed).await.0, changes(&whole));
@@ -380,7 +382,7 @@ async fn what_is_not_captured_any_more_comes_neither_from_the_redo_nor_from_the_
     assert!(rows.inspect(|row| assert_eq!(row["source"]["pdb"], "PDB1")).count() > 0);
 }
 
-/// The records of the journal, as they are read back.
+/// Returns the journal's records as a task reads them back.
 fn journal(records: &[SourceRecord]) -> Vec<OwnRecord> {
     let own = records.iter().filter(|record| &*record.topic == JOURNAL);
     let read = |(record, offset): (&SourceRecord, i64)| OwnRecord {
@@ -391,7 +393,7 @@ fn journal(records: &[SourceRecord]) -> Vec<OwnRecord> {
     own.zip(0..).map(read).collect()
 }
 
-/// How many transactions have chunks.
+/// Counts the transactions that have undeleted journal chunks.
 fn live(records: &[SourceRecord]) -> usize {
     let mut chunks = BTreeMap::new();
     for OwnRecord { key, value, .. } in journal(records) {

@@ -1,4 +1,4 @@
-//! A statement that is written of random names and values is read back as it was.
+//! Round-trip tests of redo statements with random names and values.
 
 use std::borrow::Cow;
 
@@ -6,7 +6,7 @@ use highwater_oracle::Verb;
 use highwater_oracle::statement::{Literal, Quoting, RowStatement, read_row};
 use proptest::prelude::*;
 
-/// Text with what a reader may stumble on.
+/// Generates text with sequences that may confuse a parser.
 fn text() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         4 => "[a-zA-Z0-9 ]{0,6}",
@@ -91,7 +91,8 @@ fn named(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// National text is written in all the ways there are: what is not ASCII as code units, a backslash as two.
+/// Formats national text as `UNISTR`, with non-ASCII characters as UTF-16 code units and
+/// backslashes doubled.
 fn unistr(text: &str) -> String {
     let mut escaped = String::new();
     for unit in text.encode_utf16() {
@@ -182,7 +183,8 @@ proptest! {
         }
     }
 
-    /// Of an INSERT: the beginning of another may be a whole statement of another row.
+    /// Only INSERT is tested, because a prefix of an UPDATE or DELETE can be a valid statement for
+    /// another row.
     #[test]
     fn a_statement_without_its_end_is_refused(
         owner in name(),
@@ -210,7 +212,8 @@ proptest! {
         prop_assert_eq!(read(&national), Ok(Literal::National(whole.as_str().into())));
     }
 
-    /// Quotes that stand alone are taken, as long as no value imitates what LogMiner writes behind one.
+    /// Unescaped quotes are accepted unless the value imitates the text that LogMiner writes after
+    /// a literal.
     #[test]
     fn relaxed_reading_takes_values_as_they_stand(
         values in prop::collection::vec("[a-z.;= ][a-z.;=, ()]{0,3}('[a-z.;= ]{1,3}){1,3}", 1..4),

@@ -1,4 +1,4 @@
-//! Every case of `cases/sql_redo.jsonl`: a text, and what must be read of it.
+//! Runs every case of `cases/sql_redo.jsonl`. Each has a statement and its expected parse result.
 
 use highwater_oracle::statement::{Quoting, decode_line};
 use serde_json::Value;
@@ -13,7 +13,7 @@ fn decoded(line: &str, quoting: Quoting) -> Value {
     serde_json::from_str(&decode_line(line, quoting)).unwrap()
 }
 
-/// The answer of a case as text, so that the order of the members counts too.
+/// Returns a case's expected result as text, so that member order is compared too.
 fn answer(case: &Value, read: &str) -> String {
     let mut answer = serde_json::Map::from_iter([("id".to_owned(), case["id"].clone())]);
     answer.extend(case[read].as_object().unwrap().clone());
@@ -63,7 +63,7 @@ fn the_relaxed_reading_takes_quotes_that_stand_alone() {
 
 #[test]
 fn the_relaxed_reading_forgives_nothing_else() {
-    // Where only quotes could be at fault, the relaxed reading finds a literal that goes on.
+    // In these cases only the quoting is wrong, so relaxed parsing finds a longer literal.
     let taken = ["R178", "R179", "R194", "R196"];
     for (line, case) in cases().filter(|(_, case)| case.get("expected_error").is_some()) {
         if !taken.contains(&case["id"].as_str().unwrap()) {

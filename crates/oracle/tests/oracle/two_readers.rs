@@ -1,5 +1,6 @@
-//! A second reader of statements, slow and plain: it goes through the text letter by letter, as the grammar
-//! below says, and shares nothing with the first. Both must accept the same texts and read the same of them.
+//! A slow, simple reference parser for redo statements. It reads one character at a time by the
+//! grammar below, and shares no code with the real parser. Both must accept the same statements and
+//! produce the same result.
 //!
 //! ```text
 //! statement  = ( insert | update | delete ) [ ";" ]
@@ -24,7 +25,7 @@ use highwater_oracle::Verb;
 use highwater_oracle::statement::{Literal, Quoting, RowStatement, read_row};
 use proptest::prelude::*;
 
-/// A value as both readers can say it.
+/// A value in a form that both parsers can produce.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Value {
     Null,
@@ -53,7 +54,7 @@ struct Slow {
     at: usize,
 }
 
-/// What does not fit. The place is not compared.
+/// A parse result. `None` is a syntax error, whose position is not compared.
 type Read<T> = Option<T>;
 
 impl Slow {
@@ -325,7 +326,8 @@ impl Slow {
         (is_hex && hex.len() % 2 == 0).then_some(hex)
     }
 
-    /// All pieces as UTF-16 code units, since a pair may be split between them.
+    /// Parses concatenated strings as UTF-16 code units, because a surrogate pair may be split
+    /// between them.
     fn texts(&mut self) -> Read<Value> {
         let (mut units, mut is_national) = (vec![], false);
         loop {
@@ -459,7 +461,7 @@ fn fast(sql: &str) -> Read<Row> {
     })
 }
 
-/// Words and marks of the grammar, and what is near them.
+/// Tokens of the grammar, and near misses.
 const TOKENS: [&str; 62] = [
     "insert into ",
     "update ",
@@ -570,7 +572,7 @@ proptest! {
         let mut sql = whole.to_owned();
         for (from, to, put) in changes {
             let (from, to) = (cut_at(&sql, from), cut_at(&sql, to));
-            // Most changes insert or take a little; a few take a long piece.
+            // Each mutation inserts at most one token and removes at most 11 bytes.
             let to = if to > from && to - from < 12 { to } else { from };
             sql.replace_range(from..to, &put);
         }
@@ -578,7 +580,7 @@ proptest! {
     }
 }
 
-/// Without it the two readers could agree by refusing everything.
+/// Without this test, the parsers could agree by rejecting everything.
 #[test]
 fn whole_statements_are_read_by_both() {
     for sql in WHOLE {
@@ -587,7 +589,7 @@ fn whole_statements_are_read_by_both() {
     }
 }
 
-/// Every beginning and every loss of one letter, of every case.
+/// Compares every prefix and every single-character deletion of every case.
 #[test]
 fn beginnings_and_losses_of_every_case_are_read_alike() {
     for line in include_str!("cases/sql_redo.jsonl").lines() {
@@ -602,7 +604,7 @@ fn beginnings_and_losses_of_every_case_are_read_alike() {
     }
 }
 
-/// So that the text can be shown from there.
+/// The statement can then be sliced at the error's position for display.
 #[test]
 fn a_place_is_before_a_letter() {
     for sql in WHOLE {

@@ -1,7 +1,9 @@
-//! Doubles over a script, for the drivers in Python and JavaScript (`testing/oracle/drivers.py`).
+//! Scripted Oracle test doubles for the Python and JavaScript drivers
+//! (`testing/oracle/drivers.py`).
 //!
-//! `scripted_oracle FOLDER` writes a wallet into the folder, prints a line for each profile (its
-//! release; a plain port, one with TLS, one that redirects), and serves until its input ends.
+//! `scripted_oracle FOLDER` writes a wallet into the folder and prints one line per profile: the
+//! release, a plaintext port, a TLS port and a redirecting port. It serves until its standard input
+//! ends.
 
 mod script;
 

@@ -1,4 +1,4 @@
-//! A database of a few fixed statements, which the tests of all three drivers ask.
+//! A backend with a few fixed statements, used by the tests of all three drivers.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use jiff::civil::date;
 use jiff::tz::Offset;
 
-/// The database, and each session of it.
+/// The scripted backend. The same type serves as each of its sessions.
 #[derive(Default)]
 pub(crate) struct Script {
     remembered: Vec<Value>,
@@ -27,7 +27,7 @@ impl Statements for Script {
     fn execute(&mut self, sql: &str, binds: &[Value]) -> Reply {
         match sql.trim_end() {
             "select 1 from dual" => echo(&[number(1)]),
-            // Node's driver asks this as a part of its logon.
+            // The Node.js driver sends this query during logon.
             "SELECT DBTIMEZONE FROM DUAL" => echo(&[text("+00:00")]),
             "select * from every_type" => with_nulls(every_type()),
             "select * from lobs" => with_nulls(lobs()),
@@ -89,20 +89,21 @@ fn lobs() -> Vec<(Type, Value)> {
     ]
 }
 
-/// The row, the same again, and one of NULLs.
+/// Returns the row twice, followed by a row of NULLs.
 fn with_nulls(row: Vec<(Type, Value)>) -> Reply {
     let (kinds, values): (Vec<_>, Vec<_>) = row.into_iter().unzip();
     let nulls = vec![Value::Null; values.len()];
     Reply::Rows(columns(kinds), Box::new([values.clone(), values, nulls].into_iter().map(Ok)))
 }
 
-/// Rows in which one column always changes and one often repeats, also from one fetch to the next.
+/// Returns rows in which one column always changes and the other often repeats, also across
+/// fetches.
 fn series(numbers: impl Iterator<Item = Result<u32, Ora>> + Send + 'static) -> Reply {
     let rows = numbers.map(|n| n.map(|n| vec![number(n), text(format!("group {}", n / 7))]));
     Reply::Rows(columns([Type::Number, Type::Varchar]), Box::new(rows))
 }
 
-/// One row of these values.
+/// Returns one row with these values.
 fn echo(values: &[Value]) -> Reply {
     Reply::Rows(columns(values.iter().map(kind_of)), Box::new([Ok(values.to_vec())].into_iter()))
 }

@@ -1,11 +1,12 @@
-//! The views that tell how a database is set up, as those of one that is well kept.
+//! The views that describe the database's configuration, with the values of a correctly configured
+//! database.
 
 use super::session::InstanceSession;
 use crate::Value;
 use crate::sql::{Relation, row};
 
 impl InstanceSession {
-    /// `None` where it is none of these.
+    /// Returns the named configuration view, or `None` for any other name.
     pub(super) fn administration_view(&self, name: &str) -> Option<Relation> {
         let privileges = ["LOGMINING", "SET CONTAINER", "SELECT ANY TABLE", "FLASHBACK ANY TABLE"];
         let privileges = privileges.into_iter().filter(|it| self.has(it));

@@ -1,4 +1,4 @@
-//! The views of the dictionary: `CDB_` of all containers that are open, `DBA_` of the session's own.
+//! The data dictionary views: `CDB_` for all open containers, `DBA_` for the session's container.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::sql::{Relation, row};
 
 type Rows = Vec<Vec<Value>>;
 
-/// Its name, its columns behind `CON_ID`, and its rows of a table.
+/// A view's name, its columns after `CON_ID`, and the function that returns its rows for a table.
 type View = (&'static str, &'static str, fn(&CatalogTable) -> Rows);
 
 const VIEWS: [View; 9] = [
@@ -42,7 +42,7 @@ const VIEWS: [View; 9] = [
 ];
 
 impl InstanceSession {
-    /// `None` where it is none of these.
+    /// Returns the named dictionary view, or `None` for any other name.
     pub(super) fn dictionary_view(&self, name: &str) -> Option<Relation> {
         let (scope, name) =
             name.split_once('_').filter(|(scope, _)| ["CDB", "DBA"].contains(scope))?;
@@ -60,12 +60,12 @@ impl InstanceSession {
     }
 }
 
-/// A row that begins with the table's owner and name.
+/// Returns a row that starts with the table's owner and name.
 fn of(table: &CatalogTable, rest: Vec<Value>) -> Vec<Value> {
     [row![&*table.layout.name.owner, &*table.layout.name.table], rest].concat()
 }
 
-/// Of its primary key, and of the index behind that.
+/// Returns the name of the primary key constraint, which is also the name of its index.
 fn key_name(table: &CatalogTable) -> Option<String> {
     (!table.layout.primary_key.is_empty()).then(|| format!("PK_{}", table.layout.name.table))
 }
@@ -104,7 +104,8 @@ fn tables(table: &CatalogTable) -> Rows {
     vec![of(table, row![table.is_index_organised.then_some("IOT"), false, "DISABLED"])]
 }
 
-/// With a hidden one, and from the last to the first: a view has no order.
+/// Returns the columns in reverse order, because a view guarantees no order. Adds one hidden
+/// column.
 fn columns(table: &CatalogTable) -> Rows {
     let columns = table.layout.columns.iter().enumerate().rev().map(|(place, column)| {
         let characters = column.length.filter(|_| column.type_name != "RAW").unwrap_or(0);
@@ -163,7 +164,7 @@ fn log_groups(table: &CatalogTable) -> Rows {
     }
 }
 
-/// One of each block that has a row.
+/// Returns one extent for each block that has a row.
 fn extents(table: &CatalogTable) -> Rows {
     let extent = |(object, file, block): (u64, u64, u64)| match object == table.own {
         true => of(table, row![None::<&str>, "TABLE", file, block, 1]),

@@ -1,4 +1,4 @@
-//! `DBMS_LOGMNR`, and the view of what it has read.
+//! `DBMS_LOGMNR` and `V$LOGMNR_CONTENTS`.
 
 use std::ops::ControlFlow;
 
@@ -12,8 +12,8 @@ use crate::{Ora, Value};
 const CONTENTS: &str = "THREAD# SCN RS_ID SSN SRC_CON_ID XIDUSN XIDSLT XIDSQN OPERATION_CODE ROLLBACK CSF STATUS INFO \
     TIMESTAMP DATA_OBJ# DATA_OBJV# SRC_CON_NAME SEG_OWNER TABLE_NAME ROW_ID USERNAME SESSION# SERIAL# CLIENT_ID SQL_REDO";
 
-/// The dictionaries that there are, by the options that ask for them. The simulation writes statements without
-/// ROWID and delimiter, and knows no other option.
+/// The supported LogMiner option strings and the dictionary that each selects. The simulation
+/// writes statements without ROWID and delimiter, and supports no other options.
 const OPTIONS: [(&str, Dictionary); 2] = [
     ("DICT_FROM_ONLINE_CATALOG + NO_ROWID_IN_STMT + NO_SQL_DELIMITER); END;", Dictionary::Online),
     (
@@ -23,7 +23,7 @@ const OPTIONS: [(&str, Dictionary); 2] = [
 ];
 
 impl InstanceSession {
-    /// A block of PL/SQL, behind its BEGIN.
+    /// Runs a PL/SQL block. `block` is the text after BEGIN.
     pub(super) fn run(&mut self, block: &str, binds: &[Value]) -> Result<(), Ora> {
         let (procedure, rest) = block.split_once(['(', ';']).unwrap_or((block, ""));
         let package = procedure.split('.').next().unwrap_or(procedure);
@@ -62,7 +62,7 @@ impl InstanceSession {
         }
     }
 
-    /// The log that a file holds now.
+    /// Adds the log that the file currently holds to the LogMiner session.
     fn add(&mut self, name: &str) -> Result<(), Ora> {
         let simulation = &self.instance.simulation;
         if simulation.is_in_pdb() {
@@ -73,7 +73,8 @@ impl InstanceSession {
         }
         let places = simulation.destinations().into_iter().map(Some).chain([None]);
         let log = places.flat_map(|place| simulation.logs(place)).find(|log| log.name == name);
-        // A member whose new log does not show yet is none of an archive that is gone.
+        // An online member whose new log is not listed yet gets a different error than a missing
+        // archived log.
         let number = if name.ends_with(".log") { 1291 } else { 1284 };
         self.added
             .push(log.ok_or_else(|| Ora::new(number, format!("file {name} cannot be opened")))?);
@@ -115,7 +116,7 @@ impl InstanceSession {
     }
 }
 
-/// As LogMiner writes what it does not know.
+/// Converts a redo row to a view row, with LogMiner's placeholders for unknown values.
 fn values(row: RedoRow) -> Vec<Value> {
     let (at, xid, session) = (row.at, row.transaction.xid, row.session);
     let rs_id = at.address.map_or("0x000000.00000000.0000".to_owned(), |address| address.rs_id());

@@ -1,4 +1,4 @@
-//! One session: what it has set, and which part answers a statement.
+//! One session: its settings and the dispatch of its statements.
 
 use highwater_oracle::delivery::{DATE_MASK, TIMESTAMP_MASK, TIMESTAMP_TZ_MASK};
 use highwater_oracle::{RedoLog, Session as _};
@@ -14,13 +14,13 @@ use crate::{Ora, Reply, Statements, Value};
 pub(super) struct InstanceSession {
     pub(super) instance: Instance,
     pub(super) simulated: SimSession,
-    /// `CON_ID`, and the name of a pluggable database.
+    /// `CON_ID`, and the name if the container is a pluggable database.
     pub(super) container: (u32, Option<String>),
     /// True after `ALTER SESSION SET CONTAINER`.
     pub(super) has_switched: bool,
-    /// Whether it has set the formats in which the simulation writes values.
+    /// True if the session has set the NLS formats in which the simulation writes values.
     has_formats: bool,
-    /// To LogMiner.
+    /// The logs added to LogMiner.
     pub(super) added: Vec<RedoLog>,
 }
 
@@ -39,7 +39,7 @@ impl InstanceSession {
         }
     }
 
-    /// Notes what is asked for, and whether the user may.
+    /// Records an access to `name`. Fails with ORA-00942 if the user may not access it.
     pub(super) fn hear(&self, name: &str, is_granted: bool) -> Result<(), Ora> {
         *self.instance.heard.lock().entry(name.to_owned()).or_default() += 1;
         match !is_granted || self.instance.shape().denied.contains(name) {
@@ -154,7 +154,7 @@ impl Environment for InstanceSession {
         let now = |zone| Ok(shown(self.instance.simulation.time_us(), zone).into());
         match (name, arguments) {
             ("SYSDATE", []) => now(ZONE),
-            // It is asked for only to be brought to UTC.
+            // The client only converts this value to UTC.
             ("SYSTIMESTAMP", []) => now(Offset::UTC),
             ("DBTIMEZONE", []) => Ok("+00:00".into()),
             ("SYS_CONTEXT", [_, Value::Text(of)]) if of == "CON_ID" => {

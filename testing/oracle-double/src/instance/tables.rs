@@ -1,4 +1,4 @@
-//! The tables of users, as they were at an SCN.
+//! User tables as of an SCN (flashback queries).
 
 use highwater_oracle::schema::ColumnType as Declared;
 use highwater_oracle::{ColumnLayout, Scn, TableName};
@@ -18,7 +18,8 @@ impl InstanceSession {
         if !self.instance.is_open(name.pdb.as_ref()) {
             return Err(Ora::new(1109, "database not open"));
         }
-        // The rows are taken last: where a DDL comes between the two, they say so.
+        // Read the rows last, so that the read reports a DDL statement that runs between the two
+        // calls.
         let listed =
             self.instance.simulation.catalog().into_iter().find(|it| it.layout.name == name);
         let rows = self.simulated.rows_as_of(&name, Scn(as_of))?;
@@ -54,7 +55,8 @@ pub(super) fn with_national_utf8(reply: Reply) -> Reply {
     Reply::Rows(columns, Box::new(rows))
 }
 
-/// Times, intervals and binary fractions are kept as texts, and fit their types only through `TO_CHAR`.
+/// Returns the wire type of a column. Times, intervals and binary floats are stored as text, so a
+/// query must read them through `TO_CHAR`.
 fn kind(column: &ColumnLayout) -> ColumnType {
     match column.column_type() {
         Declared::Number => ColumnType::Number,

@@ -7,11 +7,11 @@ use super::{ZONE, shown};
 use crate::Ora;
 use crate::sql::{Relation, row};
 
-/// What 19c has as the end of the log that is being written.
+/// The `NEXT_CHANGE#` that 19c reports for the current log.
 const NO_END: u64 = 9_295_429_630_892_703_743;
 
 impl InstanceSession {
-    /// `None` where it is none of these.
+    /// Returns the named instance view, or `None` for any other name.
     pub(super) fn instance_view(&mut self, name: &str) -> Result<Option<Relation>, Ora> {
         let simulation = self.instance.simulation.clone();
         Ok(Some(match name {
@@ -110,7 +110,7 @@ impl InstanceSession {
     fn archived(&mut self) -> Result<Relation, Ora> {
         let (resetlogs, simulation) =
             (self.simulated.database()?.identity.resetlogs.0, &self.instance.simulation);
-        // The simulation keeps no time or size of a log.
+        // The simulation does not record the time or size of a log.
         let now = shown(simulation.time_us(), ZONE);
         let of_destination = |destination| {
             simulation.logs(Some(destination)).into_iter().map(move |log| {
@@ -157,7 +157,7 @@ fn online(log: &RedoLog) -> Vec<crate::Value> {
     row![group(log), log.thread.0, log.sequence, log.first.0, next, status]
 }
 
-/// The digits in the name of its one member.
+/// Returns the group number of a log, taken from the digits in the name of its only member.
 fn group(log: &RedoLog) -> u32 {
     log.name
         .chars()

@@ -1,4 +1,4 @@
-//! Expressions and conditions, and their values in a row.
+//! Expressions and conditions, and their evaluation on a row.
 
 use std::cmp::Ordering;
 
@@ -9,7 +9,7 @@ use crate::{Ora, Value};
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Expression {
     Constant(Value),
-    /// By its place among those that the query names.
+    /// An index into the column names of the query.
     Column(usize),
     Call(String, Vec<Self>),
     Case(Box<Condition>, Box<Self>),
@@ -20,17 +20,17 @@ pub(super) enum Condition {
     Any(Vec<Self>),
     All(Vec<Self>),
     Not(Box<Self>),
-    /// The first is to the second as one of these.
+    /// True if the ordering of the two expressions is one of those listed.
     Compare(Expression, &'static [Ordering], Expression),
     IsNull(Expression),
     BeginsWith(Expression, String),
 }
 
-/// A row, as a query sees it.
+/// The row on which an expression is evaluated.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
     pub(super) row: &'a [Value],
-    /// In the row, of each column that the query names.
+    /// The index in `row` of each column that the query names.
     pub(super) places: &'a [usize],
     pub(super) environment: &'a dyn Environment,
 }
@@ -51,7 +51,7 @@ impl Expression {
 }
 
 impl Condition {
-    /// `None` is SQL's unknown.
+    /// Evaluates the condition. `None` is SQL's UNKNOWN.
     pub(super) fn truth(&self, scope: Scope<'_>) -> Result<Option<bool>, Ora> {
         Ok(match self {
             Self::Any(conditions) => decided_by(true, conditions, scope)?,
@@ -85,7 +85,8 @@ fn decided_by(
     Ok(truth)
 }
 
-/// `None` where one is NULL. Nothing is converted by the way: a client that relies on that is told.
+/// Compares two values. Returns `None` if either is NULL. There is no implicit conversion, so a
+/// client that relies on one gets ORA-00932.
 pub(super) fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, Ora> {
     Ok(match (left, right) {
         (Value::Null, _) | (_, Value::Null) => None,

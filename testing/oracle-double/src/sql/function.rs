@@ -1,5 +1,5 @@
-//! The functions that a query may call. Times and intervals of tables are kept as the texts that the formats of a
-//! capture session give, and so converted to and fro by doing nothing.
+//! The functions that a query may call. Times and intervals in tables are stored as text in the
+//! formats of a capture session, so conversions return their input.
 
 use super::relation::Environment;
 use crate::tns::datatype::rowid;

@@ -1,4 +1,4 @@
-//! Reads a query.
+//! The query parser.
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
@@ -19,17 +19,17 @@ const COMPARISONS: [(&str, &[Ordering]); 6] = [
     (">=", &[Greater, Equal]),
 ];
 
-/// Items of a list (ORA-01795).
+/// Maximum number of items in an IN list (ORA-01795).
 const LONGEST_LIST: usize = 1_000;
 
-/// Parentheses inside each other.
+/// Maximum nesting depth.
 const DEEPEST: usize = 50;
 
-/// A query, with the values of its binds in their places.
+/// A parsed query with its bind values substituted.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Select {
     pub(crate) sources: Vec<Source>,
-    /// The columns that it names.
+    /// The columns that the query refers to.
     pub(super) names: Vec<ColumnName>,
     pub(super) columns: Vec<Expression>,
     pub(super) condition: Condition,
@@ -43,7 +43,7 @@ pub(crate) struct Source {
     pub(crate) name: Vec<String>,
     /// `AS OF SCN`.
     pub(crate) as_of: Option<u64>,
-    /// The alias, which hides the name, or else the name.
+    /// The alias if there is one, otherwise the name. An alias hides the name.
     pub(super) qualifier: String,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Source {
 pub(super) struct ColumnName {
     pub(super) qualifier: Option<String>,
     pub(super) column: String,
-    /// True in a comparison or as a sort key.
+    /// True if the column is used in a comparison or as a sort key.
     pub(super) is_compared: bool,
 }
 
@@ -105,7 +105,7 @@ impl Select {
 }
 
 struct Parser<'a> {
-    /// The next one last.
+    /// The remaining tokens in reverse order.
     tokens: Vec<Token>,
     binds: std::slice::Iter<'a, Value>,
     names: Vec<ColumnName>,
@@ -115,7 +115,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// Takes a keyword or a sign, if it is next.
+    /// Consumes the next token if it is the keyword or symbol `wanted`.
     fn takes(&mut self, wanted: &str) -> bool {
         let is_it = |token: &mut Token| match token {
             Token::Word(word) => word == wanted,
@@ -218,7 +218,7 @@ impl Parser<'_> {
         Some(negated(is_negated, condition))
     }
 
-    /// Of the patterns only those that say how a text begins.
+    /// Parses a LIKE pattern. Only prefix patterns are supported.
     fn like(&mut self, left: Expression) -> Option<Condition> {
         let Token::Text(pattern) = self.tokens.pop()? else { return None };
         let start = pattern.strip_suffix('%').filter(|start| !start.contains(['%', '_']))?;

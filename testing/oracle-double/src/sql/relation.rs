@@ -1,4 +1,4 @@
-//! The rows of a view or a table, and what a query makes of them.
+//! Relations (the rows of a view or table) and query evaluation.
 
 use std::cmp::Ordering;
 
@@ -9,28 +9,28 @@ use super::expression::{Expression, Scope, compare};
 use super::parser::ColumnName;
 use crate::{Column, ColumnType, Ora, Reply, Value};
 
-/// Knows the functions whose value is not that of their arguments alone.
+/// Evaluates the functions that depend on session or database state.
 pub(crate) trait Environment {
     fn call(&self, name: &str, arguments: &[Value]) -> Result<Value, Ora>;
 }
 
 /// A view or a table.
 pub(crate) struct Relation {
-    /// With its type where its values do not tell that, as of a large object.
+    /// Column names, each with its type if the values do not determine it, as for a LOB.
     pub(crate) columns: Vec<(String, Option<ColumnType>)>,
     pub(crate) rows: Vec<Vec<Value>>,
-    /// What comes behind its rows in place of their end.
+    /// An error to return after the last row.
     pub(crate) failure: Option<Ora>,
 }
 
-/// The values of a row of a view.
+/// Builds the values of a view row.
 macro_rules! row {
     ($($value:expr),* $(,)?) => { vec![$($crate::Value::from($value)),*] };
 }
 pub(crate) use row;
 
 impl Relation {
-    /// A view of these columns, whose names have blanks between them.
+    /// Creates a view. `names` lists the column names, separated by spaces.
     pub(crate) fn of(names: &str, rows: impl IntoIterator<Item = Vec<Value>>) -> Self {
         let columns = names.split_whitespace().map(|name| (name.to_owned(), None)).collect();
         Self { columns, rows: rows.into_iter().collect(), failure: None }
@@ -139,7 +139,7 @@ fn is_clob(expression: &Expression) -> bool {
     }
 }
 
-/// The column whose type an expression has.
+/// Returns the column that determines the type of an expression.
 fn column_of(expression: &Expression) -> Option<usize> {
     match expression {
         Expression::Column(named) => Some(*named),

@@ -1,10 +1,10 @@
-//! The words and signs of a statement.
+//! The SQL tokenizer.
 
 use crate::Ora;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Token {
-    /// A keyword or a name without quotes, in capitals.
+    /// A keyword or unquoted name, in upper case.
     Word(String),
     Quoted(String),
     Text(String),
@@ -23,7 +23,7 @@ const RESERVED: &str = "ACCESS ADD ALL ALTER AND ANY AS ASC AUDIT BETWEEN BY CHA
     WHENEVER WHERE WITH";
 
 impl Token {
-    /// Returns true if it can name a column, a table or an alias.
+    /// Returns true if the token can name a column, a table or an alias.
     pub(super) fn is_name(&self) -> bool {
         match self {
             Self::Word(word) => !RESERVED.split(' ').any(|reserved| reserved == word),
@@ -46,7 +46,7 @@ impl Token {
 
 const SIGNS: [&str; 10] = ["<=", ">=", "<>", "<", ">", "=", "(", ")", ",", "."];
 
-/// Hints are left out, as a database may.
+/// Splits a statement into tokens. Skips hints, which a database may ignore.
 pub(super) fn tokens(sql: &str) -> Result<Vec<Token>, Ora> {
     let (mut tokens, mut rest) = (Vec::new(), sql.trim_start());
     while !rest.is_empty() {
@@ -89,7 +89,7 @@ fn token(text: &str) -> Option<(Token, &str)> {
     Some((token(read.to_ascii_uppercase()), rest))
 }
 
-/// What stands before the closing quote, and behind it.
+/// Returns the unescaped text before the closing quote, and the input after it.
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let (read, rest) = text.split_once(quote)?;
     match rest.strip_prefix(quote) {

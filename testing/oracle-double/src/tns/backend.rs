@@ -1,54 +1,54 @@
-//! What stands behind the protocol and knows SQL.
+//! The interface between the protocol and the component that executes SQL.
 
 use std::fmt::Display;
 use std::time::Duration;
 
 use crate::tns::{Column, Value};
 
-/// A database.
+/// A database that the protocol server opens sessions on.
 pub trait Backend: Send + Sync {
-    /// Begins a session, once the password was right. Service and user are spelled as in
-    /// [`Listening`](crate::tns::Listening), whatever the client's case.
+    /// Opens a session after the password has been verified. `service` and `user` are spelled as in
+    /// [`Listening`](crate::tns::Listening), regardless of the case that the client used.
     fn open(&self, service: &str, user: &str) -> Result<Box<dyn Statements>, Ora>;
 }
 
-/// One session of a database; dropped when its client logs off or goes away.
+/// One database session. It is dropped when its client logs off or disconnects.
 pub trait Statements: Send {
-    /// Runs a statement, for the first time or again. There is a bind for each placeholder of SQL
-    /// and for each distinct one of PL/SQL, in the order of the text.
+    /// Executes or re-executes a statement. `binds` has one value for each placeholder in SQL, or
+    /// for each distinct placeholder in PL/SQL, in text order.
     fn execute(&mut self, sql: &str, binds: &[Value]) -> Reply;
 }
 
-/// The rows of a query, taken as the client fetches. An error takes the place of the whole fetch
-/// in which it comes, so the client does not see the rows just before it.
+/// The rows of a query, consumed as the client fetches. An error replaces the whole fetch in which
+/// it occurs, so the client does not see the earlier rows of that fetch.
 pub type Rows = Box<dyn Iterator<Item = Result<Vec<Value>, Ora>> + Send>;
 
-/// What a statement comes to.
+/// The result of a statement.
 pub enum Reply {
-    /// It was no query, and went well.
+    /// A statement other than a query succeeded.
     Done,
-    /// It was a query.
+    /// The columns and rows of a query.
     Rows(Vec<Column>, Rows),
-    /// It failed.
+    /// The statement failed.
     Failed(Ora),
-    /// The reply comes after this long; a client's break ends the wait with ORA-01013.
+    /// A reply that is sent after a delay. A break from the client ends the wait with ORA-01013.
     Slow(Duration, Box<Reply>),
-    /// The connection ends without an answer.
+    /// The connection is closed without a response.
     Cut,
 }
 
-/// An error of the database.
+/// An Oracle error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Ora {
-    /// 1291 for ORA-01291.
+    /// The error number, such as 1291 for ORA-01291.
     pub number: u32,
-    /// The whole text, from `ORA-` on.
+    /// The full message, including the `ORA-` code.
     pub message: String,
 }
 
 impl Ora {
-    /// The error whose message is this text behind its `ORA-` code.
+    /// Creates an error whose message is the `ORA-` code followed by `text`.
     pub fn new(number: u32, text: impl Display) -> Self {
         Self { number, message: format!("ORA-{number:05}: {text}") }
     }

@@ -1,4 +1,4 @@
-//! One client from its connect to its goodbye: a request, an answer, and so on.
+//! The request and response loop of one client connection.
 
 use std::io::{self, ErrorKind};
 
@@ -33,7 +33,7 @@ pub(crate) struct Conversation<'a> {
 }
 
 impl<'a> Conversation<'a> {
-    /// Answers the connect; there is a conversation if it was accepted.
+    /// Answers the connect packet. Returns `None` if the connection was refused or redirected.
     pub(crate) fn begin(server: &'a Server, mut link: Link) -> io::Result<Option<Self>> {
         let (listening, connect) = (&server.listening, Connect::read(&mut link)?);
         let fault = server.plan.lock().draw();
@@ -58,7 +58,8 @@ impl<'a> Conversation<'a> {
         }))
     }
 
-    /// Goes on until the connection ends. A client is told what it was that could not be read.
+    /// Serves requests until the connection ends. Reports a malformed request to the client as
+    /// ORA-03137.
     pub(crate) fn hold(mut self) -> io::Result<()> {
         let end = loop {
             if let Err(end) = self.exchange() {
@@ -92,7 +93,7 @@ impl<'a> Conversation<'a> {
 
     fn answer(&mut self, request: Request, fault: Option<Fault>) -> io::Result<Answer> {
         let cursor = if let Request::Execute(call) = &request { call.cursor } else { 0 };
-        // Marks begin behind the negotiation.
+        // End-of-response marks start after the negotiation.
         let marked =
             self.marks_ends && !matches!(request, Request::Protocol | Request::DataTypes(_));
         let mut out = Writer::default();

@@ -1,4 +1,4 @@
-//! The server: a thread that listens, and one for each connection.
+//! The server: one listener thread and one thread per connection.
 
 use std::collections::HashMap;
 use std::io;
@@ -15,11 +15,11 @@ use crate::tns::fault::Plan;
 use crate::tns::wire::link::Link;
 use crate::tns::{Backend, Fault, Listening};
 
-/// One more is closed at once.
+/// Maximum number of connections. Further connections are closed immediately.
 const MOST_CONNECTIONS: usize = 256;
 
-/// A server on the loopback interface that Oracle's thin drivers take for a database. Dropping it
-/// frees its port and cuts its connections.
+/// A server on the loopback interface that Oracle's thin drivers accept as a database. Dropping it
+/// frees its port and closes its connections.
 pub struct Double {
     address: SocketAddr,
     server: Arc<Server>,
@@ -27,7 +27,7 @@ pub struct Double {
 }
 
 impl Double {
-    /// Listens from now on.
+    /// Binds the port and starts the listener thread.
     pub fn start(listening: Listening, backend: Arc<dyn Backend>) -> io::Result<Self> {
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, listening.port))?;
         let (address, server) = (socket.local_addr()?, Arc::new(Server::new(listening, backend)));
@@ -36,24 +36,24 @@ impl Double {
         Ok(Self { address, server, listener: Some(listener) })
     }
 
-    /// The port on 127.0.0.1.
+    /// Returns the port on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.address.port()
     }
 
-    /// How many answers there have been over all connections, those to connects among them. One
-    /// counts from the moment its request has been read.
+    /// Returns the number of responses on all connections, including responses to connect packets.
+    /// A response is counted as soon as its request has been read.
     pub fn messages(&self) -> u64 {
         self.server.plan.lock().answers
     }
 
-    /// Lets a fault befall the answer of this number. The first is 0, so the next is
-    /// [`messages`](Self::messages).
+    /// Injects a fault into response number `at`. Numbering starts at 0, so the next response is
+    /// number [`messages`](Self::messages).
     pub fn plan(&self, at: u64, fault: Fault) {
         self.server.plan.lock().faults.insert(at, fault);
     }
 
-    /// Cuts every connection; new ones are taken as before.
+    /// Closes every connection. New connections are still accepted.
     pub fn cut_all(&self) {
         self.server.connections.lock().clear();
     }
@@ -62,7 +62,7 @@ impl Double {
 impl Drop for Double {
     fn drop(&mut self) {
         self.server.stopping.store(true, Ordering::SeqCst);
-        // Only a connection wakes a thread that waits for one.
+        // Only a connection wakes a thread that is blocked in `accept`.
         if let (Ok(_waking), Some(listener)) =
             (TcpStream::connect(self.address), self.listener.take())
         {
@@ -72,7 +72,7 @@ impl Drop for Double {
     }
 }
 
-/// What the threads of a double share.
+/// State shared by the threads of a double.
 pub(crate) struct Server {
     pub(crate) listening: Listening,
     pub(crate) backend: Arc<dyn Backend>,
@@ -90,7 +90,8 @@ impl Server {
     fn listen(self: Arc<Self>, socket: &TcpListener) {
         let incoming = socket.incoming().take_while(|_| !self.stopping.load(Ordering::SeqCst));
         for (number, socket) in incoming.enumerate() {
-            // A client that cannot be served sees its connection end; there is nobody else to tell.
+            // Ignore the error: the client sees its connection close, and there is no caller to
+            // report to.
             let _ = socket.and_then(|socket| self.admit(number, socket));
         }
     }
@@ -106,7 +107,8 @@ impl Server {
     }
 }
 
-/// The double's hold on a connection: dropping it cuts that, whatever its thread waits for.
+/// The server's handle to a connection. Dropping it closes the connection, even if its thread is
+/// blocked.
 struct Connection {
     socket: TcpStream,
     _alive: Sender<()>,
@@ -118,7 +120,8 @@ impl Drop for Connection {
     }
 }
 
-/// A thread's place among the connections, given up even if the backend panics.
+/// A guard for a thread's entry in the connection table. It removes the entry even if the backend
+/// panics.
 struct Seat {
     server: Arc<Server>,
     number: usize,

@@ -1,4 +1,4 @@
-//! What can befall an answer, and the plan of which does.
+//! Fault injection for responses.
 
 use std::collections::HashMap;
 use std::io;
@@ -8,25 +8,26 @@ use crate::tns::wire::link::{Link, cut};
 use crate::tns::wire::message;
 use crate::tns::wire::packet::{DATA, DATA_HEADER, HEADER, KIND};
 
-/// What befalls an answer. The request has been carried out by then, unless it is refused.
+/// A fault injected into a response. Except with `Refuse`, the request has already been executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The connection ends before the answer.
+    /// The connection is closed before the response.
     Cut,
-    /// The connection ends behind half of the answer.
+    /// The connection is closed after half of the response.
     CutInside,
-    /// The server is frozen for this long, and does not even heed a break.
+    /// The server freezes for this long and ignores even a break.
     Delay(Duration),
-    /// Damage that a client must notice: a message of no known type, or an accept of version 0.
+    /// Corruption that a client must detect: an unknown message type, or an accept packet with
+    /// version 0.
     Corrupt,
-    /// The byte at this place, modulo the length of the answer with its headers, is inverted. The
-    /// protocol has no checksum: a client may take a wrong value, or wait for more for ever.
+    /// Inverts the byte at this offset, modulo the length of the response including headers. The
+    /// protocol has no checksum, so a client may read a wrong value or wait forever for more data.
     Flip(usize),
-    /// A connect is refused with this number; any other request fails with this ORA error.
+    /// A connect is refused with this error number. Any other request fails with this ORA error.
     Refuse(u32),
 }
 
-/// Counts the answers of all connections, and knows what is to befall which.
+/// The response counter for all connections, and the faults planned by response number.
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(crate) answers: u64,
@@ -34,16 +35,16 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Gives an answer its number.
+    /// Assigns the next response number and returns the fault planned for it.
     pub(crate) fn draw(&mut self) -> Option<Fault> {
         self.answers += 1;
         self.faults.remove(&(self.answers - 1))
     }
 }
 
-/// What goes to a client.
+/// A response to a client.
 pub(crate) struct Answer {
-    /// Whether markers are exchanged first.
+    /// True if break and reset markers are exchanged before the response.
     pub(crate) resets: bool,
     pub(crate) packets: Vec<u8>,
 }

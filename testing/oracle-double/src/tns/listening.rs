@@ -1,4 +1,4 @@
-//! What a double pretends to be.
+//! The configuration of a double.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,13 +7,14 @@ use tokio_rustls::rustls::ServerConfig;
 
 use crate::tns::wire::message::FieldVersion;
 
-/// The release whose manners the double has.
+/// The Oracle release whose protocol behaviour the double imitates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
-    /// 19c: a logon of five answers, an exchange of markers before each error, and answers whose
-    /// end only parsing finds.
+    /// 19c: logon takes five round trips, markers are exchanged before each error, and responses
+    /// have no end mark.
     V19,
-    /// 23ai: a logon of three answers, errors at once, and a mark at the end of each answer.
+    /// 23ai: logon takes three round trips, errors are sent without markers, and each response has
+    /// an end mark.
     V23,
 }
 
@@ -32,7 +33,7 @@ impl Profile {
         }
     }
 
-    /// 19.22 or 23.6, as a logon reports it.
+    /// Returns the version number reported at logon: 19.22 or 23.6.
     pub(crate) fn release(self) -> u32 {
         u32::from_be_bytes(match self {
             Self::V19 => [19, 22, 0, 0],
@@ -41,28 +42,29 @@ impl Profile {
     }
 }
 
-/// How a double listens, and for whom.
+/// The listener and account settings of a double.
 #[derive(Clone, Debug)]
 pub struct Listening {
-    /// 19c by default.
+    /// The release to imitate; 19c by default.
     pub profile: Profile,
-    /// The port on 127.0.0.1; by default 0, which is any.
+    /// The port on 127.0.0.1. The default, 0, picks a free port.
     pub port: u16,
-    /// Names that are known both as service and as SID, in any case; `ORCL` by default.
+    /// Names accepted as a service name or SID, case-insensitively; `ORCL` by default.
     pub services: Vec<String>,
-    /// The one account, in any case; `c##cdc` by default.
+    /// The only account, matched case-insensitively; `c##cdc` by default.
     pub user: String,
-    /// `secret` by default.
+    /// The account's password; `secret` by default.
     pub password: String,
-    /// With this the protocol is TCPS.
+    /// The TLS configuration. If set, the protocol is TCPS.
     pub tls: Option<Arc<ServerConfig>>,
     /// The largest session data unit that is granted; 65535 by default, 8192 on most real servers.
     pub largest_packet: u16,
-    /// The account offers the verifier of 11g alone. No logon succeeds then.
+    /// True if the account offers only the 11g password verifier. Every logon then fails.
     pub only_11g_verifier: bool,
-    /// The accept demands native network encryption, which the double cannot go on to speak.
+    /// True if the accept packet requires native network encryption, which the double does not
+    /// implement.
     pub native_encryption: bool,
-    /// Clients of a known service are sent on to this address, as by the listener of a cluster.
+    /// Redirects clients of a known service to this address, as a cluster's listener does.
     pub redirect: Option<SocketAddr>,
 }
 

@@ -1,4 +1,4 @@
-//! What is written is read back the same, and no bytes make the double panic.
+//! Property tests: encodings round-trip, and no input makes the double panic.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -21,7 +21,7 @@ use crate::tns::wire::reader::Reader;
 use crate::tns::wire::writer::Writer;
 use crate::tns::{Backend, Column, ColumnType, Listening, Ora, Reply, Statements, Value};
 
-/// Decimal text as a bind has it.
+/// Pattern for decimal text in the form of a bind value.
 const NUMBER: &str = r"0|-?([1-9][0-9]{0,18}(\.[0-9]{0,18}[1-9])?|0\.0{0,80}[0-9]{0,37}[1-9]|[1-9][0-9]{0,37}0{0,80})";
 
 fn time() -> impl Strategy<Value = DateTime> {
@@ -48,12 +48,13 @@ fn typed_value() -> impl Strategy<Value = (Value, ColumnType)> {
     ]
 }
 
-/// Mostly zeros and ones, like real requests: even bytes would fail at the first integer.
+/// Generates mostly zeros and ones, like real requests. Uniformly random bytes would fail at the
+/// first integer.
 fn noise() -> impl Strategy<Value = Vec<u8>> {
     vec(prop_oneof![12 => Just(0), 3 => Just(1), 1 => any::<u8>()], 0..90)
 }
 
-/// Answers every statement with one row.
+/// A backend that answers every statement with one row.
 struct OneRow;
 
 impl Backend for OneRow {
@@ -69,7 +70,8 @@ impl Statements for OneRow {
     }
 }
 
-/// Holds a conversation on this thread with a client that counts as logged on, sends this and leaves.
+/// Serves, on this thread, a client that is treated as logged on, sends `sent` and disconnects.
+/// Returns the responses.
 fn converse(sent: &[u8]) -> Vec<u8> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -86,7 +88,7 @@ fn converse(sent: &[u8]) -> Vec<u8> {
     answers
 }
 
-/// A connect, and a packet for each request.
+/// Returns a connect packet followed by a data packet for each request.
 fn transcript(requests: &[Vec<u8>]) -> Vec<u8> {
     let (mut connect, descriptor) = (Writer::default(), b"(SID=ORCL)");
     connect.word(319).zeros(14).word(descriptor.len() as u16).word(28).raw(descriptor);
@@ -95,7 +97,7 @@ fn transcript(requests: &[Vec<u8>]) -> Vec<u8> {
     Framing::Connecting.packet(CONNECT, 0, &connect.0).into_iter().chain(data).collect()
 }
 
-/// A query with a bind, the same again, and a fetch.
+/// Returns three requests: a query with a bind, a re-execute and a fetch.
 fn query() -> Vec<Vec<u8>> {
     let mut execute = Writer::default();
     execute.raw(&[3, 94, 0, 1, 0x20, 0, 1, 1, 1]).zeros(7).raw(&[1, 1, 1]).zeros(25).string(b"Q");

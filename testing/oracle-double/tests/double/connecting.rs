@@ -1,4 +1,4 @@
-//! From the connect to the session.
+//! Tests of connecting and logging on.
 
 use std::net::Ipv4Addr;
 use std::panic::{AssertUnwindSafe, catch_unwind};

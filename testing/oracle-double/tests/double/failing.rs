@@ -21,7 +21,8 @@ fn an_error_leaves_the_session_usable() {
 fn an_error_comes_in_the_middle_of_the_rows() {
     connected(|connection, _| {
         let mut rows = connection.query("select * from too_old", &[]).unwrap();
-        // Two rows with the execution and two whole fetches; the third is lost to the error.
+        // Two rows arrive with the execute call, then two full fetches. The error replaces the
+        // third fetch.
         assert_eq!(rows.by_ref().take(202).flatten().count(), 202);
         assert_eq!(ora(rows.next().unwrap()), 1555);
         assert_eq!(one(connection).unwrap(), 1);
@@ -48,8 +49,8 @@ fn cursors_are_bounded() {
     });
 }
 
-/// A connection whose call was broken off. The driver gives the break no longer than the call, so
-/// a loaded machine needs a longer time-out.
+/// Returns a connection whose call has timed out. The driver applies the call timeout to the break
+/// too, so this retries with a longer timeout on a loaded machine.
 fn timed_out(double: &Double, wait: Duration) -> Connection {
     let connection = connect(double).unwrap();
     connection.set_call_timeout(Some(wait)).unwrap();
@@ -92,7 +93,7 @@ fn a_cut_ends_the_session_and_not_the_server() {
     });
 }
 
-/// Every kind of exchange once.
+/// Performs every kind of exchange once.
 fn visit(double: &Double) -> Result<(), Error> {
     let mut connection = connect(double)?;
     connection.execute("begin remember(:1, :2); end;", &[&1, &2])?;

@@ -1,4 +1,4 @@
-//! Oracle's driver in Rust against the double, in both profiles.
+//! Tests Oracle's Rust driver against the double, in both profiles.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -25,7 +25,8 @@ fn config(address: &str) -> Config {
     Config::default().set_connect_string(address).unwrap().set_credentials("c##cdc", "secret")
 }
 
-/// Without the delay of zero the driver sleeps a second after a refusal, though it does not retry.
+/// Returns a connect descriptor. Without `RETRY_DELAY=0`, the driver sleeps for a second after a
+/// refusal, although it does not retry.
 fn address(double: &Double, name: &str) -> String {
     let at = format!("(ADDRESS=(PROTOCOL=tcp)(HOST=127.0.0.1)(PORT={}))", double.port());
     format!("(DESCRIPTION=(RETRY_DELAY=0){at}(CONNECT_DATA=({name})))")
@@ -50,7 +51,7 @@ fn failure<T>(result: Result<T, Error>) -> Error {
     result.err().unwrap()
 }
 
-/// The number of the ORA error that this is.
+/// Returns the ORA error number of a failed result.
 fn ora<T>(result: Result<T, Error>) -> usize {
     match failure(result).kind() {
         ErrorKind::DbError(error) => error.code(),

@@ -1,4 +1,4 @@
-//! Statements that go well.
+//! Tests of successful statements.
 
 use highwater_oracle_double::Listening;
 use oracledb::{OracleIntervalDS, OracleIntervalYM, OracleNumber, OracleTimestamp, Row};

@@ -1,4 +1,4 @@
-//! Clients of the database, and their transactions.
+//! Simulated clients and their transactions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use highwater_oracle::{ClientSession, RedoThread, Scn, TransactionKey};
 use crate::logs::record::{Actor, Record, RowChange};
 use crate::storage::table::StoredRow;
 
-/// A connection that does transactions, one after another.
+/// A client connection that runs transactions one after another.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    /// Its place among all.
+    /// The client's index among all clients.
     pub(crate) number: usize,
     pub(crate) thread: RedoThread,
     pub(crate) container: u32,
@@ -21,24 +21,24 @@ pub(crate) struct Client {
     pub(crate) transaction: Option<OpenTransaction>,
 }
 
-/// What a transaction has done, so that it can be taken back.
+/// A change of an open transaction, with the data needed to roll it back.
 #[derive(Clone, Debug)]
 pub(crate) struct Done {
     pub(crate) change: Arc<RowChange>,
-    /// Where the row lies in its table.
+    /// The row's slot in its table.
     pub(crate) place: u64,
-    /// The row as it was.
+    /// The row before the change.
     pub(crate) before: Option<StoredRow>,
 }
 
-/// How often a transaction does something.
+/// The rate at which a transaction runs statements.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Pace {
-    /// Whenever it may.
+    /// Runs a statement at every opportunity.
     Brisk,
-    /// Seldom: it stays open long.
+    /// Runs statements rarely, and so stays open for a long time.
     Slow,
-    /// Many rows by each statement.
+    /// Changes many rows per statement.
     Bulk,
 }
 
@@ -48,21 +48,22 @@ pub(crate) struct OpenTransaction {
     pub(crate) actor: Arc<Actor>,
     pub(crate) start: Scn,
     pub(crate) pace: Pace,
-    /// Statements until it ends.
+    /// Number of statements left before the transaction ends.
     pub(crate) left: u64,
     pub(crate) done: Vec<Done>,
-    /// Tables that it has changed, also if it has taken that back: their definition cannot change.
+    /// The tables that the transaction has changed, even if it rolled the change back. DDL on them
+    /// must wait.
     pub(crate) touched: BTreeSet<usize>,
-    /// How much was done when the savepoint was set.
+    /// Length of `done` when the savepoint was set.
     pub(crate) savepoint: Option<usize>,
-    /// The row that the last redo of captured tables belongs to, where it is of large objects.
+    /// The table and row of the last statement on a captured table, if it was a LOB statement.
     pub(crate) lob_tail: Option<(usize, u64)>,
-    /// Redo that is not in the log yet.
+    /// The private strand: redo that is not in the log yet.
     pub(crate) strand: Vec<Record>,
 }
 
 impl OpenTransaction {
-    /// A transaction that has done nothing yet.
+    /// Creates a transaction without changes.
     pub(crate) const fn new(actor: Arc<Actor>, start: Scn, pace: Pace, left: u64) -> Self {
         Self {
             actor,

@@ -1,4 +1,4 @@
-//! Commits, and the books that are kept of them.
+//! Commits, and the history that records them.
 
 use highwater_oracle::Scn;
 
@@ -34,7 +34,8 @@ impl Database {
         }
     }
 
-    /// A COMMIT that only its SCN can place has one that no other row has.
+    /// Builds a COMMIT record with a unique SCN, because without an address only the SCN can order
+    /// it.
     fn stamp_alone(&mut self, open: &OpenTransaction, form: Form) -> Record {
         let scn = self.clock.advance();
         let record = self.stamp(&open.actor, vec![Content::Commit], form);
@@ -42,7 +43,7 @@ impl Database {
         Record { scn, ..record }
     }
 
-    /// Unlocks what the transaction has changed.
+    /// Releases the transaction's row locks and undo slot.
     fn settle(&mut self, client: &Client, open: &OpenTransaction, scn: Scn) {
         for done in &open.done {
             let Some(table) = self.tables.get_mut(done.change.table) else { continue };

@@ -1,5 +1,5 @@
-//! Statements that change definitions. DDL waits until no open transaction has changed its
-//! table, and transactions that have not changed it yet leave it alone meanwhile.
+//! Simulated DDL. A DDL statement waits until no open transaction has changed its table. Meanwhile,
+//! other transactions avoid that table.
 
 use std::sync::Arc;
 
@@ -15,17 +15,17 @@ use crate::storage::table::{Kind, Layout, Table};
 use crate::storage::value::{Row, Value};
 use crate::truth::{self, Definition};
 
-/// Columns that a table gets beside its first ones, at most.
+/// Maximum number of added columns per table.
 const ADDED_COLUMNS: usize = 3;
 /// Actions between two dictionaries in the redo.
 const DICTIONARY_INTERVAL: u64 = 400;
-/// Tables that are created and dropped, in a container.
+/// Number of table names per container that DDL creates and drops.
 const FRESH_TABLES: u64 = 3;
-/// Actions before the first of [`Definitions::Sparing`].
+/// Number of actions before the first DDL with [`Definitions::Sparing`].
 const QUIET_ACTIONS: u64 = 120;
 
 impl Database {
-    /// DDL of the quirks that are on, now and then.
+    /// Occasionally runs DDL for the enabled quirks.
     pub(crate) fn define_now_and_then(&mut self) {
         let has_definitions = self.has(Quirk::Ddl) || self.has(Quirk::Partitions);
         if has_definitions && self.actions % DICTIONARY_INTERVAL == 1 {
@@ -41,7 +41,7 @@ impl Database {
         }
     }
 
-    /// Does a DDL that needs no table, or waits for a table.
+    /// May run a DDL that needs no existing table, or choose a table to wait for.
     fn want_ddl(&mut self) {
         let rarity = match self.settings.definitions {
             Definitions::Restless => 1,
@@ -89,13 +89,13 @@ impl Database {
         self.random.pick(&numbers).copied()
     }
 
-    /// Whether no open transaction has changed the table.
+    /// Returns true if no open transaction has changed the table.
     fn is_idle(&self, table: usize) -> bool {
         let mut open = self.clients.iter().filter_map(|client| client.transaction.as_ref());
         open.all(|open| !open.touched.contains(&table))
     }
 
-    /// Gives a table another definition, and other images of its rows.
+    /// Replaces a table's columns and converts its rows with `image`.
     fn redefine(
         &mut self,
         number: usize,
@@ -150,14 +150,15 @@ impl Database {
         self.alter(number, &text, removed);
     }
 
-    /// Changes `LAST_DDL_TIME` and nothing else.
+    /// Runs a GRANT, which changes only `LAST_DDL_TIME`.
     fn grant(&mut self, number: usize) {
         let Some(table) = self.tables.get(number) else { return };
         let text = format!("GRANT SELECT ON {} TO CLERK", table.sql_name());
         self.alter(number, &text, Vec::new());
     }
 
-    /// Creates one of a few tables; a dropped one comes again under its name, with another number.
+    /// Creates one of a few tables. A dropped table is recreated with the same name and a new
+    /// object number.
     fn create_table(&mut self) {
         let containers = schema::containers(&self.settings);
         let Some((container, pdb)) = self.random.pick(&containers).cloned() else { return };
@@ -187,7 +188,7 @@ impl Database {
         self.alter(self.tables.len() - 1, &text, Vec::new());
     }
 
-    /// An object number that its container has not given yet.
+    /// Returns an unused object number in the container.
     pub(crate) fn new_object(&self, container: u32) -> u64 {
         let here = self.tables.iter().filter(|table| table.container == container);
         here.map(|table| table.highest_object).max().map_or(1, |last| last + 1)
@@ -203,7 +204,7 @@ impl Database {
         }
     }
 
-    /// DDL of an owner whose tables come with the database.
+    /// Runs DDL on an Oracle-maintained schema.
     fn define_for_oracle(&mut self) {
         let Some((container, pdb)) = schema::containers(&self.settings).into_iter().next() else {
             return;
@@ -219,7 +220,7 @@ impl Database {
         self.write_ddl(container, pdb, ddl);
     }
 
-    /// Writes the redo of a DDL on a table, and notes it in the books.
+    /// Writes the redo of a DDL on a table, and records it in the history.
     pub(crate) fn alter(&mut self, number: usize, text: &str, removed: Vec<truth::RowImage>) {
         let Some(table) = self.tables.get(number) else { return };
         let layout = Arc::clone(&table.layout);
@@ -248,7 +249,7 @@ impl Database {
         }
     }
 
-    /// A DDL is a transaction of its own; what comes after it has a higher SCN.
+    /// Writes a DDL as its own transaction. All later redo has a higher SCN.
     fn write_ddl(&mut self, container: u32, pdb: Option<String>, ddl: DdlText) -> RedoPoint {
         let thread = self.any_thread();
         let key = self.undo.open(container, thread, &self.settings, &mut self.random);

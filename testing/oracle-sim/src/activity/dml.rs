@@ -20,7 +20,7 @@ impl Database {
         self.tables.get(table).is_some_and(|table| !table.layout.lobs().is_empty())
     }
 
-    /// Inserts rows by one statement, which makes one redo record.
+    /// Inserts rows with one statement. Without LOB columns, they share one redo record.
     pub(crate) fn insert(
         &mut self,
         client: &Client,
@@ -66,7 +66,7 @@ impl Database {
         Some(Done { change: Arc::new(change), place, before: None })
     }
 
-    /// A key that no row has, now and then one that a deleted row had.
+    /// Returns an unused key, occasionally that of a deleted row.
     fn new_key(&mut self, table: usize) -> Option<u64> {
         let is_used = self.random.one_in(3);
         let table = self.tables.get_mut(table)?;
@@ -79,7 +79,7 @@ impl Database {
         }
     }
 
-    /// Updates a row; its statement assigns some of the columns.
+    /// Updates some columns of a random row.
     pub(crate) fn update(&mut self, client: &Client, open: &mut OpenTransaction, number: usize) {
         let Some((place, row)) = self.pick_row(client, number) else { return };
         let Some(table) = self.tables.get_mut(number) else { return };
@@ -101,7 +101,7 @@ impl Database {
         self.record(client, open, vec![done], Form::default());
     }
 
-    /// Deletes rows by one statement. The rows of an array delete cannot be told apart by their address.
+    /// Deletes rows with one statement. The rows of an array delete share a redo address.
     pub(crate) fn delete(
         &mut self,
         client: &Client,
@@ -122,7 +122,7 @@ impl Database {
         Some(Done { change: Arc::new(change), place, before: Some(row) })
     }
 
-    /// A row that the client may change; the SCN goes past the last change of it.
+    /// Picks a row that the client may change, and advances the SCN past the row's last change.
     fn pick_row(&mut self, client: &Client, table: usize) -> Option<(u64, StoredRow)> {
         let is_excluded = self.is_excluded(client);
         let table = self.tables.get(table)?;
@@ -156,7 +156,7 @@ impl Database {
 }
 
 impl RowChange {
-    /// A change without images of a row as it lies in its table now.
+    /// Creates a change of a stored row, without before and after images.
     pub(crate) fn of(number: usize, table: &Table, row: &StoredRow, verb: Verb) -> Self {
         Self {
             table: number,
@@ -174,7 +174,8 @@ impl RowChange {
     }
 }
 
-/// The row with other values, and the places of those. One update in eight changes the key.
+/// Returns the row with random new values, and the indexes of the changed columns. One update in
+/// eight changes the key.
 pub(crate) fn updated(table: &mut Table, row: &Row, random: &mut Random) -> (Row, Vec<usize>) {
     let layout = Arc::clone(&table.layout);
     let mut after = row.to_vec();

@@ -1,4 +1,4 @@
-//! What happens to the database as a whole.
+//! Instance-wide events: closed pluggable databases and RESETLOGS.
 
 use highwater_oracle::SessionError;
 
@@ -9,14 +9,15 @@ use crate::logs::redo::RedoLogs;
 use crate::quirk::Quirk;
 
 impl Database {
-    /// A pluggable database that nobody works in is closed for a while.
+    /// Occasionally closes an idle pluggable database for a while.
     pub(crate) fn close_a_pdb(&mut self) {
         if self.closed_until <= self.actions && self.is_time_for(Quirk::ClosedPdb, 150) {
             self.closed_until = self.actions + self.random.between(20, 60);
         }
     }
 
-    /// LogMiner reads the dictionary of every container.
+    /// Fails while a pluggable database is closed, because LogMiner reads every container's
+    /// dictionary.
     pub(crate) fn check_pdbs(&self) -> Result<(), SessionError> {
         match self.actions < self.closed_until {
             true => Err(ora(16_331, "container \"PDB_IDLE\" is not open")),
@@ -24,8 +25,8 @@ impl Database {
         }
     }
 
-    /// The database is opened with RESETLOGS: sequences begin again, the logs so far are of another
-    /// incarnation, clients and their transactions are gone, sessions are broken.
+    /// Opens the database with RESETLOGS. Log sequences restart, earlier logs belong to the old
+    /// incarnation, and all transactions and sessions end.
     pub(crate) fn reset_logs(&mut self) {
         for _ in 0..self.clients.len() {
             self.kill_a_client();

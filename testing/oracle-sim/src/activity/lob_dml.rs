@@ -1,4 +1,4 @@
-//! Statements on tables with large objects, each with the rows that it was seen to give.
+//! Statements on tables with LOBs, each producing the rows observed on real servers.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ use crate::storage::column::ColumnType;
 use crate::storage::table::StoredRow;
 use crate::storage::value::{Row, Value};
 
-/// Characters or bytes of one write.
+/// Size of one LOB write, in characters or bytes.
 const PIECE: usize = 600;
-/// The same, where statements go on in further rows.
+/// Size of one LOB write when statements are split across rows.
 const LONG_PIECE: usize = 5000;
 
 impl Database {
@@ -37,7 +37,7 @@ impl Database {
         }
     }
 
-    /// The image with values for its large objects.
+    /// Returns the row image with random values in its LOB columns.
     pub(crate) fn with_lobs(&mut self, number: usize, image: &Row) -> Row {
         let Some(table) = self.tables.get(number) else { return Arc::clone(image) };
         let layout = Arc::clone(&table.layout);
@@ -53,8 +53,8 @@ impl Database {
             .collect()
     }
 
-    /// The rows of an insert: the row with empty objects, the writes of large ones, and an update that
-    /// gives the others and the ROWID.
+    /// Returns the redo rows of an insert: the row with empty LOBs, the writes of large values, and
+    /// an update with the small values and the ROWID.
     fn insert_contents(&self, change: &RowChange) -> Vec<Content> {
         let Some(row) = &change.after else { return Vec::new() };
         let mut contents = vec![Content::Row(Arc::new(change.without_row_id()))];
@@ -81,7 +81,7 @@ impl Database {
         contents
     }
 
-    /// The locator of an object and writes that cover its value.
+    /// Returns a LOB's locator row and the writes that cover its value.
     fn writes(&self, change: &RowChange, place: usize, row: &Row, value: &str) -> Vec<Content> {
         let Some(column) = change.layout.columns.get(place) else { return Vec::new() };
         let pieces = column.kind.lob_pieces(value, self.piece()).into_iter();
@@ -90,7 +90,7 @@ impl Database {
         calls.map(|call| lob_row(change, place, row, NO_ROW, call)).collect()
     }
 
-    /// Writes the redo of an insert that was made.
+    /// Writes the redo of an insert that is already applied to the table.
     pub(crate) fn record_insert(
         &mut self,
         client: &Client,
@@ -101,8 +101,8 @@ impl Database {
         self.record_lobs(client, open, done, contents);
     }
 
-    /// Writes the redo of a statement, each row in a record of its own. What follows on the same row is
-    /// kept apart, as nobody could tell where one statement ends and the next begins.
+    /// Writes a LOB statement's redo, one record per row. `lob_tail` keeps the next statement on
+    /// the same row distinguishable, since the redo shows no statement boundaries.
     fn record_lobs(
         &mut self,
         client: &Client,
@@ -160,8 +160,8 @@ impl Database {
         }
     }
 
-    /// Other columns, and objects by literals: one row. Where it could be taken for a part of the
-    /// statement before it, it assigns a column that is no object.
+    /// Builds a single-row update of ordinary columns and literal LOB values. If the row could be
+    /// mistaken for part of the previous statement, it also assigns a non-LOB column.
     fn assign(
         &mut self,
         change: RowChange,
@@ -189,7 +189,8 @@ impl Database {
         (change, vec![content])
     }
 
-    /// A large value by a bind variable, with or without other columns.
+    /// Builds an update that writes a large value through a bind variable, possibly with other
+    /// columns.
     fn write_lob(
         &mut self,
         change: RowChange,
@@ -205,7 +206,7 @@ impl Database {
         let after = with_value(&others, lob, Some(Arc::clone(&value)));
         let mut contents = Vec::new();
         if !had_value {
-            // The object is created empty.
+            // The LOB is first created empty.
             let empty = with_value(&others, lob, Some("".into()));
             set.push(lob);
             contents.push(piece(&change, empty, set.clone()));
@@ -225,7 +226,8 @@ impl Database {
         (RowChange { after: Some(after), set, told_lobs: vec![lob], ..change }, contents)
     }
 
-    /// Columns that are no objects, with other values; none of them in half of all cases.
+    /// Returns the row with new values in non-LOB columns, and their indexes. Half of the time,
+    /// none changes.
     fn other_columns(&mut self, change: &RowChange, row: &StoredRow) -> (Row, Vec<usize>) {
         let is_alone = self.random.one_in(2);
         let Some(table) = self.tables.get_mut(change.table).filter(|_| !is_alone) else {
@@ -241,7 +243,7 @@ impl Database {
         (after.iter().enumerate().map(kept).collect(), set)
     }
 
-    /// A call of `DBMS_LOB`: the redo does not tell the whole value.
+    /// Builds a `DBMS_LOB` call, whose redo does not contain the whole value.
     fn call_lob(
         &mut self,
         change: RowChange,
@@ -282,7 +284,7 @@ fn with_value(row: &Row, place: usize, value: Value) -> Row {
     row.iter().enumerate().map(replaced).collect()
 }
 
-/// The row piece of an update whose objects follow.
+/// Builds the row piece of an update whose LOB writes follow.
 fn piece(change: &RowChange, after: Row, set: Vec<usize>) -> Content {
     let piece = RowChange { after: Some(after), set, ..change.without_row_id() };
     Content::Row(Arc::new(piece))

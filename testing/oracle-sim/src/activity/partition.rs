@@ -1,14 +1,14 @@
-//! Partitions, each with an object number of its own, and the statements that change them.
+//! Table partitions, each with its own object number, and the DDL that changes them.
 
 use crate::database::Database;
 use crate::storage::table::{Kind, Table, row_id};
 use crate::truth::RowImage;
 
-/// Partitions of a table at first.
+/// Initial number of partitions of a table.
 pub(crate) const FIRST_PARTITIONS: usize = 4;
-/// Partitions of a table, at least.
+/// Minimum number of partitions of a table.
 const FEWEST_PARTITIONS: usize = 2;
-/// Partitions of a table, at most.
+/// Maximum number of partitions of a table.
 const MOST_PARTITIONS: usize = 8;
 
 impl Database {
@@ -44,7 +44,7 @@ impl Table {
         format!("ALTER TABLE {} ADD PARTITION P{new} VALUES (7)", self.sql_name())
     }
 
-    /// Both parts are new segments.
+    /// Splits a partition into two new segments.
     fn split_partition(&mut self, part: usize, new: [u64; 2]) -> String {
         let old = self.objects.remove(part);
         self.objects.extend(new);
@@ -82,7 +82,7 @@ impl Table {
         (text, self.remove_rows(|row| row.object == object))
     }
 
-    /// Rows that lie in another segment have other ids.
+    /// Moves rows to other segments, which changes their ROWIDs.
     fn move_rows(&mut self, to: impl Fn(u64, u64) -> u64) {
         for (place, row) in &mut self.rows {
             let object = to(row.object, *place);

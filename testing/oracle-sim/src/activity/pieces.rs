@@ -29,7 +29,7 @@ pub enum Piece<'a> {
     String(&'a str, &'a [&'a str]),
     /// The INTERNAL row that ends a statement.
     End,
-    /// An undo row with this operation. It has no `SQL_REDO`, as when it takes back an XML document.
+    /// An undo row with this operation. It has no `SQL_REDO`, like the undo of an XML document.
     Undo(Operation),
 }
 

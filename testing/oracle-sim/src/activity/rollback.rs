@@ -1,4 +1,4 @@
-//! Rollbacks, whole and to a savepoint, and transactions that end without one.
+//! Full rollbacks, rollbacks to a savepoint, and transactions that end without a rollback record.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::logs::record::{Content, Form, XidForm};
 use crate::quirk::Quirk;
 
 impl Database {
-    /// A rollback to a savepoint, or of one statement.
+    /// Rolls back to a savepoint, or rolls back one statement. The first `kept` changes remain.
     pub(crate) fn roll_back_to(
         &mut self,
         client: &Client,
@@ -43,8 +43,7 @@ impl Database {
         }
     }
 
-    /// Takes back what the transaction did after its first `kept` changes, the newest first, each by a
-    /// redo record of its own.
+    /// Undoes the changes after the first `kept`, newest first, with one redo record each.
     fn undo(&mut self, client: &Client, open: &mut OpenTransaction, kept: usize, form: Form) {
         while open.done.len() > kept {
             let Some(done) = open.done.pop() else { break };
@@ -55,7 +54,7 @@ impl Database {
         }
     }
 
-    /// The row becomes what it was before the change.
+    /// Restores the row to its state before the change.
     fn restore(&mut self, done: &Done) {
         let Some(table) = self.tables.get_mut(done.change.table) else { return };
         match &done.before {
@@ -69,8 +68,8 @@ impl Database {
         }
     }
 
-    /// A client dies in the middle of its transaction. What it has done is taken back without redo, and
-    /// nothing says that the transaction has ended.
+    /// Kills a client in mid-transaction. Its changes are undone without redo, and no record marks
+    /// the transaction's end.
     pub(crate) fn kill_a_client(&mut self) {
         let is_open = |client: &&mut Client| client.transaction.is_some();
         let from = self.random.index(self.clients.len());

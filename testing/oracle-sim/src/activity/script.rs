@@ -225,7 +225,7 @@ impl Database {
     }
 }
 
-/// Removes the row with a key from its table, and returns it with its place.
+/// Removes the row with key `id` from its table, and returns it with its slot.
 fn take_row(table: &mut Table, id: u64) -> (u64, StoredRow) {
     let found = table.rows.iter().find(|(_, row)| table.key_number(&row.image) == id);
     let place = found.map(|(place, _)| *place);
@@ -233,7 +233,7 @@ fn take_row(table: &mut Table, id: u64) -> (u64, StoredRow) {
     row.unwrap_or_else(|| panic!("{} has no row {id}", table.sql_name()))
 }
 
-/// Returns `row` with the given values, and the places of their columns.
+/// Returns `row` with the given values, and the indexes of their columns.
 fn assigned(table: &Table, row: &Row, values: &RowImage) -> (Row, Vec<usize>) {
     let (mut row, mut places) = (row.to_vec(), Vec::new());
     for (place, column) in table.layout.columns.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What clients do, one action after another.
+//! The random workload, one action at a time.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use crate::database::Database;
 use crate::logs::record::{Actor, Content, Form, XidForm};
 use crate::quirk::Quirk;
 
-/// Rows that a statement of several rows has, at most: they share a redo record.
+/// Maximum number of rows in a multi-row statement. They share a redo record.
 const ROWS_OF_A_STATEMENT: u64 = 8;
 
 impl Database {
-    /// Does one action.
+    /// Runs one action.
     pub(crate) fn step(&mut self) {
         self.actions += 1;
         self.clock.pass(&mut self.random);
@@ -36,7 +36,7 @@ impl Database {
         self.switch_full_logs();
     }
 
-    /// Whether a quirk is on and happens now: once in so many actions.
+    /// Returns true with a probability of one in `one_in`, if the quirk is enabled.
     pub(crate) fn is_time_for(&mut self, quirk: Quirk, one_in: u64) -> bool {
         self.has(quirk) && self.random.one_in(one_in)
     }
@@ -46,7 +46,7 @@ impl Database {
         self.switch(thread);
     }
 
-    /// Redo that no log has: a row says so.
+    /// Writes a `MISSING_SCN` row, which reports a gap in the redo.
     fn lose_redo(&mut self) {
         let thread = self.any_thread();
         let actor = Arc::new(Actor::default());
@@ -72,7 +72,8 @@ impl Database {
         }
     }
 
-    /// Slow transactions rest mostly, unless a DDL waits for them.
+    /// Returns true if a slow transaction skips this turn, as it usually does unless a DDL is
+    /// waiting for it.
     fn is_at_rest(&mut self, open: &OpenTransaction) -> bool {
         let is_awaited = self.awaited.is_some_and(|table| open.touched.contains(&table));
         open.pace == Pace::Slow && !is_awaited && !self.random.one_in(9)
@@ -102,7 +103,8 @@ impl Database {
         open
     }
 
-    /// Without a START row LogMiner knows neither user nor session.
+    /// Assigns a new transaction's identity. Without a START row, LogMiner knows neither its user
+    /// nor its session.
     fn actor(&mut self, client: &Client, has_start: bool) -> Arc<Actor> {
         let key = self.undo.open(client.container, client.thread, &self.settings, &mut self.random);
         let session = client.session.clone();
@@ -114,7 +116,7 @@ impl Database {
         })
     }
 
-    /// The form of a control row: its address hidden once in so many.
+    /// Returns the form of a control row. With `quirk`, one row in `one_in` has no address.
     pub(crate) fn control_form(&mut self, quirk: Quirk, one_in: u64) -> Form {
         Form { hides_address: self.is_time_for(quirk, one_in), ..Form::default() }
     }
@@ -140,7 +142,7 @@ impl Database {
         }
     }
 
-    /// One statement.
+    /// Runs one random statement.
     fn work(&mut self, client: &Client, open: &mut OpenTransaction) {
         match self.random.below(100) {
             0..=7 => open.savepoint = Some(open.done.len()),
@@ -170,7 +172,8 @@ impl Database {
         }
     }
 
-    /// An insert that fails for its key after it was made (ORA-00001): its redo and undo are written.
+    /// Runs an insert that fails with a key violation (ORA-00001). Both its redo and its undo are
+    /// written.
     fn violate(&mut self, client: &Client, open: &mut OpenTransaction) {
         let Some(table) = self.pick_table(client, open) else { return };
         let before = open.done.len();
@@ -178,7 +181,8 @@ impl Database {
         self.roll_back_to(client, open, before);
     }
 
-    /// A table of the client's container. One that a DDL waits for is left to those who have it.
+    /// Picks a table in the client's container. A table that a DDL is waiting for is available only
+    /// to transactions that already changed it.
     fn pick_table(&mut self, client: &Client, open: &OpenTransaction) -> Option<usize> {
         let is_left = |number| self.awaited != Some(number) || open.touched.contains(&number);
         let here = self.tables.iter().enumerate().filter(|(number, table)| {

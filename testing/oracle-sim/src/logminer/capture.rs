@@ -1,4 +1,4 @@
-//! The session of a capture engine: every answer comes from the simulated database.
+//! The capture engine's session, answered by the simulated database.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -24,7 +24,7 @@ pub struct SimSession {
     database: Arc<Mutex<Database>>,
     faults: Arc<Mutex<Faults>>,
     mining: Option<Mining>,
-    /// The instance that it was opened with.
+    /// The instance generation at which the session connected.
     generation: u64,
 }
 
@@ -38,10 +38,11 @@ impl SimSession {
         Self { simulation, database, faults, mining: None, generation }
     }
 
-    /// Gives rows of `V$LOGMNR_CONTENTS` to `take`: those that a query wants, or all.
+    /// Passes the rows of `V$LOGMNR_CONTENTS` that match `query` to `take`, or all rows without a
+    /// query.
     ///
     /// # Errors
-    /// As [`Session::rows`].
+    /// See [`Session::rows`].
     pub fn contents(
         &mut self,
         query: Option<&RowQuery>,
@@ -74,15 +75,15 @@ impl SimSession {
         fault.map_or(Ok(()), |(_, error)| Err(error))
     }
 
-    /// The rows that a table had at an SCN, in no order.
+    /// Returns a table's rows as of an SCN, in unspecified order.
     ///
     /// # Errors
-    /// ORA-00942 without such a table, ORA-01466 where a DDL on it came since.
+    /// ORA-00942 if the table does not exist, or ORA-01466 if it has had a DDL since.
     pub fn rows_as_of(&self, table: &TableName, scn: Scn) -> Result<Vec<PastRow>, SessionError> {
         self.call(Call::TableRows, |database| database.rows_as_of(table, scn))
     }
 
-    /// A call that gives no rows.
+    /// Runs a non-streaming call, unless a fault is due or the session is broken.
     fn call<T>(
         &self,
         call: Call,
@@ -96,7 +97,7 @@ impl SimSession {
         answer(&database)
     }
 
-    /// Whether the instance is still that of the session.
+    /// Fails if the instance has restarted since the session connected.
     fn check(&self, database: &Database) -> Result<(), SessionError> {
         match self.generation == database.generation {
             true => Ok(()),
@@ -104,10 +105,10 @@ impl SimSession {
         }
     }
 
-    /// What happens between two rows.
+    /// Runs the planned disturbance between two rows, once it is due.
     fn pause(&self, disturbance: &mut Option<Disturbance>, given: u64) {
         if let Some(due) = disturbance.take_if(|due| due.after <= given) {
-            // Under the lock, so that the database does not move any more once it was calmed.
+            // Hold the lock, so that the database cannot advance after `calm` has returned.
             let faults = self.faults.lock();
             if faults.disturbs() {
                 self.simulation.run_until_switched(due.switches);
@@ -115,7 +116,7 @@ impl SimSession {
         }
     }
 
-    /// The next row; an error when the session, or what it needs, is gone.
+    /// Returns the next row. Fails if the session or a required log is gone.
     fn next_row(&self, reader: &mut Reader) -> Result<Option<RedoRow>, SessionError> {
         let database = self.database.lock();
         self.check(&database)?;
@@ -266,7 +267,7 @@ impl Database {
         Ok(Mining { logs: added, start: start.start, end: start.end, knowledge })
     }
 
-    /// Range mode: the database chooses, from every destination.
+    /// Chooses the logs for range mode, from all destinations.
     fn find_logs(&self, start: Scn, end: Scn) -> Result<Vec<RedoLog>, SessionError> {
         let query = |destination| LogQuery { from: start, to: end, destination, with_online: true };
         let listed =
@@ -295,7 +296,7 @@ impl Database {
     }
 }
 
-/// Whether the added logs hold the range, each thread without a gap.
+/// Checks that the added logs cover the range, without a gap in any thread.
 fn covers(logs: &[RedoLog], added: &[AddedLog], start: &MiningStart) -> Result<(), SessionError> {
     let begins = logs.iter().any(|log| log.first <= start.start);
     let ends = start.end == Scn::MAX || logs.iter().any(|log| log.next >= start.end);

@@ -1,4 +1,5 @@
-//! Rows of large objects: PL/SQL blocks that select a locator and then write, cut or blank a part.
+//! LOB redo rows: PL/SQL blocks that select a locator and then write, trim or erase part of the
+//! value.
 
 use std::sync::Arc;
 
@@ -9,11 +10,11 @@ use crate::storage::column::{ColumnType, quoted};
 use crate::storage::table::Layout;
 use crate::storage::value::Row;
 
-/// What a row does to a large object. Amounts and offsets count characters, or bytes of a BLOB; offsets
-/// begin with 1.
+/// The LOB operation of a redo row. Amounts and offsets count characters, or bytes for a BLOB.
+/// Offsets start at 1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LobCall {
-    /// Its locator is selected; the row has no text.
+    /// Selects the locator. The row has no SQL text.
     Locator,
     Write {
         offset: usize,
@@ -28,15 +29,15 @@ pub(crate) enum LobCall {
     },
 }
 
-/// A row of a large object.
+/// A redo row of a LOB operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LobRow {
     pub(crate) table: usize,
     pub(crate) layout: Arc<Layout>,
     pub(crate) object: u64,
-    /// Place of its column.
+    /// Index of the LOB column.
     pub(crate) column: usize,
-    /// The row that it belongs to.
+    /// The table row that contains the LOB.
     pub(crate) row: Row,
     pub(crate) row_id: Arc<str>,
     pub(crate) call: LobCall,
@@ -56,7 +57,7 @@ impl LobRow {
         }
     }
 
-    /// Bytes in the log, about.
+    /// Returns the approximate size in the log, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         match &self.call {
             LobCall::Write { data, .. } => 100 + data.len() as u64,
@@ -68,7 +69,7 @@ impl LobRow {
         self.layout.columns.get(self.column).map_or(ColumnType::Clob, |column| column.kind)
     }
 
-    /// The block; a row that selects a locator has none.
+    /// Returns the row's PL/SQL block, or `None` for a locator row.
     pub(crate) fn block(&self, names: Names) -> Option<String> {
         let variable = match self.kind() {
             ColumnType::Blob => "b",

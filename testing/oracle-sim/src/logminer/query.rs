@@ -1,4 +1,4 @@
-//! Which rows a query of `V$LOGMNR_CONTENTS` wants.
+//! The row filter of a `V$LOGMNR_CONTENTS` query.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use highwater_oracle::{ObjectId, Operation, RedoRow, RowMark, RowQuery};
 
 use crate::logminer::render::NO_ROW;
 
-/// Owners whose tables come with the database: their DDL is not wanted.
+/// The Oracle-maintained schemas, whose DDL is filtered out.
 const ORACLE_OWNERS: &[&str] = &[
     "SYS",
     "SYSTEM",
@@ -55,7 +55,8 @@ impl Wanted {
         row.at.scn < self.query.until && self.is_above(row) && self.is_of_interest(row)
     }
 
-    /// By the mark of its thread; by SCN where there is none, and where the row has no address.
+    /// Returns true if the row is after its thread's mark. Without a mark or an address, the SCN
+    /// decides.
     fn is_above(&self, row: &RedoRow) -> bool {
         let is_of_thread =
             |mark: &&RowMark| mark.thread.is_none_or(|thread| thread == row.at.thread);
@@ -89,7 +90,7 @@ impl Wanted {
         row.owner.is_none() && row.at.scn < self.query.unnamed_until
     }
 
-    /// A row whose user is not known is kept.
+    /// Returns true if the row's user is excluded. A row with an unknown user is not.
     fn is_excluded(&self, row: &RedoRow) -> bool {
         let excluded = &self.query.excluded_users;
         row.user.as_ref().is_some_and(|user| excluded.contains(user))

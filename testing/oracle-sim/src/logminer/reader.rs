@@ -1,4 +1,4 @@
-//! What LogMiner reads: the records of the added logs, thread by thread, the threads merged by SCN.
+//! LogMiner's reader. It reads each thread's added logs in order and merges the threads by SCN.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ pub(crate) struct AddedLog {
     pub(crate) is_online: bool,
 }
 
-/// What LogMiner was started over.
+/// The logs, SCN range and dictionary of a LogMiner session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Mining {
     pub(crate) logs: Vec<AddedLog>,
@@ -29,7 +29,7 @@ pub(crate) struct Mining {
     pub(crate) knowledge: Knowledge,
 }
 
-/// A read of `V$LOGMNR_CONTENTS`. The database may go on between two rows.
+/// A read of `V$LOGMNR_CONTENTS`. The database may advance between two rows.
 #[derive(Debug)]
 pub(crate) struct Reader {
     start: Scn,
@@ -38,10 +38,10 @@ pub(crate) struct Reader {
     select: Select,
 }
 
-/// Which rows are given, and with which names.
+/// The row filter and the dictionary of a read.
 #[derive(Debug)]
 struct Select {
-    /// All without it.
+    /// The row filter. `None` selects all rows.
     wanted: Option<Wanted>,
     knowledge: Knowledge,
 }
@@ -68,7 +68,7 @@ impl Reader {
         Self { start: mining.start, end: mining.end, lanes: lanes.map(lane).collect(), select }
     }
 
-    /// The next row; `None` when there is none now.
+    /// Returns the next row, or `None` if none is available now.
     pub(crate) fn next(&mut self, database: &Database) -> Result<Option<RedoRow>, SessionError> {
         for lane in &mut self.lanes {
             lane.fill(database, self.start, self.end, &self.select)?;
@@ -79,7 +79,7 @@ impl Reader {
 }
 
 impl Lane {
-    /// Reads on until there is a row that is wanted.
+    /// Reads records until a matching row is ready or the logs end.
     fn fill(
         &mut self,
         database: &Database,
@@ -118,7 +118,7 @@ fn rows(database: &Database, added: &AddedLog, written: &Written, select: &Selec
 }
 
 impl Database {
-    /// A log's content, unless its file is gone or holds another log by now.
+    /// Returns a log's content. Fails if its file was deleted or overwritten.
     fn read_log(&self, added: &AddedLog) -> Result<&Log, SessionError> {
         let log = self.redo(added.thread).and_then(|redo| redo.log(added.sequence));
         match log {
@@ -142,7 +142,7 @@ impl Database {
         self.archive.file(&added.name).is_some_and(|file| file.has_file)
     }
 
-    /// `ADD_LOGFILE`.
+    /// Implements `ADD_LOGFILE`.
     pub(crate) fn add_log(&self, log: &RedoLog) -> Result<AddedLog, SessionError> {
         let added = AddedLog {
             thread: log.thread,
@@ -152,7 +152,7 @@ impl Database {
         };
         match (added.is_online, self.has_file(&added)) {
             (_, true) => Ok(added),
-            // The member is there, but holds a newer log: the range is not in any log that was added.
+            // The file exists but holds a newer sequence, so the added logs do not cover the range.
             (true, false) => {
                 Err(missing(&format!("{} does not hold sequence {}", log.name, log.sequence)))
             }
@@ -164,7 +164,7 @@ impl Database {
     }
 }
 
-/// ORA-01291.
+/// Builds ORA-01291 (missing log file).
 pub(crate) fn missing(what: &str) -> SessionError {
     ora(1291, &format!("missing log file: {what}"))
 }

@@ -12,15 +12,15 @@ use crate::logs::redo::Written;
 use crate::quirk::Quirks;
 use crate::storage::table::Kind;
 
-/// `ROW_ID` where there is no row.
+/// The placeholder `ROW_ID` of a row that has none.
 pub(crate) const NO_ROW: &str = "AAAAAAAAAAAAAAAAAA";
 /// `STATUS` of a statement that cannot be run.
 const NOT_EXECUTABLE: u32 = 2;
 
-/// Characters of `SQL_REDO` that one row holds.
+/// Maximum number of `SQL_REDO` characters in one row.
 const ROW_CHARACTERS: usize = 4000;
 
-/// The rows of a record, in their order. What was read of an online log may look different.
+/// Renders a record's rows in order. They may differ between an online and an archived log.
 pub(crate) fn rows(
     thread: RedoThread,
     written: &Written,
@@ -53,7 +53,7 @@ pub(crate) fn rows(
     rows
 }
 
-/// A place in a record, as LogMiner sees it.
+/// One row of a redo record, as LogMiner sees it.
 struct View<'a> {
     thread: RedoThread,
     written: &'a Written,
@@ -197,7 +197,7 @@ fn operation(change: &RowChange) -> Operation {
     }
 }
 
-/// A statement that is too long for one row goes on in the next, which has the same address.
+/// Splits a long statement across several rows with the same address.
 fn split(row: RedoRow) -> Vec<RedoRow> {
     if row.sql_redo.as_ref().is_none_or(|sql| sql.len() <= ROW_CHARACTERS) {
         return vec![row];

@@ -7,19 +7,19 @@ use crate::storage::column::{Column, quoted};
 use crate::storage::table::{Kind, Layout};
 use crate::storage::value::Value;
 
-/// By which dictionary names and values are written.
+/// The dictionary's knowledge of a table, which determines how names and values are rendered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Names {
-    /// One that knows the table as it was when the row was written.
+    /// The dictionary has the table's definition from the time of the change.
     Known,
-    /// One that knows another definition of the table: columns are `COL n`, values are raw.
+    /// The dictionary has another definition, so columns are `COL n` and values are raw.
     Generic,
-    /// One that does not know the table at all.
+    /// The dictionary does not have the table.
     Lost,
 }
 
 impl RowChange {
-    /// Whether the statement names the column's value before: in its WHERE.
+    /// Returns true if the statement's WHERE clause has the column's old value.
     pub(crate) fn names(&self, place: usize) -> bool {
         let is_lob = self.layout.columns.get(place).is_some_and(|column| column.kind.is_lob());
         let is_wanted = match (self.verb, self.layout.logging) {
@@ -30,7 +30,7 @@ impl RowChange {
         is_wanted && !is_lob
     }
 
-    /// Whether the redo tells the column's value after.
+    /// Returns true if the redo has the column's new value.
     pub(crate) fn tells(&self, place: usize) -> bool {
         let is_lob = self.layout.columns.get(place).is_some_and(|column| column.kind.is_lob());
         match self.verb {
@@ -41,7 +41,7 @@ impl RowChange {
         }
     }
 
-    /// The statement.
+    /// Renders the change as SQL.
     pub(crate) fn statement(&self, names: Names) -> String {
         let writer = Writer { layout: &self.layout, object: self.object, names };
         let before = self.before.as_deref().unwrap_or_default();
@@ -80,7 +80,7 @@ impl RowChange {
     }
 }
 
-/// Writes by a dictionary.
+/// A renderer of names and values for one table and dictionary.
 pub(crate) struct Writer<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) object: u64,
@@ -102,7 +102,7 @@ impl Writer<'_> {
         }
     }
 
-    /// The values of a row by `and`, those that are named.
+    /// Renders the columns selected by `names` as conditions joined with `and`.
     pub(crate) fn condition(&self, row: &[Value], names: impl Fn(usize) -> bool) -> String {
         let named = row.iter().enumerate().filter(|(place, _)| names(*place));
         let terms = named.map(|(place, value)| match value {
@@ -137,7 +137,8 @@ impl Writer<'_> {
         format!("insert into {}({}) values ({})", self.table(), columns.join(","), values.join(","))
     }
 
-    /// The content of a large object comes in rows of its own.
+    /// Renders an inserted value. A LOB is rendered empty, because its content follows in separate
+    /// rows.
     fn inserted(&self, place: usize, column: &Column, value: &Value) -> String {
         match column.kind.is_lob() {
             true => column.kind.empty_lob().to_owned(),
@@ -146,13 +147,13 @@ impl Writer<'_> {
     }
 }
 
-/// A name in double quotes.
+/// Quotes an identifier.
 pub(crate) fn name(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
-/// The bytes of a value. The true inner form of numbers and dates is not modelled: nobody can read them
-/// without the dictionary.
+/// Returns a value's text as hexadecimal. Oracle's internal number and date formats are not
+/// modelled, because they cannot be decoded without the dictionary.
 fn raw(value: &str) -> String {
     value.bytes().map(|byte| format!("{byte:02x}")).collect()
 }

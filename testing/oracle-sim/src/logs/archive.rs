@@ -1,4 +1,5 @@
-//! Archived logs: copied some time after the switch, to two destinations, and deleted at last.
+//! Archived logs. Each is copied to two destinations some time after its switch, and eventually
+//! deleted.
 
 use highwater_oracle::{LogPlace, RedoLog, RedoThread};
 
@@ -12,7 +13,7 @@ pub(crate) const DESTINATIONS: [u32; 2] = [1, 2];
 pub(crate) struct ArchivedLog {
     pub(crate) destination: u32,
     pub(crate) log: RedoLog,
-    /// Whether the file is there; the catalog may not know that it is gone.
+    /// Whether the file exists. The catalog may still list a deleted file.
     pub(crate) has_file: bool,
 }
 
@@ -32,7 +33,7 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    /// A log was switched: it is to be copied to each destination when so many actions were done.
+    /// Schedules a switched log for copying to each destination, at the action counts in `due`.
     pub(crate) fn enqueue(&mut self, thread: RedoThread, log: &Log, due: [u64; 2]) {
         let waiting = DESTINATIONS.into_iter().zip(due).map(|(destination, due)| {
             let name = format!("/arch{destination}/t{thread}_s{}.arc", log.sequence);
@@ -41,8 +42,8 @@ impl Archive {
         self.waiting.extend(waiting);
     }
 
-    /// Copies what is due, and whatever was `forced`: a log that is to be overwritten. With `kept`,
-    /// older ones are deleted.
+    /// Copies the logs that are due, and those for which `forced` is true because they are about to
+    /// be overwritten.
     pub(crate) fn copy(&mut self, actions: u64, forced: &dyn Fn(&RedoLog) -> bool) {
         let is_due = |waiting: &Waiting| waiting.due <= actions || forced(&waiting.log);
         let (due, waiting) = std::mem::take(&mut self.waiting).into_iter().partition(is_due);
@@ -55,7 +56,7 @@ impl Archive {
         }));
     }
 
-    /// Deletes logs below a sequence, as RMAN does: the catalog says so.
+    /// Deletes the logs below a sequence and marks them as deleted in the catalog, as RMAN does.
     pub(crate) fn purge(&mut self, thread: RedoThread, below: u64) {
         let old = self
             .logs
@@ -67,7 +68,7 @@ impl Archive {
         }
     }
 
-    /// Deletes the files of a log behind RMAN's back: the catalog does not say so.
+    /// Deletes a log's files without updating the catalog.
     pub(crate) fn remove_files(&mut self, thread: RedoThread, sequence: u64) {
         let is_it = |archived: &&mut ArchivedLog| {
             archived.log.thread == thread && archived.log.sequence == sequence
@@ -75,14 +76,14 @@ impl Archive {
         self.logs.iter_mut().filter(is_it).for_each(|archived| archived.has_file = false);
     }
 
-    /// Whether the content of a log is still anywhere in the archive, or will be.
+    /// Returns true if a log exists at any destination or is waiting to be archived.
     pub(crate) fn holds(&self, thread: RedoThread, sequence: u64) -> bool {
         let is_it = |log: &RedoLog| log.thread == thread && log.sequence == sequence;
         self.logs.iter().any(|archived| archived.has_file && is_it(&archived.log))
             || self.waiting.iter().any(|waiting| is_it(&waiting.log))
     }
 
-    /// The file of this name.
+    /// Returns the newest catalog entry with this file name.
     pub(crate) fn file(&self, name: &str) -> Option<&ArchivedLog> {
         self.logs.iter().rev().find(|archived| archived.log.name == name)
     }

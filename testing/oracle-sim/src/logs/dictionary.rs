@@ -17,12 +17,12 @@ pub(crate) struct Build {
     versions: Vec<u64>,
 }
 
-/// The dictionary by which rows are written.
+/// The dictionary with which LogMiner renders rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Knowledge {
-    /// That of now.
+    /// The online catalog.
     Online,
-    /// One in the redo; DDL after it is followed.
+    /// A dictionary in the redo, with tracking of later DDL.
     Built(Build),
 }
 
@@ -47,8 +47,9 @@ impl Database {
         Some(redo.current().sequence)
     }
 
-    /// The dictionary of a start. One in the redo must be in the added logs, whole. That of several the first
-    /// is taken is an assumption: LogMiner reads forward, and follows DDL from there.
+    /// Returns the dictionary for a LogMiner start. A redo dictionary must be completely within the
+    /// added logs. Using the first of several is an assumption: LogMiner reads forward and tracks
+    /// DDL from there.
     pub(crate) fn knowledge(
         &self,
         start: &MiningStart,
@@ -67,7 +68,7 @@ impl Database {
         built.ok_or_else(|| ora(1371, "Complete LogMiner dictionary not found"))
     }
 
-    /// The names that a row of an object gets.
+    /// Determines how the dictionary renders the names in a row of this object.
     pub(crate) fn names(
         &self,
         table: usize,

@@ -1,4 +1,4 @@
-//! Redo records, before they are written as rows.
+//! Redo records, before they are rendered as LogMiner rows.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::logminer::render::NO_ROW;
 use crate::storage::table::Layout;
 use crate::storage::value::{Row, Value};
 
-/// Who makes a change: what every row of the transaction says.
+/// The transaction, user and session that all rows of a transaction report.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Actor {
     pub(crate) key: TransactionKey,
@@ -21,7 +21,7 @@ pub(crate) struct Actor {
 /// A change of one row by one statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RowChange {
-    /// Place of the table among all.
+    /// Index of the table.
     pub(crate) table: usize,
     pub(crate) layout: Arc<Layout>,
     pub(crate) object: u64,
@@ -29,23 +29,23 @@ pub(crate) struct RowChange {
     pub(crate) verb: Verb,
     pub(crate) before: Option<Row>,
     pub(crate) after: Option<Row>,
-    /// Places of the columns that an update assigns.
+    /// Indexes of the columns that an update assigns.
     pub(crate) set: Vec<usize>,
-    /// Places of the large objects whose value after it the redo tells.
+    /// Indexes of the LOB columns whose new value is in the redo.
     pub(crate) told_lobs: Vec<usize>,
-    /// Places of those that it changes without that.
+    /// Indexes of the changed LOB columns whose new value is not in the redo.
     pub(crate) lost_lobs: Vec<usize>,
-    /// Whether it takes back an earlier change of its transaction.
+    /// Whether the change undoes an earlier change of its transaction.
     pub(crate) is_undo: bool,
 }
 
 impl RowChange {
-    /// The same where LogMiner does not know the ROWID yet.
+    /// Returns a copy with the placeholder ROWID.
     pub(crate) fn without_row_id(&self) -> Self {
         Self { row_id: NO_ROW.into(), ..self.clone() }
     }
 
-    /// The change that takes this one back.
+    /// Returns the change that undoes this one.
     pub(crate) fn undone(&self) -> Self {
         Self {
             verb: self.verb.inverse(),
@@ -79,14 +79,14 @@ pub(crate) struct DdlText {
     pub(crate) sql: String,
 }
 
-/// What one row of a redo record says.
+/// The content of one row of a redo record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Content {
     Start,
     Commit,
     Rollback,
-    /// A ROLLBACK row that ends nothing but a rollback to a savepoint, and that is there only while the
-    /// log is online.
+    /// A ROLLBACK row that ends only a rollback to a savepoint. It is visible only while the log is
+    /// online.
     SavepointEnd,
     MissingScn,
     Ddl(Arc<DdlText>),
@@ -96,7 +96,7 @@ pub(crate) enum Content {
 }
 
 impl Content {
-    /// Bytes in the log, about.
+    /// Returns the approximate size in the log, in bytes.
     fn bytes(&self) -> u64 {
         let image =
             |row: &Option<Row>| row.iter().flat_map(|row| row.iter()).map(length).sum::<u64>();
@@ -115,20 +115,20 @@ fn length(value: &Value) -> u64 {
     value.as_ref().map_or(1, |text| text.len() as u64)
 }
 
-/// How LogMiner gives the XID of a record.
+/// The form in which LogMiner reports a record's XID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum XidForm {
     #[default]
     Whole,
     /// All zeros.
     Zero,
-    /// With a sequence that is not known.
+    /// With an unknown sequence number.
     Partial,
-    /// The same, as long as the log is online.
+    /// With an unknown sequence number, but only while the log is online.
     PartialOnline,
 }
 
-/// How LogMiner gives what all rows of a record have.
+/// The form in which LogMiner reports the XID and address of a record's rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Form {
     pub(crate) xid: XidForm,
@@ -138,7 +138,7 @@ pub(crate) struct Form {
     pub(crate) shares_ssn: bool,
 }
 
-/// A redo record: what was done at one SCN by one call, in one piece.
+/// A redo record: the changes that one call made at one SCN.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Record {
     pub(crate) scn: Scn,
@@ -150,7 +150,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Bytes in the log, about.
+    /// Returns the approximate size in the log, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.rows.iter().map(Content::bytes).sum()
     }

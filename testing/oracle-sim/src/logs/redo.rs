@@ -10,14 +10,14 @@ use crate::logs::record::Record;
 const BLOCK: u64 = 496;
 const HEADER: u64 = 16;
 
-/// A record where it was written.
+/// A record and its redo address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Written {
     pub(crate) address: RedoAddress,
     pub(crate) record: Record,
 }
 
-/// A log: from one switch to the next.
+/// One log sequence: the redo between two switches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Log {
     pub(crate) sequence: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Log {
     /// `NEXT_CHANGE#`, once it was switched.
     pub(crate) next: Option<Scn>,
     pub(crate) records: Vec<Written>,
-    /// Whether a dictionary begins in it, and ends.
+    /// Whether a dictionary begins in this log, and whether one ends in it.
     pub(crate) dictionary: [bool; 2],
     bytes: u64,
 }
@@ -36,13 +36,13 @@ impl Log {
     }
 }
 
-/// The logs of a thread whose content is still anywhere.
+/// A thread's logs that still exist online or in the archive.
 #[derive(Clone, Debug)]
 pub(crate) struct RedoLogs {
     pub(crate) thread: RedoThread,
     pub(crate) logs: BTreeMap<u64, Log>,
     current: Log,
-    /// Until so many actions were done the newest log is not in `V$LOG`.
+    /// The action count until which the newest log is missing from `V$LOG`.
     pub(crate) hidden_until: u64,
 }
 
@@ -51,12 +51,12 @@ impl RedoLogs {
         Self { thread, logs: BTreeMap::new(), current: Log::new(sequence, first), hidden_until: 0 }
     }
 
-    /// The log being written to.
+    /// Returns the log that is being written.
     pub(crate) const fn current(&self) -> &Log {
         &self.current
     }
 
-    /// The log of this sequence.
+    /// Returns the log with this sequence.
     pub(crate) fn log(&self, sequence: u64) -> Option<&Log> {
         if sequence == self.current.sequence {
             return Some(&self.current);
@@ -64,7 +64,7 @@ impl RedoLogs {
         self.logs.get(&sequence)
     }
 
-    /// Whether the log is full.
+    /// Returns true if the current log has at least `bytes` bytes.
     pub(crate) const fn is_full(&self, bytes: u64) -> bool {
         self.current.bytes >= bytes
     }
@@ -84,13 +84,13 @@ impl RedoLogs {
         point
     }
 
-    /// A dictionary begins or ends in the current log.
+    /// Marks the beginning or end of a dictionary in the current log.
     pub(crate) const fn mark_dictionary(&mut self, is_begin: bool) {
         let [begins, ends] = &mut self.current.dictionary;
         *(if is_begin { begins } else { ends }) = true;
     }
 
-    /// Goes on in the next log. Everything that is to be in the old one was written.
+    /// Switches to the next log. All redo for the old log must already be written.
     pub(crate) fn switch(&mut self, next: Scn) {
         let new = Log::new(self.current.sequence + 1, next);
         let mut old = std::mem::replace(&mut self.current, new);

@@ -5,9 +5,9 @@ use highwater_oracle::ColumnLayout;
 /// The declared type of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ColumnType {
-    /// Without precision.
+    /// NUMBER without a precision.
     Number,
-    /// Precision and scale.
+    /// NUMBER with a precision and scale.
     NumberOf(u32, i32),
     BinaryFloat,
     BinaryDouble,
@@ -28,8 +28,8 @@ pub(crate) enum ColumnType {
     Declared(&'static str, u32),
 }
 
-/// A column of a table. A value is its text as the database writes it (the hexadecimal digits of bytes);
-/// the empty text does not exist, it is NULL.
+/// A table column. Values are stored as the database's text for them, with bytes in hexadecimal.
+/// The empty string is NULL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Column {
     pub(crate) name: String,
@@ -46,7 +46,7 @@ impl Column {
         Self { is_nullable: false, ..Self::new(name, kind) }
     }
 
-    /// As the dictionary describes it.
+    /// Returns the column as the dictionary describes it.
     pub(crate) fn layout(&self) -> ColumnLayout {
         let (precision, scale) = self.kind.precision();
         ColumnLayout {
@@ -107,7 +107,7 @@ impl ColumnType {
         }
     }
 
-    /// The literal of a value under the masks of the capture session.
+    /// Renders a value as a literal in the capture session's NLS formats.
     pub(crate) fn literal(self, value: &str) -> String {
         let quoted = quoted(value);
         match self {
@@ -122,7 +122,7 @@ impl ColumnType {
         }
     }
 
-    /// What an INSERT gives a large object before its content follows.
+    /// Returns the empty LOB literal that an INSERT uses before the content follows.
     pub(crate) const fn empty_lob(self) -> &'static str {
         match self {
             Self::Blob => "EMPTY_BLOB()",
@@ -131,12 +131,13 @@ impl ColumnType {
     }
 }
 
-/// A string literal: quotes inside are doubled.
+/// Renders a string literal, doubling embedded quotes.
 pub(crate) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// National text: what is not ASCII as UTF-16 code units, a backslash doubled.
+/// Renders national text as `UNISTR`, with non-ASCII characters as UTF-16 code units and
+/// backslashes doubled.
 fn unistr(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     let mut units = [0; 2];

@@ -1,4 +1,4 @@
-//! Tables as they were at an SCN: what has committed since is taken back, as undo does.
+//! Flashback queries, which reconstruct a table at an SCN by undoing later commits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use crate::storage::table::{StoredRow, Table};
 use crate::storage::value::Row;
 use crate::truth::{self, RowImage};
 
-/// A row as it was.
+/// A row as of a past SCN.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PastRow {
-    /// Its ROWID.
+    /// The row's ROWID.
     pub row_id: String,
-    /// All its columns.
+    /// The values of all columns.
     pub image: RowImage,
 }
 
 impl Database {
-    /// The rows of a table, by their places, without what open transactions have done to it.
+    /// Returns a table's rows by slot, without the changes of open transactions.
     pub(crate) fn without_open_work(
         &self,
         number: usize,
@@ -78,7 +78,8 @@ impl Database {
     }
 }
 
-/// What a read wants of these rows. Keys are ordered as texts, which is an order as good as any.
+/// Selects the rows and columns that `read` requests. Keys are ordered as text, since any
+/// consistent order suffices.
 pub(crate) fn select(
     rows: Vec<PastRow>,
     read: &TableRead<'_>,

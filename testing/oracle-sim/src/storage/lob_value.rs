@@ -1,4 +1,4 @@
-//! Values of large objects, and what calls on them make of them.
+//! LOB values and the operations on them.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use crate::random::Random;
 use crate::storage::column::ColumnType;
 use crate::storage::value::hexadecimal;
 
-/// Characters of a value, or bytes of a BLOB, that a statement still has as a literal.
+/// Maximum length of a LOB that appears as a literal, in characters or BLOB bytes.
 pub(crate) const MOST_IN_LITERAL: usize = 400;
 
 /// Text for the large objects of a simulation: with quotes, line breaks and a supplementary character.
 const SENTENCE: &str = "It's a long way;\n\u{1f6a2} and \"back\" \\ again, J\u{f6}rg. ";
 
 impl ColumnType {
-    /// Characters, or bytes of a BLOB.
+    /// Returns a value's length in characters, or in bytes for a BLOB.
     pub(crate) fn lob_length(self, value: &str) -> usize {
         match self {
             Self::Blob => value.len() / 2,
@@ -25,7 +25,7 @@ impl ColumnType {
         self.lob_length(value) > MOST_IN_LITERAL
     }
 
-    /// A value that a statement has as a literal; none at all now and then.
+    /// Generates a value that is short enough for a literal, and occasionally empty.
     pub(crate) fn small_lob(self, random: &mut Random) -> Arc<str> {
         match (random.below(8), self) {
             (0, _) => "".into(),
@@ -34,7 +34,7 @@ impl ColumnType {
         }
     }
 
-    /// A value between `least` and three times as much.
+    /// Generates a value with a length from `least` to three times `least`.
     pub(crate) fn large_lob(self, least: usize, random: &mut Random) -> Arc<str> {
         let length = random.between(least as u64, 3 * least as u64);
         match self {
@@ -50,7 +50,7 @@ impl ColumnType {
         SENTENCE.chars().cycle().skip(skipped).take(usize::try_from(length).unwrap_or(0)).collect()
     }
 
-    /// The value in pieces of so many characters or bytes, each with its offset from 1.
+    /// Splits a value into pieces of `size` characters or bytes, each with its 1-based offset.
     pub(crate) fn lob_pieces(self, value: &str, size: usize) -> Vec<(usize, Arc<str>)> {
         let width = if self == Self::Blob { 2 } else { 1 };
         let letters: Vec<char> = value.chars().collect();
@@ -60,13 +60,13 @@ impl ColumnType {
             .collect()
     }
 
-    /// The first so many characters or bytes.
+    /// Returns the first `length` characters or bytes.
     pub(crate) fn lob_prefix(self, value: &str, length: usize) -> Arc<str> {
         let width = if self == Self::Blob { 2 } else { 1 };
         value.chars().take(length * width).collect::<String>().into()
     }
 
-    /// The value with a part made blank.
+    /// Returns the value with a range erased to blanks, or to zeros for a BLOB.
     pub(crate) fn lob_erased(self, value: &str, offset: usize, amount: usize) -> Arc<str> {
         let (width, blank) = if self == Self::Blob { (2, '0') } else { (1, ' ') };
         let erased = (offset - 1) * width..(offset - 1 + amount) * width;

@@ -1,4 +1,4 @@
-//! The tables that there are at the beginning.
+//! The tables that exist at the start.
 
 use highwater_oracle::{SupplementalLogging, TableName};
 
@@ -8,17 +8,17 @@ use crate::settings::SimulationSettings;
 use crate::storage::column::{Column, ColumnType};
 use crate::storage::table::{Kind, Layout, Table};
 
-/// The owner whose tables are captured; every table of another owner is not.
+/// The owner of the captured tables. No other owner's tables are captured.
 pub const CAPTURED_OWNER: &str = "SHOP";
-/// The owner of tables that are not.
+/// The owner of the uncaptured tables.
 pub(crate) const OTHER_OWNER: &str = "LEDGER";
 
-/// The first `OBJECT_ID` of a container: the same in each, as each allocates its own.
+/// The first `OBJECT_ID` in every container. Each container allocates its own ids.
 pub(crate) const FIRST_OBJECT: u64 = 70_000;
-/// The first container that is no root and no seed.
+/// The first `CON_ID` after the root and the seed.
 const FIRST_PDB: u32 = 3;
 
-/// The containers, with the names of their databases.
+/// Returns the containers' ids and PDB names.
 pub(crate) fn containers(settings: &SimulationSettings) -> Vec<(u32, Option<String>)> {
     match settings.pdb_count() {
         0 => vec![(0, None)],
@@ -26,8 +26,8 @@ pub(crate) fn containers(settings: &SimulationSettings) -> Vec<(u32, Option<Stri
     }
 }
 
-/// The tables of every container. The order of creation differs between containers, so that one number
-/// is a captured table here and another one there.
+/// Creates the tables of every container. The creation order differs between containers, so that
+/// the same object number denotes different tables.
 pub(crate) fn tables(settings: &SimulationSettings) -> Vec<Table> {
     let mut tables = Vec::new();
     for (container, pdb) in containers(settings) {
@@ -42,7 +42,7 @@ pub(crate) fn tables(settings: &SimulationSettings) -> Vec<Table> {
     tables
 }
 
-/// What a table is to be.
+/// The definition of an initial table.
 struct Design {
     owner: &'static str,
     name: &'static str,
@@ -89,7 +89,7 @@ fn designs(settings: &SimulationSettings) -> Vec<Design> {
     designs
 }
 
-/// A table in partitions.
+/// Defines a partitioned table.
 fn sales() -> Design {
     Design {
         owner: CAPTURED_OWNER,
@@ -105,7 +105,7 @@ fn sales() -> Design {
     }
 }
 
-/// A table with large objects.
+/// Defines a table with LOB columns.
 fn docs() -> Design {
     Design {
         owner: CAPTURED_OWNER,
@@ -124,7 +124,7 @@ fn docs() -> Design {
     }
 }
 
-/// A table in the index of its key.
+/// Defines an index-organised table.
 fn prices() -> Design {
     Design {
         owner: CAPTURED_OWNER,
@@ -140,7 +140,7 @@ fn prices() -> Design {
     }
 }
 
-/// A table whose statements have about twice as many characters as a row of LogMiner holds.
+/// Defines a table whose statements are about twice as long as one LogMiner row holds.
 fn wide() -> Design {
     let mut columns = vec![Column::required("ID", ColumnType::NumberOf(10, 0))];
     columns.extend(
@@ -156,7 +156,7 @@ fn wide() -> Design {
     }
 }
 
-/// A table with a type that LogMiner does not know.
+/// Defines a table with a type that LogMiner does not support.
 fn exotic() -> Design {
     Design {
         owner: CAPTURED_OWNER,
@@ -171,7 +171,7 @@ fn exotic() -> Design {
     }
 }
 
-/// A table with all columns logged.
+/// Defines a table with supplemental logging of all columns.
 fn orders() -> Design {
     Design {
         owner: CAPTURED_OWNER,
@@ -191,7 +191,8 @@ fn orders() -> Design {
     }
 }
 
-/// A table with a key of two columns, which alone are logged, and the rarer types.
+/// Defines a table with the rarer types and a two-column key. Only the key is supplementally
+/// logged.
 fn items() -> Design {
     Design {
         owner: CAPTURED_OWNER,
@@ -215,7 +216,7 @@ fn items() -> Design {
     }
 }
 
-/// A table that is not captured.
+/// Returns the design of a table that is not captured.
 fn journal() -> Design {
     Design {
         owner: OTHER_OWNER,

@@ -1,4 +1,4 @@
-//! Tables: their definition, and the rows that they hold now.
+//! Tables: their definitions and current rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,32 +11,32 @@ use crate::storage::column::Column;
 use crate::storage::value::{Row, Value};
 use crate::truth::{self, RowImage};
 
-/// The definition of a table from one DDL to the next.
+/// The definition of a table between two DDL statements.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Layout {
     pub(crate) name: TableName,
     /// `DATA_OBJV#`.
     pub(crate) version: u64,
     pub(crate) columns: Vec<Column>,
-    /// Places of the key's columns.
+    /// Indexes of the key columns.
     pub(crate) key: Vec<usize>,
     pub(crate) logging: SupplementalLogging,
     pub(crate) kind: Kind,
 }
 
 impl Layout {
-    /// Places of its large objects.
+    /// Returns the indexes of the LOB columns.
     pub(crate) fn lobs(&self) -> Vec<usize> {
         let columns = self.columns.iter().enumerate();
         columns.filter(|(_, column)| column.kind.is_lob()).map(|(place, _)| place).collect()
     }
 
-    /// Whether a value of an object is too long for a literal.
+    /// Returns true if `value` is too long for a literal in the LOB column at index `place`.
     pub(crate) fn is_large(&self, place: usize, value: &str) -> bool {
         self.columns.get(place).is_some_and(|column| column.kind.is_large(value))
     }
 
-    /// The place of a column that is neither key nor object.
+    /// Returns the index of the first column that is neither a key column nor a LOB.
     pub(crate) fn title(&self) -> usize {
         let lobs = self.lobs();
         let mut places = 0..self.columns.len();
@@ -44,51 +44,52 @@ impl Layout {
     }
 }
 
-/// How rows are stored, which decides what their redo looks like.
+/// The storage organisation of a table, which determines the form of its redo.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// By ROWID, in one segment.
+    /// A heap table in one segment, addressed by ROWID.
     Heap,
-    /// In its key's index: rows have no ROWID of a block.
+    /// An index-organised table. Its rows have no physical ROWID.
     IndexOrganised,
-    /// In several segments.
+    /// A table with one segment per partition.
     Partitioned,
-    /// The same as a heap, with a type that LogMiner cannot write.
+    /// A heap table with a column type that LogMiner does not support.
     Unsupported,
 }
 
-/// A row as it is stored.
+/// A stored row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct StoredRow {
     pub(crate) row_id: Arc<str>,
-    /// `DATA_OBJ#` of where it lies.
+    /// `DATA_OBJ#` of the segment that holds the row.
     pub(crate) object: u64,
     pub(crate) image: Row,
-    /// The client whose transaction has changed it.
+    /// The client whose open transaction has changed the row.
     pub(crate) locked_by: Option<usize>,
-    /// When it was last changed for good.
+    /// SCN of the last committed change.
     pub(crate) changed: Scn,
-    /// Whether it belongs to the excluded user.
+    /// True if the row belongs to the excluded user.
     pub(crate) is_excluded: bool,
 }
 
-/// A table.
+/// A table with its definition and current rows.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     pub(crate) container: u32,
     pub(crate) layout: Arc<Layout>,
-    /// Whether its owner's tables are those captured.
+    /// True if the table belongs to the captured schema.
     pub(crate) is_captured: bool,
     pub(crate) is_dropped: bool,
     /// `OBJECT_ID`.
     pub(crate) own: u64,
-    /// `DATA_OBJ#` of its rows: its own number, that of its top index, or one a partition.
+    /// The `DATA_OBJ#` values of the rows: the table's own number, that of its top index, or one
+    /// per partition.
     pub(crate) objects: Vec<u64>,
-    /// The highest number that it has used; numbers are not given twice.
+    /// The highest object number used so far. Numbers are never reused.
     pub(crate) highest_object: u64,
     pub(crate) last_ddl_us: i64,
     pub(crate) rows: BTreeMap<u64, StoredRow>,
-    /// Places of deleted rows, which later transactions use again.
+    /// Slots of deleted rows, which later transactions reuse.
     pub(crate) free: Vec<u64>,
     /// Keys of deleted rows, with the SCN of the deletion.
     pub(crate) free_keys: Vec<(u64, Scn)>,
@@ -115,13 +116,13 @@ impl Table {
         }
     }
 
-    /// A key that no row has.
+    /// Allocates an unused key.
     pub(crate) fn fresh_key(&mut self) -> u64 {
         self.next_key += 1;
         self.next_key
     }
 
-    /// A place for a new row.
+    /// Allocates a slot for a new row.
     pub(crate) fn fresh_place(&mut self) -> u64 {
         self.free.pop().unwrap_or_else(|| {
             self.next_place += 1;
@@ -129,7 +130,7 @@ impl Table {
         })
     }
 
-    /// Values of a new row with this key.
+    /// Returns random values for a new row with this key.
     pub(crate) fn random_row(&self, key: u64, random: &mut Random) -> Row {
         let column = |(place, column): (usize, &Column)| match self.layout.key.first() {
             Some(first) if *first == place => Some(key.to_string().into()),
@@ -138,7 +139,7 @@ impl Table {
         self.layout.columns.iter().enumerate().map(column).collect()
     }
 
-    /// The object that a row with this key lies in, and its id there.
+    /// Returns the data object and the ROWID of the row with this key and slot.
     pub(crate) fn place(&self, key: u64, place: u64) -> (u64, Arc<str>) {
         let part = usize::try_from(key).unwrap_or(0) % self.objects.len().max(1);
         let object = self.objects.get(part).copied().unwrap_or(0);
@@ -148,19 +149,19 @@ impl Table {
         }
     }
 
-    /// Object, file and block of each row that has a ROWID.
+    /// Returns the object, file and block of each row that has a ROWID.
     pub(crate) fn blocks(&self) -> Vec<(u64, u64, u64)> {
         let rows = self.rows.iter().filter(|_| self.layout.kind != Kind::IndexOrganised);
         rows.map(|(place, row)| (row.object, FILE, block(*place))).collect()
     }
 
-    /// The first column of a row's key, as the number it is.
+    /// Returns the first key column of a row as a number.
     pub(crate) fn key_number(&self, row: &[Value]) -> u64 {
         let key = self.layout.key.first().and_then(|place| row.get(*place));
         key.and_then(|value| value.as_deref()?.parse().ok()).unwrap_or(0)
     }
 
-    /// A row that a client of this kind may change: any from a random place on.
+    /// Picks a row that `client` may change, searching from a random slot.
     pub(crate) fn pick(
         &self,
         client: usize,
@@ -174,7 +175,7 @@ impl Table {
             .map(|(place, _)| *place)
     }
 
-    /// Takes rows out without redo of theirs; gives their keys.
+    /// Removes the matching rows without writing row-level redo. Returns their keys.
     pub(crate) fn remove_rows(&mut self, is_gone: impl Fn(&StoredRow) -> bool) -> Vec<RowImage> {
         let mut removed = Vec::new();
         let layout = Arc::clone(&self.layout);
@@ -189,12 +190,13 @@ impl Table {
         removed
     }
 
-    /// The name in a statement of a person.
+    /// Returns the name as a user would write it in SQL: `OWNER.TABLE`, unquoted.
     pub(crate) fn sql_name(&self) -> String {
         format!("{}.{}", self.layout.name.owner, self.layout.name.table)
     }
 
-    /// A row is gone for good: its place is free again, and so is its key unless a row has it.
+    /// Frees the slot of a permanently removed row. Also frees its key unless another row has that
+    /// key.
     pub(crate) fn release(&mut self, place: u64, before: Option<&StoredRow>, scn: Scn) {
         if self.free.contains(&place) {
             return;
@@ -206,7 +208,7 @@ impl Table {
         }
     }
 
-    /// As the dictionary describes it.
+    /// Returns the table's definition as the data dictionary reports it.
     pub(crate) fn dictionary(&self, has_primary_key: bool) -> TableLayout {
         let layout = &self.layout;
         let has_key = has_primary_key || layout.kind == Kind::IndexOrganised;
@@ -224,17 +226,17 @@ impl Table {
 }
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-/// Rows of a block, in this model.
+/// Rows per block in this model.
 const ROWS_OF_A_BLOCK: u64 = 40;
 
-/// The file of all rows.
+/// Number of the data file that holds all rows.
 const FILE: u64 = 7;
 
 const fn block(place: u64) -> u64 {
     128 + place / ROWS_OF_A_BLOCK
 }
 
-/// A ROWID: object, file, block and row, in digits of 64.
+/// Builds a ROWID: object, file, block and row number in base 64.
 pub(crate) fn row_id(object: u64, place: u64) -> Arc<str> {
     let parts = [(object, 6), (FILE, 3), (block(place), 6), (place % ROWS_OF_A_BLOCK, 3)];
     let digits = parts.into_iter().flat_map(|(number, width)| {

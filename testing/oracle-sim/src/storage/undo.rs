@@ -1,4 +1,4 @@
-//! Undo segments, which give transactions their ids.
+//! Undo segments, which assign transaction ids (XIDs).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,24 @@ use crate::quirk::Quirk;
 use crate::random::Random;
 use crate::settings::SimulationSettings;
 
-/// Undo segments of an instance in a container.
+/// Undo segments per instance and container.
 const SEGMENTS: u64 = 6;
-/// Slots of a segment.
+/// Slots per undo segment.
 const SLOTS: u64 = 4;
 const FIRST_SEQUENCE: u32 = 600;
 
-/// The slots of all undo segments. A slot has one transaction at a time, and its sequence rises with
-/// each.
+/// The slots of all undo segments. A slot holds one transaction at a time, and its sequence number
+/// increases with each.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UndoSegments {
     sequences: BTreeMap<(u32, u32, u32), u32>,
     open: BTreeSet<TransactionKey>,
-    /// Slots whose last transaction has no end in the redo that names it whole.
+    /// Slots whose last transaction has no end record with its full XID in the redo.
     abandoned: BTreeSet<(u32, u32, u32)>,
 }
 
 impl UndoSegments {
-    /// An id for a transaction of this thread's instance.
+    /// Allocates a key for a new transaction on this thread's instance.
     pub(crate) fn open(
         &mut self,
         container: u32,
@@ -50,7 +50,7 @@ impl UndoSegments {
         key
     }
 
-    /// An XID that is open in another container and that this one may give, too.
+    /// Returns an XID that is open in another container and is also available in this one.
     fn twin(&self, container: u32, thread: RedoThread) -> Option<Xid> {
         let (first, last) = segments(thread);
         let others = self.open.iter().filter(|key| key.container != container).map(|key| key.xid);
@@ -63,7 +63,8 @@ impl UndoSegments {
         fitting.next()
     }
 
-    /// The sequence after the last one of a slot, or that again, unless nobody knows that it has ended.
+    /// Returns the next sequence number of a slot. With `is_reused`, repeats the last number unless
+    /// the slot was abandoned.
     fn next_sequence(&self, place: (u32, u32, u32), is_reused: bool) -> u32 {
         match self.sequences.get(&place) {
             Some(last) if is_reused && !self.abandoned.contains(&place) => *last,
@@ -71,7 +72,7 @@ impl UndoSegments {
         }
     }
 
-    /// The first free slot from a random one on: there are more of them than clients.
+    /// Returns the first free slot, searching from a random one. There are more slots than clients.
     fn free_slot(&self, container: u32, thread: RedoThread, random: &mut Random) -> (u32, u32) {
         let from = random.below(SEGMENTS * SLOTS);
         let (first, _) = segments(thread);
@@ -91,20 +92,21 @@ impl UndoSegments {
         self.open.iter().any(is_it)
     }
 
-    /// The transaction is gone without an end in the redo that names it whole: its key is not used again,
-    /// as after such a wrap the orphan check of a real database has long been there.
+    /// Closes a transaction that has no end record with its full XID in the redo. Its key is not
+    /// reused: with a real database, the orphan check would run long before the sequence number
+    /// wrapped.
     pub(crate) fn abandon(&mut self, key: &TransactionKey) {
         self.abandoned.insert((key.container, key.xid.usn, key.xid.slot));
         self.close(key);
     }
 
-    /// The transaction has ended.
+    /// Frees the slot of a transaction that has ended.
     pub(crate) fn close(&mut self, key: &TransactionKey) {
         self.open.remove(key);
     }
 }
 
-/// The first and the last undo segment of a thread's instance.
+/// Returns the first and last undo segment numbers of a thread's instance.
 fn segments(thread: RedoThread) -> (u64, u64) {
     let first = u64::from(thread.0.saturating_sub(1)) * SEGMENTS + 1;
     (first, first + SEGMENTS - 1)

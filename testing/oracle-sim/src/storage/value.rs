@@ -1,4 +1,4 @@
-//! Values that clients write: texts as the database writes them back.
+//! Random column values, as text in the format in which the database returns them.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use crate::storage::column::{Column, ColumnType};
 /// A value of a column; `None` is NULL.
 pub(crate) type Value = Option<Arc<str>>;
 
-/// The values of a row, by the columns of its table.
+/// The values of a row, in column order.
 pub(crate) type Row = Arc<[Value]>;
 
-/// Pieces of text: harmless ones, and those that look like the statement around them.
+/// Text fragments: ordinary words, and fragments that resemble SQL syntax.
 const WORDS: &[&str] = &[
     "tide",
     "harbour",
@@ -39,7 +39,7 @@ const WORDS: &[&str] = &[
 ];
 
 impl Column {
-    /// A value for the column, NULL now and then where it may be.
+    /// Returns a random value for the column, occasionally NULL if the column is nullable.
     pub(crate) fn random_value(&self, random: &mut Random) -> Value {
         if self.is_nullable && random.one_in(6) {
             return None;
@@ -84,7 +84,8 @@ fn sign(random: &mut Random) -> char {
     if random.one_in(3) { '-' } else { '+' }
 }
 
-/// A number without precision: LogMiner writes no zero before the point.
+/// Returns a value for a NUMBER without precision. LogMiner writes no zero before the decimal
+/// point.
 fn number(random: &mut Random) -> String {
     let sign = signed(random.one_in(3));
     match random.below(4) {
@@ -105,10 +106,10 @@ fn decimal(random: &mut Random, precision: u32, scale: i32) -> String {
     format!("{sign}{whole}.{}", random.between(1, 9))
 }
 
-/// Columns of this length get long texts.
+/// Columns of at least this length get long text values.
 const LONG: u32 = 400;
 
-/// The scientific form of the binary types.
+/// Returns a BINARY_FLOAT or BINARY_DOUBLE value in scientific notation.
 fn float(random: &mut Random, digits: usize) -> String {
     if random.one_in(5) {
         return "0".to_owned();
@@ -123,7 +124,7 @@ fn sign_of_exponent(random: &mut Random) -> char {
     if random.one_in(2) { '-' } else { '+' }
 }
 
-/// Text of one letter at least and of `length` at most, counted in bytes.
+/// Returns text of 1 to `length` bytes.
 fn words(random: &mut Random, length: u32) -> String {
     let mut text = String::new();
     let most = if length < LONG { 4 } else { u64::from(length) / 4 };
@@ -151,7 +152,7 @@ fn moment(random: &mut Random) -> String {
     format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}")
 }
 
-/// Nine digits, of which so many are kept by the type.
+/// Returns a nine-digit fraction of a second, of which the first `digits` are significant.
 fn fraction(random: &mut Random, digits: u32) -> String {
     format!(
         "{:0width$}{:0<rest$}",

@@ -1,30 +1,30 @@
-//! Large objects, as far as their redo tells them.
+//! Reconstructs LOB values from the redo.
 
 use std::collections::BTreeMap;
 
 use crate::sql::{Edit, Values};
 
-/// The large objects of the table that has some.
+/// The LOB columns of the `DOCS` table.
 pub(crate) const COLUMNS: [&str; 3] = ["BODY", "NOTE", "SCAN"];
 
-/// What is known of an object.
+/// The known state of a LOB value.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Object {
     text: Option<String>,
-    /// Whether nothing follows the text.
+    /// True if `text` reaches the end of the value.
     is_whole: bool,
     is_lost: bool,
-    /// Digits of a byte.
+    /// Characters of `text` per offset unit: 2 for a BLOB in hexadecimal, otherwise 1.
     width: usize,
 }
 
 impl Object {
-    /// An object of which nothing is known.
+    /// Creates a LOB with an unknown value.
     pub(crate) fn unknown(column: &str) -> Self {
         Self { width: if column == "SCAN" { 2 } else { 1 }, ..Self::default() }
     }
 
-    /// An object whose value a statement gives.
+    /// Creates a LOB whose value appears in a statement.
     pub(crate) fn given(column: &str, value: Option<String>) -> Self {
         Self { text: value, is_whole: true, ..Self::unknown(column) }
     }
@@ -43,13 +43,13 @@ impl Object {
         }
     }
 
-    /// The value, if it is known whole.
+    /// Returns the value if it is completely known.
     pub(crate) fn value(&self) -> Option<&Option<String>> {
         (self.is_whole && !self.is_lost).then_some(&self.text)
     }
 }
 
-/// Takes the values of objects out of what a statement gives.
+/// Removes the LOB values from the values of a statement and returns them.
 pub(crate) fn taken(given: &mut Values) -> BTreeMap<String, Object> {
     let columns = COLUMNS.iter().filter_map(|column| given.remove_entry(*column));
     columns.map(|(column, value)| (column.clone(), Object::given(&column, value))).collect()

@@ -1,5 +1,5 @@
-//! The simulation against a reader of its rows that is as plain as can be, and each quirk by what it
-//! does to the rows.
+//! Checks the simulation against a minimal reader of its LogMiner rows, and checks the effect of
+//! each quirk on those rows.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Everything that is in the logs, read at once.
+//! Helpers that read all logs in one query.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -9,13 +9,13 @@ use highwater_oracle::{
 };
 use highwater_oracle_sim::{CAPTURED_OWNER, SimSession, Simulation};
 
-/// The numbers of the captured tables.
+/// Returns the object ids of the captured tables.
 pub(crate) fn objects(session: &mut SimSession) -> Vec<ObjectId> {
     let all = session.table_objects().unwrap();
     all.into_iter().filter(|it| it.table.owner == CAPTURED_OWNER).map(|it| it.id).collect()
 }
 
-/// Every log there is, one copy of each.
+/// Returns one copy of every log.
 pub(crate) fn logs(session: &mut SimSession) -> Vec<RedoLog> {
     let query =
         LogQuery { from: Scn(0), to: Scn::MAX.previous(), destination: 1, with_online: true };
@@ -25,7 +25,7 @@ pub(crate) fn logs(session: &mut SimSession) -> Vec<RedoLog> {
     logs
 }
 
-/// Starts over every log there is.
+/// Starts LogMiner on all logs.
 pub(crate) fn start(session: &mut SimSession) -> Result<(), SessionError> {
     let logs = logs(session);
     let first = logs.iter().map(|log| log.first).min().unwrap();
@@ -33,7 +33,7 @@ pub(crate) fn start(session: &mut SimSession) -> Result<(), SessionError> {
     session.start_mining(&MiningStart { logs, start: first, end: Scn::MAX, dictionary })
 }
 
-/// The rows of a query of every log, or why there are none.
+/// Runs a query over all logs once and returns its rows.
 pub(crate) fn try_rows(
     session: &mut SimSession,
     query: &RowQuery,
@@ -48,13 +48,13 @@ pub(crate) fn try_rows(
     Ok(rows)
 }
 
-/// The rows of a query, however often it fails meanwhile.
+/// Returns the rows of a query, retrying up to 100 times.
 pub(crate) fn rows_of(simulation: &Simulation, query: &RowQuery) -> Vec<RedoRow> {
     let mut session = simulation.session();
     for _ in 0..100 {
         match try_rows(&mut session, query) {
             Ok(rows) => return rows,
-            // The database has to go on until it is opened again.
+            // The simulation must advance before the database reopens.
             Err(error) if error.ora == Some(16_331) => simulation.step(),
             Err(_) => session.reconnect().unwrap(),
         }
@@ -62,7 +62,7 @@ pub(crate) fn rows_of(simulation: &Simulation, query: &RowQuery) -> Vec<RedoRow>
     panic!("a hundred reads failed");
 }
 
-/// A query of everything on these objects.
+/// Returns a query for all rows of these objects.
 pub(crate) fn everything(objects: Vec<ObjectId>) -> RowQuery {
     RowQuery {
         marks: Vec::new(),
@@ -75,7 +75,7 @@ pub(crate) fn everything(objects: Vec<ObjectId>) -> RowQuery {
     }
 }
 
-/// Every row there is on the captured tables of now.
+/// Returns all rows of the currently captured tables.
 pub(crate) fn all_rows(simulation: &Simulation) -> Vec<RedoRow> {
     let objects = objects(&mut simulation.session());
     rows_of(simulation, &everything(objects))

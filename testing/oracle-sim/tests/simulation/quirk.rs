@@ -1,4 +1,4 @@
-//! Each quirk alone shows in the rows, and without it they are not there.
+//! Checks that each quirk is visible in the rows when enabled alone, and absent otherwise.
 
 mod control;
 mod instance;

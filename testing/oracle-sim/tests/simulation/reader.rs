@@ -1,4 +1,4 @@
-//! The plain reader.
+//! A minimal reader that assembles LogMiner rows into transactions.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +7,27 @@ use highwater_oracle::{Operation, RedoRow, RedoThread, TransactionKey, Xid};
 use crate::lob::{self, Object};
 use crate::sql::{self, Edit, Values};
 
-/// A change that is left at the commit.
+/// A change that has not been rolled back.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Change {
     pub(crate) table: String,
     pub(crate) operation: Operation,
     pub(crate) before: Option<Values>,
     pub(crate) after: Option<Values>,
-    /// Whether the row has a statement that can be read.
+    /// True if the row has a parsable statement.
     pub(crate) is_known: bool,
-    /// Large objects that it changed.
+    /// The changed LOBs, by column.
     lobs: BTreeMap<String, Object>,
-    /// Whether rows of large objects may still belong to it.
+    /// True if further LOB rows may belong to this change.
     is_open: bool,
     row_id: String,
 }
 
-/// What `ROW_ID` is where LogMiner does not know it yet.
+/// The `ROW_ID` that LogMiner reports when it does not know the real one yet.
 const PLACEHOLDER: &str = "AAAAAAAAAAAAAAAAAA";
 
 impl Change {
-    /// The row after, with the objects that are known.
+    /// Returns the after image, including the known LOB values.
     pub(crate) fn told(&self) -> Option<Values> {
         let mut after = self.after.clone()?;
         let known = self.lobs.iter().filter_map(|(column, lob)| Some((column, lob.value()?)));
@@ -35,13 +35,13 @@ impl Change {
         Some(after)
     }
 
-    /// Objects that are not known.
+    /// Returns the LOB columns whose values are unknown.
     pub(crate) fn lost(&self) -> Vec<String> {
         let lost = self.lobs.iter().filter(|(_, lob)| lob.value().is_none());
         lost.map(|(column, _)| column.clone()).collect()
     }
 
-    /// Whether an update gives nothing but the objects of the insert before it, and its ROWID.
+    /// Returns true if `update` only supplies the LOB values and the ROWID of this insert.
     fn takes(&self, row: &RedoRow, update: &Self) -> bool {
         self.is_open
             && self.operation == Operation::Insert
@@ -67,14 +67,14 @@ struct Reader {
     threads: BTreeMap<RedoThread, Vec<Transaction>>,
 }
 
-/// What the rows of each thread commit, transactions without changes left out.
+/// Returns the committed transactions of each thread, omitting those without changes.
 pub(crate) fn replay(rows: &[RedoRow]) -> BTreeMap<RedoThread, Vec<Transaction>> {
     let mut reader = Reader::default();
     joined(rows).for_each(|row| reader.apply(&row));
     reader.threads
 }
 
-/// Rows with the texts of those that go on in the next put together.
+/// Joins continuation rows so that each row has a complete statement.
 fn joined(rows: &[RedoRow]) -> impl Iterator<Item = RedoRow> + '_ {
     let mut rows = rows.iter();
     std::iter::from_fn(move || {
@@ -122,7 +122,8 @@ impl Reader {
         }
     }
 
-    /// The transaction of a row; a row that does not say it belongs to the newest one of its slot.
+    /// Returns the transaction of a row. A row with a partial XID belongs to the newest transaction
+    /// of its undo slot.
     fn owner(&self, row: &RedoRow) -> Option<TransactionKey> {
         let key = row.transaction;
         let first = TransactionKey { xid: Xid { sequence: 0, ..key.xid }, ..key };
@@ -157,7 +158,7 @@ fn add(changes: &mut Vec<Change>, row: &RedoRow) {
     changes.push(new);
 }
 
-/// A row of a large object: to the change before it, or the first of another one.
+/// Applies a LOB row to the preceding change, or starts a new change with it.
 fn edit(changes: &mut Vec<Change>, row: &RedoRow) {
     if row.operation == Operation::LobLocator {
         if row.row_id != PLACEHOLDER {
@@ -218,7 +219,7 @@ fn in_pdb(row: &RedoRow, table: &str) -> String {
 }
 
 impl Change {
-    /// A change of which nothing but the row is known.
+    /// Creates a change without column values.
     fn unknown(row: &RedoRow) -> Self {
         let name = |name: &Option<String>| name.clone().unwrap_or_default();
         Self {

@@ -1,4 +1,4 @@
-//! What the rows of the logs are like, and which of them a query gives.
+//! Tests of the properties of redo rows and of query filtering.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,7 @@ fn scns_tie() {
     assert!(scns.values().any(|transactions| transactions.len() > 1));
 }
 
-/// How many rows come late: below an SCN up to which everything was read before.
+/// Counts the rows that arrive late, below an SCN up to which all rows were already read.
 fn late(settings: SimulationSettings) -> usize {
     let simulation = Simulation::new(settings);
     let mut late = 0;
@@ -85,7 +85,7 @@ fn late_strands_give_rows_below_an_earlier_bound() {
     assert!(late(plain.with(Quirk::LateStrands)) > 20);
 }
 
-/// Reads in steps, each from the greatest address of the one before it.
+/// Reads incrementally. Each query starts after the highest address that the previous one returned.
 fn in_steps(simulation: &Simulation, actions: u64) -> Vec<RedoRow> {
     let mut marks: BTreeMap<RedoThread, RedoAddress> = BTreeMap::new();
     for log in miner::logs(&mut simulation.session()) {
@@ -111,7 +111,7 @@ fn in_steps(simulation: &Simulation, actions: u64) -> Vec<RedoRow> {
     read
 }
 
-/// Asserts that steps give what one read gives.
+/// Asserts that incremental reads return the same rows as a single read.
 fn same_in_steps(settings: SimulationSettings) {
     let simulation = Simulation::new(settings);
     let mut read = in_steps(&simulation, 40);
@@ -131,8 +131,8 @@ fn steps_by_address_give_every_row_once() {
     same_in_steps(delete_many.with(Quirk::TimedOut));
 }
 
-/// How many rows a reader loses that bounds its steps by SCN: a row above the bound lies before a late
-/// one below it, and the mark goes past both.
+/// Counts the rows lost by a reader that bounds each query by SCN. A row above the bound can
+/// precede a late row below it, and the mark then passes both.
 fn lost_by_a_bound(settings: SimulationSettings) -> usize {
     let simulation = Simulation::new(settings);
     let mut mark: Option<RedoAddress> = None;

@@ -1,16 +1,16 @@
-//! Reads the statements of the rows, and refuses whatever else there is.
+//! A strict parser for the redo statements. It panics on any other input.
 
 use std::collections::BTreeMap;
 
 /// Values by column.
 pub(crate) type Values = BTreeMap<String, Option<String>>;
 
-/// What a statement says.
+/// A parsed statement.
 #[derive(Debug, Default)]
 pub(crate) struct Statement {
-    /// Values that an INSERT or the SET of an UPDATE gives.
+    /// Values of an INSERT or of the SET clause of an UPDATE.
     pub(crate) given: Values,
-    /// Values in the WHERE.
+    /// Values in the WHERE clause.
     pub(crate) named: Values,
 }
 
@@ -27,7 +27,7 @@ impl<'a> Text<'a> {
         assert!(self.eat(word), "{word:?} is wanted at {:?}", self.0);
     }
 
-    /// Text between two quotes of a kind, doubled ones inside.
+    /// Reads quoted text, in which a doubled quote stands for one quote.
     fn quoted(&mut self, quote: char) -> String {
         self.want(&quote.to_string());
         let mut text = String::new();
@@ -104,7 +104,7 @@ impl<'a> Text<'a> {
     }
 }
 
-/// Text with UTF-16 code units in it.
+/// Decodes the argument of `UNISTR`, which contains escaped UTF-16 code units.
 fn national(text: &str) -> String {
     let mut units = Vec::new();
     let mut rest = text;
@@ -123,7 +123,7 @@ fn national(text: &str) -> String {
     String::from_utf16(&units).unwrap()
 }
 
-/// What a block does to a large object.
+/// The LOB operation of a PL/SQL block.
 #[derive(Debug)]
 pub(crate) enum Edit {
     Write { offset: usize, data: String },
@@ -131,7 +131,7 @@ pub(crate) enum Edit {
     Erase,
 }
 
-/// Reads a block: the column, its row, and what is done.
+/// Parses a PL/SQL block. Returns the LOB column, the row's values and the operation.
 pub(crate) fn parse_block(sql: &str) -> (String, Values, Edit) {
     let (head, rest) = sql.split_once("BEGIN\n select ").expect("a block");
     assert!(head.starts_with("DECLARE \n"));
@@ -174,7 +174,7 @@ impl Text<'_> {
     }
 }
 
-/// Reads a statement whole; gives its table, too.
+/// Parses a complete statement. Returns its table and its values.
 pub(crate) fn parse(sql: &str) -> (String, Statement) {
     let mut text = Text(sql);
     let mut read = Statement::default();

@@ -1,4 +1,4 @@
-//! The comparison.
+//! Compares the LogMiner rows with the simulation's commit history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::lob;
 use crate::miner;
 use crate::reader::{Transaction, replay};
 
-/// One to three threads, none to two pluggable databases.
+/// Returns settings with one to three threads and zero to two pluggable databases.
 pub(crate) fn settings(seed: u64) -> SimulationSettings {
     SimulationSettings {
         threads: u32::try_from(1 + seed % 3).unwrap(),
@@ -45,8 +45,8 @@ fn same(truth: &CommittedTransaction, read: &Transaction) {
     }
 }
 
-/// Lets a database run, and looks at its tables after each action: numbers of tables and partitions
-/// come and go.
+/// Runs a simulation and collects its object ids after each action, because the ids of tables and
+/// partitions change.
 fn run(settings: SimulationSettings, actions: u64) -> (Simulation, Vec<ObjectId>) {
     let simulation = Simulation::new(settings);
     let mut objects = BTreeSet::new();
@@ -62,7 +62,7 @@ fn judge(settings: SimulationSettings) {
     let mut read = replay(&miner::rows_of(&simulation, &miner::everything(objects)));
     for ThreadHistory { thread, transactions } in simulation.history() {
         let read = read.remove(&thread).unwrap_or_default();
-        // While rows are read the database may go on to logs that were not there before.
+        // The database may advance to new logs while the rows are read.
         assert!(read.len() == transactions.len() || simulation.actions() > 1200);
         transactions.iter().zip(&read).for_each(|(truth, read)| same(truth, read));
     }
@@ -88,25 +88,26 @@ fn rows_give_what_was_committed_with_each_quirk() {
 
 #[test]
 fn rows_give_what_was_committed_with_all_quirks() {
-    // The database does not go on while it is read: its tables would change.
+    // These quirks advance the database during a read, which would change its tables.
     let goes_on = [Quirk::ClosedPdb, Quirk::LogSwitchInRead];
     let still = || quirks().filter(|quirk| !goes_on.contains(quirk));
-    // Pieces of large objects cannot be put together without names.
+    // LOB fragments cannot be reassembled without column names.
     let apart = |seed| [Quirk::LobPieces, Quirk::Ddl][usize::try_from(seed % 2).unwrap()];
     let set = |seed| still().filter(|quirk| *quirk != apart(seed)).collect();
     let all = |seed| SimulationSettings { quirks: set(seed), ..settings(seed) };
     (0..12).for_each(|seed| judge(all(seed)));
 }
 
-/// All but a new incarnation, whose logs do not have what was committed before, and the quirks that only the
-/// engine reads. The engine's tests compare those with the history.
+/// Returns the quirks that these tests cover. `NewIncarnation` is omitted because its logs lack
+/// earlier commits. Quirks that only the engine can read are omitted too; the engine's tests
+/// compare those with the history.
 fn quirks() -> impl Iterator<Item = Quirk> {
     use Quirk::{BareNumbers, EmptyUpdates, HiddenColumns, NewIncarnation, StatementEnds};
     let left_out = [NewIncarnation, StatementEnds, HiddenColumns, EmptyUpdates, BareNumbers];
     Quirk::ALL.iter().copied().filter(move |quirk| !left_out.contains(quirk))
 }
 
-/// The rows of every table by key, as the history leaves them.
+/// Applies the history to the initial tables. Returns the rows of every table by key.
 fn applied(simulation: &Simulation) -> Tables {
     let mut tables = Tables::new();
     for (table, rows) in simulation.tables_first() {
@@ -120,7 +121,7 @@ fn applied(simulation: &Simulation) -> Tables {
             Event::Definition(definition) => {
                 let name = definition.table.to_string();
                 let rows = tables.entry(name.clone()).or_default();
-                // Among them are rows of the excluded user, which the history does not have.
+                // These include rows of the excluded user, which the history omits.
                 for removed in definition.removed {
                     rows.remove(&key(&name, &removed));
                 }
@@ -135,7 +136,8 @@ enum Event {
     Definition(Definition),
 }
 
-/// Commits and definitions by SCN. A row that two threads change has commits with different SCNs.
+/// Returns the committed changes and DDL statements in SCN order. If two threads change the same
+/// row, their commits have different SCNs.
 fn events(simulation: &Simulation) -> Vec<Event> {
     let commits = simulation.history().into_iter().flat_map(|thread| thread.transactions);
     let changes = commits.flat_map(|commit| {
@@ -175,14 +177,14 @@ fn apply(tables: &mut Tables, change: CommittedChange) {
     }
 }
 
-/// Asserts that the history makes the tables of now of the first ones.
+/// Asserts that applying the history to the initial tables produces the current tables.
 fn leads_to_tables(settings: SimulationSettings) {
     let simulation = Simulation::at(settings, 1500);
     let applied = applied(&simulation);
     for (table, mut rows) in simulation.tables_now() {
         let table = table.to_string();
         let mut replayed: Vec<_> = applied[&table].values().cloned().collect();
-        // Columns that came later are NULL in older rows, and dropped ones are in none.
+        // Added columns are NULL in older rows, and dropped columns are in no row.
         for (row, now) in replayed.iter_mut().zip(std::iter::repeat(rows.first())) {
             let columns: BTreeSet<_> =
                 now.map(|now| now.keys().cloned().collect()).unwrap_or_default();
@@ -191,7 +193,7 @@ fn leads_to_tables(settings: SimulationSettings) {
                 row.entry(column).or_default();
             }
         }
-        // The value of an object that was changed in part is not known.
+        // The value of a partially changed LOB is unknown.
         replayed.sort_by_key(|row| key(&table, row));
         rows.sort_by_key(|row| key(&table, row));
         for (row, replayed) in rows.iter_mut().zip(&replayed) {

@@ -1,5 +1,5 @@
-//! Dead letters: rows and transactions that were not delivered because an operator asked for that, so that
-//! nothing is dropped unseen.
+//! Dead letters: records of the rows and transactions that were skipped as configured, so that
+//! nothing is dropped silently.
 
 use std::sync::Arc;
 
@@ -12,17 +12,17 @@ use crate::delivery::output::Delivery;
 use crate::schema::Layouts;
 use crate::{Change, Committed, OracleError, RedoPoint, RedoRow, TableName, TransactionKey};
 
-/// What stands for a text that may hold columns which are left out of records.
+/// Replacement for redo SQL that may contain excluded or masked columns.
 const WITHHELD: &str = "(withheld: the table has excluded or masked columns)";
 
-/// What was not delivered.
+/// The reason for a dead letter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DeadLetterKind {
     /// A row that cannot be decoded.
     DecodeError,
-    /// A row that LogMiner cannot give as a statement.
+    /// A row for which LogMiner cannot produce a statement.
     UnsupportedRow,
-    /// A transaction that was given up because of its age.
+    /// A transaction that was discarded because of its age.
     TransactionDiscarded,
 }
 
@@ -36,21 +36,22 @@ impl DeadLetterKind {
     }
 }
 
-/// What was not delivered, and why. Its texts are cut to 2,000 characters each when it is written.
+/// An undelivered row or transaction, with the reason. Each text is truncated to 2,000 characters
+/// when written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeadLetter {
-    /// See [`DeadLetterKind`].
     kind: DeadLetterKind,
-    /// Its transaction.
+    /// The affected transaction.
     key: TransactionKey,
     table: Option<TableName>,
     at: Option<RedoPoint>,
-    /// Further members, in order.
+    /// Additional JSON members, in output order.
     members: Vec<(&'static str, String)>,
 }
 
 impl DeadLetter {
-    /// A committed change that cannot be decoded. Where `has_excluded`, its text is withheld.
+    /// Creates the dead letter for a committed change that cannot be decoded. Its SQL is withheld
+    /// if `has_excluded` is true.
     pub(crate) fn change(
         committed: &Committed,
         change: &Change,
@@ -75,7 +76,8 @@ impl DeadLetter {
         }
     }
 
-    /// A row that LogMiner cannot give as a statement. Where `has_excluded`, its text is withheld.
+    /// Creates the dead letter for a row that LogMiner cannot express as a statement. Its SQL is
+    /// withheld if `has_excluded` is true.
     pub fn unsupported(row: &RedoRow, table: &TableName, has_excluded: bool) -> Self {
         let sql = row.sql_redo.as_deref();
         let sql = sql.map(|sql| if has_excluded { WITHHELD } else { sql });
@@ -94,8 +96,8 @@ impl DeadLetter {
         }
     }
 
-    /// A transaction that was given up after so many milliseconds, with so many changes from `first` to
-    /// `last`.
+    /// Creates the dead letter for a transaction discarded at age `age_ms`, whose changes range
+    /// from `first` to `last`.
     pub fn discarded(
         key: TransactionKey,
         (first, last): (RedoPoint, RedoPoint),
@@ -112,15 +114,15 @@ impl DeadLetter {
     }
 }
 
-/// Whether columns of the table of a change are left out of records; of a version that is not known, they
-/// may be.
+/// Returns true if the change's table has columns that are omitted from records, or if its version
+/// is unknown.
 pub(crate) fn has_excluded(layouts: &Layouts, change: &Change) -> bool {
     let version = layouts.numbered(&change.table, change.table_version);
     version.map_or(true, |version| layouts.has_excluded(version))
 }
 
 impl Delivery {
-    /// The record of a dead letter.
+    /// Builds the record for a dead letter.
     pub fn dead_letter(
         &self,
         letter: &DeadLetter,

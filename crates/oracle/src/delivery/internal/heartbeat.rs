@@ -1,5 +1,5 @@
-//! Heartbeats: positions of a database in which nothing that is captured changes. Nothing is written to the
-//! source for them.
+//! Heartbeats, which advance the position while no captured table changes. They need no write to
+//! the source database.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,23 +12,23 @@ use super::record::{Object, server_key};
 use crate::Scn;
 use crate::delivery::output::Delivery;
 
-/// Why there is a heartbeat.
+/// The reason for a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HeartbeatReason {
-    /// The task starts: its position is stored before any change.
+    /// The task is starting and stores its position before any change.
     Start,
     /// Nothing was delivered for a while.
     Quiet,
 }
 
-/// A heartbeat.
+/// The content of a heartbeat record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Heartbeat {
-    /// Why.
+    /// The reason for this heartbeat.
     pub reason: HeartbeatReason,
-    /// From where redo is read again after a restart.
+    /// The SCN from which a restart would read redo.
     pub resume: Scn,
-    /// Up to where redo was read, if any was.
+    /// The SCN up to which redo has been mined, or `None` if nothing has been mined.
     pub mined_to: Option<Scn>,
 }
 
@@ -63,7 +63,7 @@ impl Delivery {
         Some(SourceRecord { boundary: true, ..self.records.side(topic, values, position) })
     }
 
-    /// The record of a heartbeat.
+    /// Builds the record for a heartbeat.
     pub fn heartbeat(
         &self,
         heartbeat: &Heartbeat,

@@ -1,4 +1,4 @@
-//! What happened to the connector, for operators and their programs. Never a value of a row.
+//! Operational events for operators and monitoring programs. They never contain row values.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::record::{Object, cut, server_key};
 use crate::delivery::output::Delivery;
 use crate::{Change, Committed, OracleError, Scn};
 
-/// What an event tells.
+/// The type of an operational event.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum OpsKind {
     /// The task has started.
@@ -19,31 +19,31 @@ pub enum OpsKind {
     Stop,
     /// A DDL was read.
     DdlSeen,
-    /// A DDL gave a table another layout.
+    /// A DDL changed a table's layout.
     DdlApplied,
-    /// A step was read again with a dictionary of its time.
+    /// A mining step was repeated with the dictionary that matches its redo.
     DictionaryReplay,
-    /// A dictionary was built into the redo, or could not be.
+    /// A dictionary build into the redo succeeded or failed.
     DictionaryBuild,
-    /// A table is captured from here on.
+    /// Capture of a table has started.
     TableAdded,
-    /// A table is captured no more.
+    /// A table is no longer captured.
     TableRemoved,
-    /// Sessions were opened again.
+    /// The database sessions were reopened.
     Reconnected,
-    /// A row that LogMiner cannot give as a statement went to the dead letters.
+    /// A row that LogMiner cannot express as a statement was sent to the dead letter topic.
     UnsupportedRow,
-    /// A row that cannot be decoded went to the dead letters.
+    /// An undecodable row was sent to the dead letter topic.
     DecodeErrorDlq,
-    /// A transaction was given up because of its age.
+    /// A transaction was discarded because of its age.
     TransactionDiscarded,
-    /// A transaction whose session is gone was given up.
+    /// A transaction was released because its session no longer exists.
     TransactionOrphanReleased,
-    /// A transaction is delivered in several of the log's.
+    /// A database transaction is split across several Kafka transactions.
     TransactionSplit,
-    /// A part of a snapshot is delivered.
+    /// A snapshot chunk has been delivered.
     SnapshotChunkDone,
-    /// A snapshot is delivered.
+    /// A snapshot is complete.
     SnapshotComplete,
     /// The answer to a signal.
     SignalAck,
@@ -54,7 +54,7 @@ pub enum OpsKind {
 }
 
 impl OpsKind {
-    /// Its name in the record.
+    /// Returns the event type's name as written in the record.
     pub const fn text(self) -> &'static str {
         match self {
             Self::Startup => "startup",
@@ -80,22 +80,22 @@ impl OpsKind {
     }
 }
 
-/// An event. Its texts are cut to 2,000 characters each when it is written.
+/// An operational event. Each text is truncated to 2,000 characters when written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpsEvent {
-    /// See [`OpsKind`].
+    /// The event type.
     pub kind: OpsKind,
-    /// What there is to say, by name.
+    /// The event's details, as names and values.
     pub details: Vec<(&'static str, String)>,
 }
 
 impl OpsEvent {
-    /// An event with these details.
+    /// Creates an event with these details.
     pub const fn new(kind: OpsKind, details: Vec<(&'static str, String)>) -> Self {
         Self { kind, details }
     }
 
-    /// Key and value of its record.
+    /// Returns the key and value of the event's record.
     pub(crate) fn encode(&self, server: &str, resume: Option<Scn>, now_ms: i64) -> (Bytes, Bytes) {
         let resume = resume.map(|scn| scn.to_string());
         let details = self.details.iter();
@@ -133,7 +133,7 @@ impl OpsEvent {
         }
     }
 
-    /// The task stops.
+    /// Creates the event for a task that stops with `error`.
     pub fn stop(error: &OracleError) -> Self {
         let details = vec![
             ("code", error.code.to_string()),
@@ -143,7 +143,7 @@ impl OpsEvent {
         Self::new(OpsKind::Stop, details)
     }
 
-    /// A transaction is cut for the first time, behind so many changes.
+    /// Creates the event for the first split of a transaction, after `changes` changes.
     pub(crate) fn split(committed: &Committed, changes: u64) -> Self {
         let details = vec![
             ("xid", committed.key.to_string()),
@@ -154,7 +154,7 @@ impl OpsEvent {
         Self::new(OpsKind::TransactionSplit, details)
     }
 
-    /// A change went to the dead letters.
+    /// Creates the event for a change that was sent to the dead letter topic.
     pub(crate) fn dead_letter(committed: &Committed, change: &Change, error: &OracleError) -> Self {
         let details = vec![
             ("table", change.table.to_string()),
@@ -167,8 +167,8 @@ impl OpsEvent {
 }
 
 impl Delivery {
-    /// The record of an event; `resume` is from where redo is read again after a restart, where that is
-    /// known.
+    /// Logs an event and returns its record. `resume` is the SCN from which a restart would read
+    /// redo, if known.
     pub fn ops(
         &self,
         event: &OpsEvent,

@@ -1,12 +1,13 @@
-//! The engine's own records: JSON without schema, on topics of one partition, outside of transactions.
+//! Encoding of the connector's internal records: schemaless JSON on single-partition topics,
+//! outside source transactions.
 
 use bytes::Bytes;
 use highwater_connector::Json;
 
-/// Longest text in such a record, in characters.
+/// Maximum length of a string in an internal record, in characters.
 pub(crate) const LONGEST_TEXT: usize = 2_000;
 
-/// Writes the members of a JSON object, leaving out those that have no value.
+/// Builder of a JSON object that omits members without a value.
 #[derive(Debug, Default)]
 pub(crate) struct Object {
     json: Json,
@@ -21,13 +22,13 @@ impl Object {
         &mut self.json
     }
 
-    /// A text, cut to [`LONGEST_TEXT`].
+    /// Adds a string member, truncated to [`LONGEST_TEXT`].
     pub(crate) fn text(mut self, name: &str, text: &str) -> Self {
         self.name(name).string(cut(text));
         self
     }
 
-    /// A text, if there is one.
+    /// Adds a string member if `text` is `Some`.
     pub(crate) fn optional(self, name: &str, text: Option<&str>) -> Self {
         match text {
             Some(text) => self.text(name, text),
@@ -35,13 +36,13 @@ impl Object {
         }
     }
 
-    /// A number that 53 bits hold.
+    /// Adds a number member. The value must fit in 53 bits.
     pub(crate) fn number(mut self, name: &str, number: i64) -> Self {
         self.name(name).int(i128::from(number));
         self
     }
 
-    /// JSON.
+    /// Adds a member whose value is already JSON.
     pub(crate) fn json(mut self, name: &str, json: &[u8]) -> Self {
         let json = String::from_utf8_lossy(json);
         self.name(name).raw(&json);
@@ -58,7 +59,7 @@ pub(super) fn cut(text: &str) -> &str {
     text.char_indices().nth(LONGEST_TEXT).map_or(text, |(end, _)| text.get(..end).unwrap_or(text))
 }
 
-/// The key of records that tell of the whole connector.
+/// Returns the key for records that concern the whole connector.
 pub(crate) fn server_key(server: &str) -> Bytes {
     Object::default().text("server", server).close()
 }

@@ -1,4 +1,4 @@
-//! Records under Debezium's keys.
+//! Tests of records under Debezium's configuration keys.
 
 use highwater_cdc::encode::JSON_CONVERTER;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
@@ -22,7 +22,7 @@ fn with(more: Pairs<'_>) -> Output {
     Output { debezium: Settings::new(&config).unwrap().debezium, ..per_table() }
 }
 
-/// Inserts a literal into the column NAME, which gets this type.
+/// Inserts a literal into the column `NAME`, whose type is `declared`.
 fn insert(more: Pairs<'_>, declared: &str, literal: &str) -> Result<SourceRecord, OracleError> {
     let mut version = sample::version(&["ID", "NAME"]);
     let mut parts = declared.split(',');

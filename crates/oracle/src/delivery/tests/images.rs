@@ -1,4 +1,4 @@
-//! The row before and after.
+//! Tests of before and after images.
 
 use highwater_connector::ColumnStates;
 

@@ -1,4 +1,4 @@
-//! Heartbeats, events and dead letters.
+//! Tests of heartbeats, operational events and dead letters.
 
 use serde_json::json;
 

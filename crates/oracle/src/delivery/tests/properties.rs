@@ -1,4 +1,4 @@
-//! Whatever the values, what is written is JSON and reads back.
+//! Property tests: any values produce valid JSON that parses back to the same values.
 
 use proptest::prelude::*;
 
@@ -19,7 +19,7 @@ fn literals((id, name, pay): &Row) -> [(&'static str, Option<String>); 3] {
     [
         ("ID", Some(quoted(&(id % 100_000).to_string()))),
         ("NAME", name.as_deref().map(quoted)),
-        // Two digits behind the point, as LogMiner writes them: without a zero in front.
+        // Two fractional digits, written without a leading zero as LogMiner does.
         ("PAY", pay.map(|pay| quoted(&format!("{pay}.25").replace("0.25", ".25")))),
     ]
 }
@@ -37,7 +37,7 @@ fn image((id, name, pay): &Row) -> Value {
         "ID": id % 100_000,
         "NAME": name,
         "PAY": pay.map(|pay| {
-            // What the text above is worth, spelled as a decimal.
+            // The canonical decimal form of the literal above.
             let text = format!("{pay}.25").replace("0.25", ".25");
             match text.strip_prefix("-.").map(|rest| format!("-0.{rest}")) {
                 Some(text) => text,
@@ -50,7 +50,7 @@ fn image((id, name, pay): &Row) -> Value {
 
 const COLUMNS: [&str; 3] = ["ID", "NAME", "PAY"];
 
-/// A change of each kind, by number.
+/// Returns an insert (0), an update (1), a key change (2) or a delete.
 fn kind(number: u8, at: u32) -> Change {
     let (verb, sql) = match number {
         0 => (Verb::Insert, r#"insert into "HR"."EMP"("ID") values ('1')"#),
@@ -80,8 +80,8 @@ proptest! {
         prop_assert_eq!(&value(&deleted)["before"], &image(&before));
     }
 
-    /// Wherever a run ends, whatever of it was stored, nothing is lost, and what is repeated is what was
-    /// not safe: the parts of a change together.
+    /// A restart after any record loses nothing. It repeats only records that the stored position
+    /// does not cover, with all parts of a change together.
     // dbz-2544
     #[test]
     fn exactly_the_rest_comes_again(
@@ -119,7 +119,7 @@ proptest! {
         prop_assert!(places.is_sorted_by(|a, b| a < b), "{places:?}");
     }
 
-    /// Names are the user's own, too.
+    /// Column names are user input too.
     #[test]
     fn any_name_is_read_back(names in prop::collection::hash_set("[^\"\u{0}]{1,12}", 2..5)) {
         let names: Vec<String> = names.into_iter().collect();
@@ -138,7 +138,7 @@ proptest! {
         prop_assert_eq!(members, expected);
     }
 
-    /// No text makes it panic, and none is taken for a row in part.
+    /// Arbitrary SQL causes no panic, and never yields both records and an error.
     #[test]
     fn no_text_makes_it_panic(sql in ".{0,60}", locator in any::<bool>()) {
         let mut change = change(Verb::Update, 0x20, &sql, vec![]);

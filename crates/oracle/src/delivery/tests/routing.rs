@@ -28,7 +28,7 @@ fn key(id: u32) -> Bytes {
     Bytes::from(format!(r#"{{"ID":{id}}}"#))
 }
 
-/// Of a record: event, part, op, key, other key, position, boundary.
+/// Summary of a record: event index, part, op, key, other key, position and boundary.
 type Seen = (u64, u32, String, Option<Bytes>, Option<OtherKey>, i64, bool);
 
 fn seen(record: &SourceRecord) -> Seen {
@@ -38,7 +38,7 @@ fn seen(record: &SourceRecord) -> Seen {
     (hw.index, hw.part, op, key, other_key, safe(record), record.boundary)
 }
 
-// dbz-2544: a stop between the three brings them again, the tombstone, too.
+// dbz-2544: a stop between the three records repeats all of them, including the tombstone.
 #[test]
 fn on_the_topic_of_a_table_a_changed_key_is_three_records_that_are_safe_together() {
     let records = records(per_table(), sample::version(&["ID", "NAME"]), history());
@@ -167,7 +167,7 @@ fn headers_say_where_a_change_stands() {
         ("cdc.schema_version", "1"),
     ]
     .map(|(name, value)| (name, value.to_owned()));
-    // All parts of an event, its tombstone too.
+    // All parts of an event have the same headers, including its tombstone.
     for record in &records[2..5] {
         assert_eq!(headers(record), expected);
     }

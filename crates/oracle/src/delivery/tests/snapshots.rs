@@ -1,4 +1,4 @@
-//! Rows of snapshots and the marks around them.
+//! Tests of snapshot rows and their begin and end markers.
 
 use super::*;
 use crate::delivery::{SnapshotEdge, SnapshotMark, SnapshotRow, SnapshotTable};

@@ -1,4 +1,4 @@
-//! Transactions that are split, and changes that go to the dead letters.
+//! Tests of split transactions and of changes sent to the dead letter topic.
 
 use super::*;
 use crate::Code;
@@ -15,7 +15,7 @@ fn limited(records: u64, bytes: u64) -> Output {
     Output { split: SplitLimits { records, bytes }, ..trail() }
 }
 
-/// Of each record: topic, boundary, whether it says that it is split, and what is safe with it.
+/// Returns each record's topic, boundary flag, `cdc.split` header and number of covered changes.
 fn seen(records: &[SourceRecord]) -> Vec<(&str, bool, bool, i64)> {
     let is_split = |record: &SourceRecord| {
         record.headers.iter().any(|(name, value)| *name == "cdc.split" && &value[..] == b"true")
@@ -34,7 +34,7 @@ fn a_large_transaction_is_cut_behind_whole_changes_and_says_so() {
     let expected = [
         ("shop", false, true, 1),
         ("shop", false, true, 2),
-        // The first cut is told, and the cut stands behind that.
+        // The first split is reported in an event, and the boundary follows that event.
         (ops, true, false, 2),
         ("shop", false, true, 3),
         ("shop", true, true, 4),
@@ -109,7 +109,8 @@ fn a_dead_letter_stands_in_the_place_of_its_change() {
     assert_eq!((&letter["exception"], &letter["user"]), (&"CDC-3001".into(), &"HR".into()));
     assert_eq!(json(&records[1].key).to_string(), r#"{"server":"shop","xid":"5.12.614"}"#);
     assert!(!value(&records[2]).to_string().contains("secret"));
-    // The last change of a transaction makes all of it safe, delivered or not.
+    // The last change's position covers the whole transaction, even if that change is a dead
+    // letter.
     let (records, _) = delivered(output(), &layouts, with_a_bad_one(2), 0);
     assert_eq!(
         seen(&records)[2..],

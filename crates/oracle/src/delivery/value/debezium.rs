@@ -8,7 +8,7 @@ use super::temporal::BC;
 use crate::ColumnLayout;
 use crate::schema::ColumnType;
 
-/// How a column's text is rewritten into the syntax of its [`LogicalType`].
+/// A rewrite of a column's text into the syntax of its [`LogicalType`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rewrite {
     /// A decimal gets exactly this many fractional digits.
@@ -113,7 +113,7 @@ impl Rewrite {
     }
 }
 
-/// ISO 8601 counts 1 BC as the year 0, and 2 BC as the year -1.
+/// Converts a BC date to ISO 8601, which counts 1 BC as the year 0 and 2 BC as the year -1.
 fn iso_day_before_christ(day: &str) -> Option<String> {
     let (year, rest) = day.split_once('-')?;
     let year = year.parse::<u32>().ok()?.checked_sub(1)?;

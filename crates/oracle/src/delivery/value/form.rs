@@ -1,5 +1,5 @@
-//! What the values of a column become: the source's text, or a JSON number where the type is one of whole
-//! or floating-point numbers.
+//! Output forms of column values: the source's text, or a JSON number for integer and
+//! floating-point types.
 
 use std::borrow::Cow;
 
@@ -47,7 +47,7 @@ pub enum Form {
     Unread,
 }
 
-/// A literal that no value of its column is written as. It does not quote the literal.
+/// The reason why a literal is not a valid value of its column. It never quotes the literal.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Misfit {
     #[error("the value was unexpectedly written as {0}")]
@@ -63,7 +63,7 @@ pub(crate) enum Misfit {
 }
 
 impl Form {
-    /// The form of a column.
+    /// Returns the form for a column's type.
     pub fn of(column: &ColumnLayout) -> Self {
         use ColumnType as T;
         match column.column_type() {
@@ -87,7 +87,7 @@ impl Form {
         }
     }
 
-    /// The JSON primitive of its values, as table descriptions name it.
+    /// Returns the JSON type of the values, as table descriptions name it.
     pub const fn json_type(self) -> &'static str {
         match self {
             Self::Integer | Self::Float => "number",
@@ -95,7 +95,8 @@ impl Form {
         }
     }
 
-    /// Whether its values are stored apart from the row, so that images may lack them.
+    /// Returns true for large objects, which are stored outside the row and may be missing from
+    /// images.
     pub const fn is_large(self) -> bool {
         matches!(self, Self::Clob | Self::Blob | Self::Xml)
     }
@@ -118,10 +119,10 @@ impl Form {
         }
     }
 
-    /// Returns a literal's value, in the one spelling that each value has.
+    /// Returns a literal's value in its canonical form.
     ///
     /// # Errors
-    /// When the literal is not a value of this type.
+    /// Fails if the literal is not a value of this type.
     #[inline(always)]
     pub(crate) fn cell<'a>(
         self,
@@ -149,7 +150,7 @@ impl Form {
             }
             (Self::Blob, L::EmptyBlob) => return Ok(Cell::Bytes(&[])),
             (Self::Clob, L::EmptyClob) => Some(""),
-            // The literal is a stand-in for a value that is written in pieces.
+            // The literal is a placeholder for a value that is written in pieces.
             (Self::Xml, _) | (Self::Text, L::EmptyClob) => return Ok(Cell::Unavailable),
             (Self::Date, L::Date { mask, .. }) if !temporal::is_mask(mask, DATE_MASK) => {
                 return Err(Misfit::Mask(mask.chars().take(64).collect()));
@@ -187,7 +188,7 @@ fn bytes<'a>(hex: &str, out: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     base16ct::mixed::decode(hex, out).ok()
 }
 
-/// What a literal is, in words of SQL.
+/// Returns the SQL name of a literal's kind, for error messages.
 const fn kind(literal: &Literal<'_>) -> &'static str {
     match literal {
         Literal::Null => "NULL",

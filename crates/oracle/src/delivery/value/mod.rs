@@ -1,4 +1,4 @@
-//! Checks LogMiner's literals, and gives each value one spelling.
+//! Validates LogMiner's literals and converts each value to a canonical form.
 
 pub(crate) mod debezium;
 pub(crate) mod form;

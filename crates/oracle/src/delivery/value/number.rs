@@ -1,12 +1,12 @@
-//! Numbers in one spelling a value: LogMiner, TO_CHAR and a driver may write `.5`, `0.5` and `5E-1` for one
-//! number, and a key must be the same text in all of them.
+//! Canonical text for numbers. LogMiner, `TO_CHAR` and a driver may write one number as `.5`, `0.5`
+//! and `5E-1`, but a key must have the same text in each case.
 
 use std::borrow::Cow;
 
-/// Greatest exponent that is written out; a NUMBER has up to 126.
+/// Largest exponent that is expanded into digits. A NUMBER's exponent is at most 126.
 const LONGEST_EXPONENT: i32 = 200;
 
-/// Digits around a point, and the power of ten behind them.
+/// The parts of a number's text: sign, integer digits, fractional digits and exponent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Written<'a> {
     is_negative: bool,
@@ -45,8 +45,8 @@ fn is_exponent(text: &str) -> bool {
     !digits.is_empty() && are_digits(digits)
 }
 
-/// A NUMBER in plain digits, without zeros that say nothing. `None` for what is no decimal number, or has
-/// an exponent that no NUMBER has.
+/// Returns a NUMBER in plain notation without redundant zeros. Returns `None` if the text is not a
+/// decimal number or its exponent is out of range.
 pub(crate) fn decimal(text: &str) -> Option<Cow<'_, str>> {
     if is_plain(text.as_bytes()) {
         return Some(Cow::Borrowed(text));
@@ -57,7 +57,7 @@ pub(crate) fn decimal(text: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(plain(&written, isize::try_from(exponent).ok()?)))
 }
 
-/// A NUMBER that is whole, likewise.
+/// Returns an integer NUMBER in plain notation, or `None` if the text is not an integer.
 pub(crate) fn integer(text: &str) -> Option<Cow<'_, str>> {
     if matches!(text.as_bytes(), [b'1'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit)) {
         return Some(Cow::Borrowed(text));
@@ -65,7 +65,7 @@ pub(crate) fn integer(text: &str) -> Option<Cow<'_, str>> {
     decimal(text).filter(|plain| !plain.contains('.'))
 }
 
-/// Whether a text is already in the one spelling.
+/// Returns true if the text is already canonical.
 fn is_plain(text: &[u8]) -> bool {
     let (is_negative, unsigned) = match text {
         [b'-', unsigned @ ..] => (true, unsigned),
@@ -95,7 +95,7 @@ fn plain(written: &Written<'_>, exponent: isize) -> String {
     if significant.is_empty() {
         return "0".to_owned();
     }
-    // How many of the significant digits stand before the point.
+    // The number of significant digits before the decimal point.
     let point = written.whole.len().cast_signed() + exponent - leading.cast_signed();
     let sign = written.sign();
     match usize::try_from(point) {
@@ -126,7 +126,8 @@ pub(crate) fn float<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     Some(out)
 }
 
-/// No manual says how LogMiner spells these, so every spelling that Oracle's functions take is known.
+/// Recognizes NaN and the infinities. LogMiner's spelling is undocumented, so every spelling that
+/// Oracle's functions accept is recognized.
 fn special(text: &str) -> Option<&'static str> {
     let (sign, name) = match text.strip_prefix(['+', '-']) {
         Some(name) => (text.starts_with('-'), name),
@@ -225,7 +226,7 @@ mod tests {
         assert_eq!(written("1e"), None);
     }
 
-    /// What a text of digits is worth: its digits, and where its point stands.
+    /// Returns the value of a number's text as sign, significant digits and scale.
     fn worth(text: &str) -> (bool, String, i64) {
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let exponent: i64 = exponent.parse().unwrap();

@@ -1,5 +1,5 @@
-//! Dates, timestamps and intervals: their text is checked and written in one spelling a value, never
-//! converted. A DATE keeps its wall clock, as it has no zone.
+//! Dates, timestamps and intervals. Their text is validated and made canonical, but never
+//! converted. A DATE has no time zone, so it keeps its wall-clock time.
 
 /// `NLS_DATE_FORMAT` of every session. Other masks lose the era, the century or the time of day.
 pub const DATE_MASK: &str = "SYYYY-MM-DD HH24:MI:SS";
@@ -86,7 +86,7 @@ fn joined<'a>(parts: &[&str], out: &'a mut String) -> &'a str {
     out
 }
 
-/// Shape of a date with its time of day: a zero stands for any digit.
+/// Pattern of a date and time. A zero matches any digit.
 const SECONDS: [u8; 19] = *b"0000-00-00 00:00:00";
 
 fn fits(text: &str, shape: &str) -> bool {
@@ -98,13 +98,14 @@ const fn fit(byte: u8, wanted: u8) -> bool {
     if wanted == b'0' { byte.is_ascii_digit() } else { byte == wanted }
 }
 
-/// Whether this is a date with its time of day. All bytes are looked at, without a branch.
+/// Returns true if the text is a date and time. Checks all bytes without branching.
 fn is_moment(text: &[u8]) -> bool {
     let Ok(text) = <&[u8; SECONDS.len()]>::try_from(text) else { return false };
     text.iter().zip(SECONDS).fold(true, |fits, (byte, wanted)| fits & fit(*byte, wanted))
 }
 
-/// What stands before a fraction, and the fraction with its point; empty when it is zero.
+/// Splits text at the decimal point. The fraction includes the point but no trailing zeros, and is
+/// empty if it is zero.
 fn fraction(text: &str) -> Option<(&str, &str)> {
     let Some(point) = text.bytes().position(|byte| byte == b'.') else { return Some((text, "")) };
     let (before, fraction) = text.split_at_checked(point)?;
@@ -116,7 +117,7 @@ fn fraction(text: &str) -> Option<(&str, &str)> {
     is_fraction.then_some((before, fraction.get(..end)?))
 }
 
-/// The sign that an interval is written with, and the rest. An interval of zero has none.
+/// Splits an interval into its canonical sign and the rest. A zero interval has no sign.
 fn signed(text: &str) -> (&'static str, &str) {
     match text.strip_prefix('-') {
         Some(unsigned) if unsigned.bytes().any(|byte| matches!(byte, b'1'..=b'9')) => {
@@ -127,7 +128,7 @@ fn signed(text: &str) -> (&'static str, &str) {
     }
 }
 
-/// Years and days have up to nine digits.
+/// Returns true for one to nine digits, the range of an interval's years or days.
 fn is_count(digits: &str) -> bool {
     (1..=9).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -1,5 +1,5 @@
-//! Which logs hold the redo after the cursor: one copy of each, without a hole, for every thread that
-//! may have written some.
+//! Selects the logs that hold the redo after the cursor: one copy of each, without gaps, for every
+//! thread that may have written redo.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,65 +10,68 @@ use crate::{Code, Cursor, Marks, OracleError, RedoThread, Scn};
 use crate::mining::failure::MiningError;
 use crate::mining::settings::CaptureMode;
 
-/// The logs of one thread, one copy a sequence, by sequence and without a hole.
+/// The logs of one thread in sequence order, with one copy per sequence and no gaps.
 pub type ThreadLogs = Vec<RedoLog>;
 
-/// What is asked of an inventory.
+/// The inputs for selecting logs.
 #[derive(Clone, Copy, Debug)]
 pub struct Need<'a> {
-    /// From where logs are needed.
+    /// The cursor from which logs are needed.
     pub cursor: &'a Cursor,
-    /// The database's threads. They have to be read before the logs are listed, and after the current
-    /// SCN: a thread that was closed then has all its redo up to that SCN in ended logs.
+    /// The database's threads. They must be read after the current SCN and before the logs are
+    /// listed. A thread seen as closed then has all its redo up to that SCN in completed logs.
     pub threads: &'a [ThreadState],
-    /// Which logs are mined.
+    /// The capture mode, which decides whether online logs are mined.
     pub capture: CaptureMode,
-    /// Whether `is_open` of a thread can be believed. A standby's control file does not say which
+    /// Whether the threads' `is_open` is reliable. A standby's control file does not record which
     /// instances of the primary are up.
     pub knows_open: bool,
 }
 
 /// The logs that hold the redo after the cursor.
 ///
-/// A thread takes part when it is enabled, or when it has logs after the cursor: redo that a thread
-/// wrote before it was disabled is redo still. An open thread goes on behind its newest log, so
-/// nothing is known beyond that log's end. A thread that is closed or disabled writes nothing: when
-/// its last log was read, it holds back nobody. When it opens again it writes a new log, whose
-/// sequence follows the last one; [`choose`] accepts it as the next only if nothing lies between.
+/// A thread is included if it is enabled, or if it has logs after the cursor from before it was
+/// disabled. An open thread continues after its newest listed log, so nothing is known beyond that
+/// log's end. A closed or disabled thread writes nothing, so it stops limiting the others once its
+/// last log is read. When it reopens, it writes a log with the next sequence number; [`choose`]
+/// accepts that log only if none is missing in between.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Inventory {
     /// Logs after the cursor, by thread.
     pub threads: BTreeMap<RedoThread, ThreadLogs>,
-    /// First SCN of which some thread's log is not listed yet; [`Scn::MAX`] where all are, those being
-    /// written among them.
+    /// The first SCN for which some thread's log is not listed yet. [`Scn::MAX`] if all logs are
+    /// listed, including the current ones.
     pub horizon: Scn,
 }
 
-/// Where the log before a given one of its thread ended, as far as the catalog knows.
+/// Callback that returns the end SCN of the preceding log in the same thread, if the catalog lists
+/// it.
 pub type EndBefore<'a> = &'a mut dyn FnMut(&RedoLog) -> Result<Option<Scn>, SessionError>;
 
 impl Inventory {
-    /// Up to where every thread's redo is whole, so that a step may end there. Where a log goes on
-    /// beyond the horizon, that is its beginning: rows in its middle could be hidden by the end of the
-    /// range, and later ones of the same log not.
+    /// Returns the SCN up to which the redo of all threads is complete, so that a step may end
+    /// there.
+    ///
+    /// If a log extends beyond the horizon, returns the start of that log. Otherwise the end of the
+    /// range could hide rows in the middle of the log while showing later ones.
     pub fn settled(&self) -> Scn {
         let beyond = |log: &&RedoLog| log.first < self.horizon && self.horizon < log.next;
         let begins = self.logs().filter(beyond).map(|log| log.first);
         begins.min().unwrap_or(self.horizon)
     }
 
-    /// All logs, by thread and sequence.
+    /// Returns all logs, ordered by thread and sequence.
     pub fn logs(&self) -> impl Iterator<Item = &RedoLog> {
         self.threads.values().flatten()
     }
 }
 
-/// Chooses among the logs that a database lists. Archived copies are preferred, and any copy to one
-/// that the catalog calls purged.
+/// Selects the needed logs among those listed. Archived copies are preferred to online ones, and
+/// purged copies come last.
 ///
 /// # Errors
-/// CDC-2002 for a log whose only copies are purged; CDC-2001 for logs that are missing, between others
-/// or before a thread's first.
+/// Fails with CDC-2002 if all copies of a log are purged, and with CDC-2001 if logs are missing
+/// between others or before a thread's first.
 pub fn choose(
     listed: &[RedoLog],
     need: &Need<'_>,
@@ -89,7 +92,7 @@ pub fn choose(
     Ok(Inventory { threads, horizon })
 }
 
-/// For each enabled thread the first SCN from which its logs can be read without a hole.
+/// Returns, for each enabled thread, the first SCN from which its logs can be read without a gap.
 pub fn oldest(
     listed: &[RedoLog],
     threads: &[ThreadState],
@@ -101,7 +104,7 @@ pub fn oldest(
         .collect()
 }
 
-/// The beginning of the oldest log behind which none is missing.
+/// Returns the first SCN of the oldest log after which no log is missing.
 fn first_whole(copies: &BTreeMap<u64, &RedoLog>) -> Option<Scn> {
     let mut oldest: Option<&RedoLog> = None;
     for log in copies.values().rev() {
@@ -120,14 +123,15 @@ fn taking_part(listed: &[RedoLog], need: &Need<'_>) -> BTreeSet<RedoThread> {
     enabled.chain(with_redo.map(|log| log.thread)).collect()
 }
 
-/// Whether a log makes its thread take part, enabled or not. The last log of a thread that was disabled
-/// long ago may be listed as one without an end; it counts only where the thread was read before.
+/// Returns true if a log requires its thread to be included, even if the thread is disabled. The
+/// last log of a thread disabled long ago may be listed without an end SCN. Such a log counts only
+/// if the thread was read before.
 fn holds_redo(log: &RedoLog, cursor: &Cursor) -> bool {
     let was_read = matches!(&cursor.marks, Marks::Threads(it) if it.contains_key(&log.thread));
     log.next > cursor.scn && (log.next != Scn::MAX || was_read)
 }
 
-/// The best copy of each sequence.
+/// Returns the best copy of each log sequence.
 fn copies(listed: &[RedoLog], thread: RedoThread, capture: CaptureMode) -> BTreeMap<u64, &RedoLog> {
     let mut best: BTreeMap<u64, &RedoLog> = BTreeMap::new();
     let is_read = |log: &&RedoLog| capture == CaptureMode::Online || log.place != LogPlace::Online;
@@ -152,8 +156,9 @@ const fn is_purged(log: &RedoLog) -> bool {
     matches!(log.place, LogPlace::Archived { is_purged: true })
 }
 
-/// Logs that end after the cursor. One that ends just there is read again if its thread's mark lies
-/// in it: it may have ended at the very SCN up to which it was read while it was written.
+/// Returns the logs that end after the cursor. A log that ends exactly at the cursor is reread if
+/// its thread's mark is in it, because it may have been read up to that SCN while it was still
+/// being written.
 fn needed(copies: BTreeMap<u64, &RedoLog>, thread: RedoThread, cursor: &Cursor) -> ThreadLogs {
     let marked = cursor.mark(thread).map(|mark| mark.sequence);
     let is_needed = |log: &&RedoLog| {
@@ -168,7 +173,7 @@ fn check_copies(logs: &[RedoLog]) -> Result<(), OracleError> {
     purged.map_or(Ok(()), |log| Err(purged_error(log)))
 }
 
-/// CDC-2002 for a log that is needed and gone.
+/// Returns CDC-2002 for a needed log that was deleted.
 fn purged_error(log: &RedoLog) -> OracleError {
     OracleError::new(
         Code::LogPurged,
@@ -189,9 +194,9 @@ fn purged_error(log: &RedoLog) -> OracleError {
     )
 }
 
-/// A thread's first log has to begin at or before the cursor, or be the one that the thread's mark lies
-/// in, or follow one that ended before the cursor: then the thread was closed in between. The first log
-/// of all has none before it.
+/// Checks that no log is missing before a thread's first one. That log must begin at or before the
+/// cursor, contain the thread's mark, have sequence 1, or follow a log that ended by the cursor. In
+/// the last case, the thread was closed in between.
 fn check_begin(
     logs: &[RedoLog],
     cursor: &Cursor,
@@ -232,7 +237,7 @@ fn sequences(from: u64, to: u64) -> String {
     }
 }
 
-/// CDC-2001.
+/// Returns CDC-2001 for missing logs.
 fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError {
     OracleError::new(
         Code::LogGap,
@@ -248,14 +253,14 @@ fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError 
     )
 }
 
-/// First SCN of which the thread's log is not listed.
+/// Returns the first SCN for which the thread's log is not listed.
 fn end_of(thread: RedoThread, logs: &[RedoLog], listed: &[RedoLog], need: &Need<'_>) -> Scn {
     let newest = logs.last();
     let end = newest.map_or(need.cursor.scn, |log| log.next);
     let state = need.threads.iter().find(|state| state.thread == thread);
     let is_enabled = state.is_some_and(|state| state.is_enabled);
     let goes_on = is_enabled && state.is_some_and(|it| it.is_open || !need.knows_open);
-    // Of a thread that is read from the archive alone, the last logs may still be online.
+    // In archive-only mode, a thread's last logs may still be online.
     let is_behind = |log: &RedoLog| {
         log.thread == thread
             && log.next > need.cursor.scn

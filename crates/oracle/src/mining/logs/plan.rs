@@ -1,31 +1,35 @@
-//! What one step reads.
+//! The logs and SCN range of one mining step.
 
 use crate::session::{Dictionary, MiningStart, RedoLog};
 use crate::{Cursor, Scn};
 
 use super::inventory::Inventory;
 
-/// What one step reads: of each thread, the rows in front of the first one whose SCN is at or above
-/// `until`. What is behind that row waits, whatever its SCN, so that a thread is always read in the
-/// order of its log: its commits are delivered in that order, and its mark leaves nothing out.
+/// The logs and SCN range of one mining step.
 ///
-/// That needs a look at every row up to there, those above `until` among them. A range that ended at
-/// `until` would hide them and show late ones behind. So every log that goes on beyond `until` is mined
-/// to its end, where by its own nature it holds no row of a higher SCN.
+/// In each thread, the step takes the rows before the first row whose SCN is at or above `until`.
+/// Later rows wait, whatever their SCN. Each thread is thus read in log order: its commits are
+/// delivered in that order, and its mark skips nothing.
+///
+/// Finding that row requires seeing rows above `until`. A range that ended at `until` would hide
+/// them but show late rows after them. Every log that extends beyond `until` is therefore mined to
+/// its end SCN, above which it has no rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
     /// First SCN of the next step.
     pub until: Scn,
-    /// First SCN that LogMiner is not asked for; [`Scn::MAX`] where a log is still being written.
+    /// Exclusive end of the range requested from LogMiner. [`Scn::MAX`] if a log is still being
+    /// written.
     pub mined_until: Scn,
-    /// First SCN that LogMiner is asked for.
+    /// Start of the range requested from LogMiner.
     pub start: Scn,
-    /// Logs that hold what is read.
+    /// The logs that cover the range.
     pub logs: Vec<RedoLog>,
 }
 
 impl Plan {
-    /// The step from the cursor up to `until`, which is not above what the inventory has settled.
+    /// Plans the step from the cursor up to `until`, which must not exceed the inventory's
+    /// `settled` SCN.
     pub fn new(inventory: &Inventory, cursor: &Cursor, until: Scn) -> Self {
         let goes_on = |log: &&RedoLog| log.first < until && until < log.next;
         let mined_until =
@@ -36,7 +40,7 @@ impl Plan {
         Self { until, mined_until, start, logs }
     }
 
-    /// What LogMiner is started over. In range mode it finds the logs itself.
+    /// Returns the parameters for starting LogMiner. In range mode, LogMiner finds the logs itself.
     pub fn mining_start(&self, is_range_mode: bool) -> MiningStart {
         let end = match self.mined_until {
             Scn::MAX => Scn::MAX,
@@ -47,8 +51,9 @@ impl Plan {
     }
 }
 
-/// Rows of a log have SCNs from its first one on, late ones too: a private strand is written to its log
-/// before the switch at the latest. So LogMiner begins where the oldest log does.
+/// Returns the SCN at which LogMiner starts: the beginning of the oldest log. No row in a log
+/// precedes the log's first SCN, because private strands are flushed at the log switch at the
+/// latest.
 fn start(logs: &[RedoLog], cursor: &Cursor) -> Scn {
     let first = logs.iter().map(|log| log.first).min();
     rule!("late.log_start", first.map_or(cursor.scn, |first| first.min(cursor.scn)) => cursor.scn)

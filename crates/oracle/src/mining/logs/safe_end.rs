@@ -1,23 +1,25 @@
-//! Up to which SCN a step may read.
+//! The upper SCN bound of a mining step.
 
 use crate::Scn;
 
 use super::inventory::Inventory;
 use crate::mining::settings::CaptureMode;
 
-/// First SCN that a step may not read. `current` is the current SCN, taken before threads and logs were
-/// listed; on a standby it says what is applied.
+/// Returns the first SCN that a step may not read. `current` is the current SCN, taken before the
+/// threads and logs were listed. On a standby it is the applied SCN.
 ///
-/// Online it is the current SCN. That bound is not there for completeness, as a row below it may reach
-/// its log later: in a private strand, or because the instance of another thread has not written it
-/// yet. Such a row has an address above everything that its thread's log has shown, rows are selected
-/// by address a thread, and so the next step sees it. The bound keeps the threads in step: a change
-/// that depends on one of another instance has a higher SCN, and its block was shipped only after the
-/// other's redo was on disk. So whatever a row below the bound depends on was on disk when the bound
-/// was taken, and is read in the same step, before it.
+/// In online mode, the bound is the current SCN. It does not ensure completeness: a row below it
+/// may reach its log later, from a private strand or from an instance that has not written it yet.
+/// Such a row has a higher address than any read from its thread, and rows are selected by address,
+/// so the next step sees it.
 ///
-/// From archived logs alone it is the least end of what the threads have archived. Redo of a standby
-/// is read only as far as it is applied: its dictionary knows nothing newer.
+/// The bound keeps the threads consistent. A change that depends on another instance's change has a
+/// higher SCN, and its block was shipped only after the other instance's redo was on disk. Every
+/// dependency of a row below the bound was therefore on disk when the bound was taken, and is read
+/// before that row, at the latest in the same step.
+///
+/// In archive-only mode, the bound is the lowest archived end among the threads. A standby's redo
+/// is read only as far as it is applied, because its dictionary knows nothing newer.
 pub fn safe_end(
     inventory: &Inventory,
     capture: CaptureMode,

@@ -1,4 +1,4 @@
-//! What the database says before a step: how far it is, which threads there are, which logs.
+//! Queries the current SCN, the threads and the logs before a mining step.
 
 use crate::session::{LogQuery, RedoLog, Session, SessionError};
 use crate::{Cursor, Scn};
@@ -8,19 +8,21 @@ use super::topology::{Topology, check_threads};
 use crate::mining::failure::MiningError;
 use crate::mining::settings::MiningSettings;
 
-/// What the database says before a step.
+/// The database's state before a mining step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Survey {
     /// The current SCN.
     pub current: Scn,
-    /// See [`Inventory`].
+    /// The logs that hold the redo after the cursor.
     pub inventory: Inventory,
 }
 
-/// Asks for the current SCN, then the threads, then the logs. The order matters, see [`Need::threads`].
+/// Queries the current SCN, then the threads, then the logs. The order matters; see
+/// [`Need::threads`].
 ///
 /// # Errors
-/// CDC-2001 and CDC-2002 for redo that is missing, CDC-5001 for a thread too many; else the session's.
+/// Fails with CDC-2001 or CDC-2002 if redo is missing, with CDC-5001 if too many threads are
+/// enabled, or with the session's error.
 pub fn survey(
     session: &mut dyn Session,
     settings: &MiningSettings,
@@ -36,8 +38,8 @@ pub fn survey(
         capture: settings.capture,
         knows_open: !topology.is_standby(),
     };
-    // Archived logs and online ones are two lists, read one after the other. A log that was archived,
-    // and its group overwritten, between the two reads is in neither: so a hole is looked at twice.
+    // Archived and online logs are listed by separate queries. A log that is archived and
+    // overwritten between them appears in neither, so a gap is checked a second time.
     let inventory = match look(session, topology, &need) {
         Err(MiningError::Stop(_)) => look(session, topology, &need)?,
         looked => looked?,
@@ -54,7 +56,7 @@ fn look(
     inventory::choose(&listed, need, &mut |log| end_before(session, topology, log))
 }
 
-/// Asks as far back as the catalog goes.
+/// Returns the end SCN of the log that precedes `log`, searching the whole catalog.
 fn end_before(
     session: &mut dyn Session,
     topology: &Topology,
@@ -67,7 +69,8 @@ fn end_before(
     Ok(older.iter().find(is_before).map(|older| older.next))
 }
 
-/// Online logs are listed even where they are not read: they tell what still waits for the archiver.
+/// Lists the logs in an SCN range. Online logs are included even if they are not mined, because
+/// they show what still waits for the archiver.
 pub(crate) fn list(
     session: &mut dyn Session,
     topology: &Topology,

@@ -1,4 +1,4 @@
-//! Whether a database is the one that a position belongs to, and of a shape that is captured.
+//! Checks that a database matches the stored position and has a configuration that can be captured.
 
 use crate::error::start_over;
 use crate::session::{
@@ -9,10 +9,10 @@ use crate::{Code, Marks, OracleError, RedoThread};
 use crate::mining::failure::MiningError;
 use crate::mining::settings::{CaptureMode, MiningMode, MiningSettings};
 
-/// A database that was found fit.
+/// The properties of a database that passed the checks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topology {
-    /// What it says of itself.
+    /// The database's identity, role and settings.
     pub database: Database,
     /// `DEST_ID` of the archive destination that is read.
     pub destination: u32,
@@ -23,12 +23,12 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Asks the database for its shape, at start and after each reconnect. `stored` is the identity
-    /// that the position holds.
+    /// Queries and checks the database's configuration, at startup and after each reconnect.
+    /// `stored` is the identity in the position.
     ///
     /// # Errors
-    /// CDC-5001 for another database, another incarnation of it, or a shape that is not captured;
-    /// else the session's.
+    /// Fails with CDC-5001 for a different database or incarnation, or a configuration that cannot
+    /// be captured. Session errors are passed on.
     pub fn probe(
         session: &mut dyn Session,
         settings: &MiningSettings,
@@ -45,16 +45,16 @@ impl Topology {
         Ok(Self { database, destination, is_range_mode, enabled })
     }
 
-    /// Whether the database is a standby, where redo is applied after it was archived.
+    /// Returns true if the database is a standby, where redo is applied after it was archived.
     pub fn is_standby(&self) -> bool {
         self.database.role != Role::Primary
     }
 
-    /// Refuses marks that name no thread where several may write: an address says nothing about
-    /// another thread's log.
+    /// Rejects a mark without a thread if several threads are enabled, because an address is
+    /// meaningless in another thread's log.
     ///
     /// # Errors
-    /// CDC-5001.
+    /// Fails with CDC-5001.
     pub fn check_marks(&self, marks: &Marks) -> Result<(), OracleError> {
         match marks {
             Marks::AnyThread(_) if self.enabled.len() > 1 => Err(refuse(
@@ -78,10 +78,10 @@ fn refuse(what: impl Into<String>, remedy: impl Into<String>) -> OracleError {
     OracleError::new(Code::Topology, what, remedy)
 }
 
-/// Whether it is the database and the incarnation of the position.
+/// Checks that the database and its incarnation match the position.
 ///
 /// # Errors
-/// CDC-5001.
+/// Fails with CDC-5001 on a mismatch.
 pub fn check_identity(database: &Database, stored: Option<Identity>) -> Result<(), OracleError> {
     let found = database.identity;
     let Some(stored) = stored.filter(|stored| *stored != found) else { return Ok(()) };
@@ -120,10 +120,10 @@ fn check_shape(database: &Database, settings: &MiningSettings) -> Result<(), Ora
     Ok(())
 }
 
-/// Whether its role and open mode can be mined.
+/// Checks that the database's role and open mode allow mining.
 ///
 /// # Errors
-/// CDC-5001.
+/// Fails with CDC-5001 if they do not.
 pub fn check_role(database: &Database, capture: CaptureMode) -> Result<(), OracleError> {
     let is_fit = matches!(
         (capture, &database.role, &database.open_mode),
@@ -146,11 +146,11 @@ pub fn check_role(database: &Database, capture: CaptureMode) -> Result<(), Oracl
     Err(refuse(format!("database {name} has role {role:?} and open mode {mode:?}"), remedy))
 }
 
-/// The threads that are enabled. Without `cdc.rac.enabled` it must be one, open or not: an instance may
-/// open its thread at any moment, and one more thread needs a position of its own.
+/// Returns the enabled threads. Without `cdc.rac.enabled`, only one may be enabled, whether open or
+/// not: an instance may open its thread at any moment, and each thread needs its own position.
 ///
 /// # Errors
-/// CDC-5001.
+/// Fails with CDC-5001 if no thread or too many threads are enabled.
 pub fn check_threads(
     threads: &[ThreadState],
     settings: &MiningSettings,
@@ -172,10 +172,10 @@ pub fn check_threads(
     }
 }
 
-/// `DEST_ID` of the archive destination that is read.
+/// Returns the `DEST_ID` of the archive destination to read.
 ///
 /// # Errors
-/// CDC-5001.
+/// Fails with CDC-5001 if no usable destination matches.
 pub fn choose_destination(
     destinations: &[ArchiveDestination],
     settings: &MiningSettings,
@@ -198,10 +198,10 @@ pub fn choose_destination(
     })
 }
 
-/// Whether the database is to find the logs of a range itself.
+/// Returns true if the database must find the logs of an SCN range itself.
 ///
 /// # Errors
-/// CDC-5001.
+/// Fails with CDC-5001 if the settings ask for explicit log files inside a PDB.
 pub fn is_range_mode(database: &Database, settings: &MiningSettings) -> Result<bool, OracleError> {
     match (settings.mode, database.is_in_pdb) {
         (MiningMode::Logs, true) => Err(refuse(

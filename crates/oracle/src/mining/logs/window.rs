@@ -1,4 +1,4 @@
-//! How many logs a step reads.
+//! Adaptive limit on the number of logs in a mining step.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::session::RedoLog;
 use crate::{Code, OracleError, Scn};
 
-/// After so many time-outs in a row at one log the task stops.
+/// Number of consecutive timeouts on a single log after which the task stops.
 const TIME_OUTS: u32 = 3;
 
-/// How many logs a step reads: more after a quick step, fewer after one that was not done in time. The
-/// unit is a log and not a number of SCNs, whose redo may be anything.
+/// The number of logs that a step reads. It grows after a fast step and shrinks after a timeout.
+/// The unit is logs, because an SCN range can hold any amount of redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Window {
     logs: u32,
@@ -20,18 +20,19 @@ pub struct Window {
 }
 
 impl Window {
-    /// Of one log, with these bounds.
+    /// Creates a window of one log. It grows up to `max_logs` while steps take less than `target`.
     pub fn new(max_logs: u32, target: Duration) -> Self {
         Self { logs: 1, max: max_logs.max(1), target, time_outs: 0 }
     }
 
-    /// Logs of the next step.
+    /// Returns the number of logs for the next step.
     pub const fn logs(&self) -> u32 {
         self.logs
     }
 
-    /// Where the next step ends: behind so many logs, or at the safe end. Ends of logs strictly between
-    /// the cursor and the safe end are counted, each once, whichever threads they are of.
+    /// Returns the SCN at which the next step ends: after the window's number of logs, or at the
+    /// safe end. Counts the distinct log ends strictly between `from` and `safe_end`, across all
+    /// threads.
     pub fn end<'a>(
         &self,
         from: Scn,
@@ -43,7 +44,7 @@ impl Window {
         ends.into_iter().nth(self.logs.saturating_sub(1) as usize).unwrap_or(safe_end)
     }
 
-    /// A step was read to its end.
+    /// Records a completed step, and doubles the window if the step was fast.
     pub fn completed(&mut self, took: Duration) {
         self.time_outs = 0;
         if took < self.target {
@@ -51,10 +52,10 @@ impl Window {
         }
     }
 
-    /// A step was not done in time, or the server's memory did not hold it.
+    /// Halves the window after a step timed out or exhausted the server's memory.
     ///
     /// # Errors
-    /// CDC-4003 after three such steps of one log.
+    /// Fails with CDC-4003 after three such steps in a row on a single log.
     pub fn timed_out(&mut self, reason: &str) -> Result<(), OracleError> {
         if self.logs > 1 {
             self.logs /= 2;

@@ -1,4 +1,4 @@
-//! The rows of a step between reading and applying.
+//! Staging area that holds the rows of a step between reading and applying.
 
 pub(crate) mod row;
 mod row_codec;
@@ -12,12 +12,12 @@ use crate::{Code, OracleError};
 
 use row::StagedRow;
 
-/// Bytes in front of each frame: its length and its checksum.
+/// Size of a frame's header in bytes: its length and its checksum.
 const HEAD: usize = 8;
 
-/// Collects the rows of a step. A step is applied only when it was read whole, so that one that fails
-/// in its middle leaves nothing behind. Above the bound rows go to a file without a name, which is gone
-/// with the process.
+/// Collects the rows of a step. A step is applied only after it has been read completely, so a
+/// failure midway has no effect. Rows beyond the memory limit go to an unnamed file, which
+/// disappears with the process.
 #[derive(Debug)]
 pub struct Stage {
     memory: VecDeque<StagedRow>,
@@ -35,16 +35,16 @@ struct Overflow {
 }
 
 impl Stage {
-    /// An empty stage. Its file, if it needs one, is made in this directory, or where the system has
-    /// its temporary files.
+    /// Creates an empty stage. Its overflow file is created on demand in `directory`, or else in
+    /// the system's temporary directory.
     pub const fn new(max_bytes: usize, directory: Option<PathBuf>) -> Self {
         Self { memory: VecDeque::new(), bytes: 0, max_bytes, directory, file: None }
     }
 
-    /// Takes the next row.
+    /// Appends a row.
     ///
     /// # Errors
-    /// CDC-4001 if the file cannot be written.
+    /// Fails with CDC-4001 if the file cannot be written.
     pub fn push(&mut self, row: StagedRow) -> Result<(), OracleError> {
         let bytes = row.row().bytes();
         if rule!("step.overflow", self.file.is_none() => true)
@@ -69,15 +69,15 @@ impl Stage {
         self.memory.is_empty() && self.file.is_none()
     }
 
-    /// Bytes of memory that rows take.
+    /// Returns the memory used by the rows, in bytes.
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The rows, to be read once.
+    /// Finishes staging and returns an iterator over the rows.
     ///
     /// # Errors
-    /// CDC-4001 if the file cannot be written.
+    /// Fails with CDC-4001 if the file cannot be written.
     pub fn finish(self) -> Result<StagedRows, OracleError> {
         let directory = self.directory;
         let file = self.file.map(Overflow::finish).transpose();
@@ -123,7 +123,7 @@ impl Overflow {
     }
 }
 
-/// Of the length, too: a damaged one must not be believed.
+/// Returns a frame's checksum. It covers the length too, so that a corrupt length is detected.
 fn checksum(length: u32, frame: &[u8]) -> u32 {
     let mut sum = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
     sum.update(&length.to_le_bytes());
@@ -141,14 +141,14 @@ pub struct StagedRows {
 #[derive(Debug)]
 struct Frames {
     file: BufReader<File>,
-    /// Bytes that are left.
+    /// Number of unread bytes.
     bytes: u64,
-    /// Rows that are left.
+    /// Number of unread rows.
     rows: u64,
 }
 
 impl StagedRows {
-    /// How many rows are left.
+    /// Returns the number of remaining rows.
     pub fn len(&self) -> u64 {
         self.memory.len() as u64 + self.file.as_ref().map_or(0, |file| file.rows)
     }
@@ -162,7 +162,7 @@ impl StagedRows {
 impl Iterator for StagedRows {
     type Item = Result<StagedRow, OracleError>;
 
-    /// CDC-3002 if the file is not what was written.
+    /// Returns the next row, or CDC-3002 if the file is corrupt.
     fn next(&mut self) -> Option<Self::Item> {
         if let Some(row) = self.memory.pop_front() {
             return Some(Ok(row));
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(read.collect::<Result<Vec<_>, _>>().unwrap(), rows);
     }
 
-    /// Changes the file behind the back of the rows.
+    /// Modifies the overflow file directly.
     fn damage(rows: &mut StagedRows, change: impl FnOnce(&mut File)) {
         let file = rows.file.as_mut().unwrap().file.get_mut();
         change(file);

@@ -1,20 +1,20 @@
-//! A row of a step that was read whole.
+//! A staged row of a mining step.
 
 use crate::RedoRow;
 
-/// A row of a step that was read whole: its statement joined, its transaction known.
+/// A staged row, with its statement joined and its transaction resolved.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StagedRow {
-    /// A row as LogMiner gave it.
+    /// A row as LogMiner returned it.
     Whole(RedoRow),
-    /// A ROLLBACK row whose transaction was known by its slot alone. It does not by itself end the
-    /// transaction: from some servers such a row also closes a rollback to a savepoint. The transaction
-    /// has ended if all its changes were taken back.
+    /// A ROLLBACK row whose transaction was identified only by its slot. It does not end the
+    /// transaction by itself, because some servers also write such a row after a rollback to a
+    /// savepoint. The transaction has ended if all its changes were undone.
     PartialRollback(RedoRow),
 }
 
 impl StagedRow {
-    /// The row.
+    /// Returns the underlying redo row.
     pub const fn row(&self) -> &RedoRow {
         match self {
             Self::Whole(row) | Self::PartialRollback(row) => row,

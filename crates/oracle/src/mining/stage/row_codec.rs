@@ -1,11 +1,11 @@
-//! Rows as bytes, for the file of a step that memory does not hold.
+//! Binary encoding of rows for a step's overflow file.
 
 use crate::model::row::{ClientSession, ObjectId, Operation, RedoRow};
 use crate::{RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey, Xid};
 
 use super::row::StagedRow;
 
-/// Length that stands for no text.
+/// Length value that encodes `None`.
 const NO_TEXT: u32 = u32::MAX;
 
 /// Appends a row.
@@ -34,7 +34,7 @@ pub(crate) fn encode(row: &StagedRow, to: &mut Vec<u8>) {
     to.text(row.sql_redo.as_deref());
 }
 
-/// Reads a row that takes all of the bytes; `None` if it does not.
+/// Decodes a row. Returns `None` unless the bytes are exactly one valid row.
 pub(crate) fn decode(bytes: &[u8]) -> Option<StagedRow> {
     let mut from = Decoder(bytes);
     let is_partial_rollback = from.byte()? == 1;
@@ -86,7 +86,8 @@ impl Encoder<'_> {
 
     fn text(&mut self, text: Option<&str>) {
         match text {
-            // A text of 4 GiB cannot be: a statement is far below, and the file refuses its frame.
+            // A text never reaches 4 GiB: statements are far smaller, and the file would reject
+            // such a frame.
             Some(text) => {
                 self.u32(u32::try_from(text.len()).unwrap_or(NO_TEXT - 1));
                 self.0.extend_from_slice(text.as_bytes());
@@ -134,7 +135,7 @@ impl<'a> Decoder<'a> {
         Some(u64::from_le_bytes(self.take(8)?.try_into().ok()?))
     }
 
-    /// `Some(None)` where there is no text.
+    /// Reads an optional text. Returns `Some(None)` if it was encoded as absent.
     fn text(&mut self) -> Option<Option<String>> {
         match self.u32()? {
             NO_TEXT => Some(None),

@@ -1,5 +1,5 @@
-//! Whatever threads write and however they are read, each row is applied once and in the order of its
-//! thread's log.
+//! Property test: under any writes and reads, each row is applied once and in its thread's log
+//! order.
 
 use std::collections::BTreeMap;
 
@@ -12,40 +12,40 @@ use crate::model::row::{Operation, RedoRow};
 use crate::session::{ErrorClass, OpenTransaction};
 use crate::{Scn, TransactionKey};
 
-/// What happens next.
+/// A random action in the test.
 #[derive(Clone, Debug)]
 enum Act {
     /// A change whose redo is written at once.
     Write,
     /// A change whose redo waits in a private strand.
     Hold,
-    /// A strand is written.
+    /// The private strands are flushed to the log.
     Flush,
     /// The first piece of a long statement.
     BeginStatement,
-    /// Its last piece.
+    /// The last piece of a long statement.
     EndStatement,
-    /// A COMMIT row without an address, of an earlier change.
+    /// A COMMIT row without an address, possibly with an earlier SCN.
     WriteWithoutAddress,
     /// A CREATE TABLE whose transaction ends at once, or later.
     Ddl { stays_open: bool },
     /// The DDL's transaction ends.
     EndDdl,
-    /// The thread goes on in the next log.
+    /// The thread switches to its next log.
     Switch,
-    /// The same, and the next log is in the catalog only later.
+    /// The thread switches logs, but the new log is not yet in the catalog.
     BeginSwitch,
-    /// See `BeginSwitch`.
+    /// The log started by `BeginSwitch` appears in the catalog.
     EndSwitch,
     /// The instance is stopped.
     Close,
     /// The instance starts again.
     Open,
-    /// The clock runs.
+    /// The SCN advances.
     Tick,
     /// A step is read and applied.
     Step,
-    /// A step fails after so many rows.
+    /// A step fails after this many rows.
     Fail(usize),
     /// A step is read and not applied.
     Forget,
@@ -76,12 +76,12 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// A thread, as the test drives it.
+/// The test's state for one redo thread.
 #[derive(Default)]
 struct Driven {
     strands: Vec<u64>,
     statement: Option<RedoRow>,
-    /// First SCN of a log that is written and not listed.
+    /// First SCN of a log that is being written but is not yet in the catalog.
     unlisted: Option<u64>,
     is_closed: bool,
     applied: Vec<RedoRow>,
@@ -91,7 +91,7 @@ struct Run {
     fake: Fake,
     miner: Miner,
     threads: BTreeMap<u32, Driven>,
-    /// Rows without an address, by SCN.
+    /// For each row without an address, by SCN, whether it has been seen.
     without_address: BTreeMap<u64, bool>,
     number: u32,
     retries: u32,
@@ -210,7 +210,7 @@ impl Run {
         }
     }
 
-    /// What waits in a thread is written before its log ends.
+    /// Ends a thread's log, after writing its pending statement and strands.
     fn end_log(&mut self, thread: u32) -> u64 {
         self.end_switch(thread);
         self.end_statement(thread);
@@ -247,7 +247,8 @@ impl Run {
         self.fake.faults.clear();
     }
 
-    /// From the cursor, whose rows come again, as they may not have been delivered.
+    /// Restarts at the cursor. The rows at the marks are read again, because they may not have been
+    /// delivered.
     fn restart(&mut self) {
         let cursor = self.miner.cursor().clone();
         for (thread, driven) in &mut self.threads {
@@ -259,7 +260,7 @@ impl Run {
         self.miner = miner_with(&mut self.fake, from(cursor), self.settings.clone());
     }
 
-    /// `None` if rows were applied.
+    /// Reads a step. Applies its rows and returns `None`, or returns any other result.
     fn step(&mut self) -> Option<Step> {
         let step = super::step(&mut self.miner, &mut self.fake).unwrap();
         let Step::Rows(mut step) = step else {
@@ -279,7 +280,7 @@ impl Run {
         None
     }
 
-    /// A statement is not left unfinished for ever.
+    /// Finishes all open statements after ten retries, so that the test makes progress.
     fn end_a_retry(&mut self) {
         self.retries += 1;
         if self.retries > 10 {
@@ -288,7 +289,7 @@ impl Run {
         }
     }
 
-    /// Lets everything be written and read.
+    /// Writes all pending redo and mines to the end.
     fn finish(&mut self) {
         for thread in self.threads.keys().copied().collect::<Vec<_>>() {
             self.open(thread);
@@ -302,7 +303,7 @@ impl Run {
         assert!(idle.is_some(), "the end is never reached");
     }
 
-    /// What a thread has written, its statements joined.
+    /// Returns the rows that a thread wrote, with their statements joined.
     fn expected(&self, thread: u32) -> Vec<RedoRow> {
         let mut rows: Vec<RedoRow> = Vec::new();
         for row in self.fake.written(thread).into_iter().filter(|row| row.at.address.is_some()) {

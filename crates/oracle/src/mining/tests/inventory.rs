@@ -1,4 +1,4 @@
-//! Which logs are chosen, and how far they reach.
+//! Tests of log selection and of the SCN range that the logs cover.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +55,7 @@ impl Asked {
         Self { capture: CaptureMode::ArchiveOnly, ..Self::online(cursor, threads) }
     }
 
-    /// All that is listed is all there ever was.
+    /// Selects logs, treating `listed` as the whole catalog.
     fn choose(&self, listed: &[RedoLog]) -> Result<Inventory, OracleError> {
         let need = Need {
             cursor: &self.cursor,
@@ -201,7 +201,8 @@ fn from_the_archive_alone_the_slowest_thread_bounds_the_range() {
     ];
     let inventory = Asked::archive_only(at(100), 2).choose(&listed).unwrap();
     assert_eq!(inventory.horizon, Scn(200));
-    // Log 1 of thread 1 goes on beyond: its rows above 200 must not be hidden in front of later ones.
+    // Log 1 of thread 1 extends beyond the horizon. Its rows above SCN 200 must not be hidden while
+    // later rows are shown.
     assert_eq!(inventory.settled(), Scn(100));
     let later = Asked::archive_only(at(100), 2)
         .choose(&[&listed[..4], &[log(2, 2, 200, 650, ARCHIVED)]].concat())
@@ -246,7 +247,7 @@ fn the_safe_end_by_mode() {
     assert_eq!(end(Asked::online(at(100), 1), &behind, false), Scn(300));
 }
 
-/// What there is of a log.
+/// The copies of a log that exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Copies {
     None,
@@ -264,7 +265,8 @@ fn copies() -> impl Strategy<Value = Copies> {
     ]
 }
 
-/// Logs of ten SCNs each from 100 on, by sequence from 1 on, and the one being written behind them.
+/// Returns logs of ten SCNs each, starting at SCN 100 and sequence 1, followed by the current
+/// online log.
 fn listed(thread: u32, copies: &[Copies]) -> Vec<RedoLog> {
     let mut logs = Vec::new();
     for (sequence, copies) in (1..).zip(copies) {
@@ -282,7 +284,8 @@ fn listed(thread: u32, copies: &[Copies]) -> Vec<RedoLog> {
     logs
 }
 
-/// The code that the first thread with a fault has, with the sequence at fault.
+/// Returns the expected error code and log sequence for a thread, if a needed log is purged or
+/// missing.
 fn fault(copies: &[Copies], from: u64) -> Option<(Code, u64)> {
     let needed: Vec<(u64, Copies)> = (1..)
         .zip(copies.iter().copied())

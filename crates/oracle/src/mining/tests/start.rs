@@ -1,4 +1,4 @@
-//! Which databases are taken, and where a first start begins.
+//! Tests of the database checks and of the starting point of a first start.
 
 use super::filter;
 use crate::mining::fake::{Fake, Fault, error, transaction};
@@ -127,8 +127,8 @@ fn without_open_transactions_mining_begins_now() {
     assert_eq!(start.floor, None);
 }
 
-// L14, and dbz-2713's other half.
-// dbz-2779: who was open arrives whole, who had ended stays out.
+// L14, and the other half of dbz-2713. dbz-2779: an open transaction arrives complete, and one that
+// had ended is left out.
 #[test]
 fn mining_begins_with_the_oldest_open_transaction_and_keeps_of_others_their_commits() {
     let mut fake = Fake::new(1);
@@ -148,7 +148,7 @@ fn mining_begins_with_the_oldest_open_transaction_and_keeps_of_others_their_comm
     let from = MiningFrom { cursor: first.cursor, floor: first.floor, identity: None };
     let mut miner = super::miner(&mut fake, from);
     let rows = super::apply(&mut miner, &mut fake);
-    // Row 1/4 commits what began before: it ends nothing here.
+    // Row 1/4 commits a transaction that began earlier, so it has no effect.
     assert_eq!(super::texts(&rows), ["row 1/2", "row 1/3", "row 1/4", "row 1/5"]);
 }
 
@@ -194,7 +194,7 @@ fn a_start_scn_is_the_floor_and_may_not_be_ahead() {
     assert_eq!(first_start(&mut fake, &at(201)).map_err(code), Err(Code::Topology));
 }
 
-// dbz-2713: missing redo of an open transaction is never answered by a later start.
+// dbz-2713: missing redo of an open transaction must never be handled by starting later.
 #[test]
 fn redo_of_an_open_transaction_that_is_gone_stops() {
     let begun = |gone: bool| {

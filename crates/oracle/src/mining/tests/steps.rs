@@ -1,4 +1,4 @@
-//! What one step reads, and what it makes of errors.
+//! Tests of the rows that a step reads and of its error handling.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn address(sequence: u64, block: u64) -> RedoAddress {
     RedoAddress { sequence, block, byte: 16, ssn: 0 }
 }
 
-/// Writes rows of one thread and lets the clock run past them.
+/// Writes rows to thread 1 and advances the SCN past them.
 fn write(fake: &mut Fake, count: u32) {
     for number in 0..count {
         fake.write(1, Operation::Insert, transaction(number));
@@ -55,7 +55,8 @@ fn nothing_new_is_idle() {
     assert!(fake.starts.is_empty());
 }
 
-// L5: nothing is known of rows behind an empty window; the cursor moves to the bound alone.
+// L5: nothing is known about rows after an empty window, so the cursor moves only to the window's
+// end.
 #[test]
 fn an_empty_step_moves_the_cursor_to_its_end() {
     let mut fake = Fake::new(1);
@@ -78,8 +79,8 @@ fn a_commit_at_the_edge_of_a_step_comes_with_the_next_one() {
     assert_eq!(texts(&apply(&mut miner, &mut fake)), ["row 1/2"]);
 }
 
-// A row above the end of a range, and behind it a late one below: if the range's end hid the first one,
-// the mark would pass it.
+// A row beyond the end of the range is followed by a late row inside it. If the range hid the first
+// row, the mark would pass it.
 #[test]
 fn a_late_row_behind_one_above_the_end_waits_for_it() {
     let mut fake = Fake::new(1);
@@ -132,7 +133,7 @@ fn after_a_restart_the_row_at_the_mark_comes_again_and_then_no_more() {
     }
 }
 
-// dbz-2504: the error in the middle of a step was taken for its end.
+// dbz-2504: an error in the middle of a step was mistaken for its end.
 #[test]
 fn an_ora_00310_inside_a_step_reads_it_again_from_the_same_cursor() {
     let mut fake = Fake::new(1);
@@ -325,7 +326,7 @@ fn a_log_switch_in_progress_is_no_gap() {
     assert_eq!(texts(&apply(&mut miner, &mut fake)), ["row 1/1", "row 1/2"]);
 }
 
-// L1, and dbz-2713: no later start is chosen where redo is gone.
+// L1, and dbz-2713: missing redo must not be handled by starting later.
 #[test]
 fn a_hole_in_the_logs_stops_and_is_named() {
     let mut fake = Fake::new(1);
@@ -472,7 +473,7 @@ fn rows_from_before_a_ddl_are_read_by_a_dictionary_in_the_redo() {
     write_lagging(&mut fake);
     let Ok(Step::Lagging { tables, .. }) = step(&mut miner, &mut fake) else { panic!() };
     assert_eq!(tables, [table("EMP")].into());
-    // The fake gives the same row again: it stands for one that no dictionary decodes.
+    // The fake returns the same row again, which simulates a row that no dictionary can decode.
     let error = stop(miner.replay(&mut fake, &mut std::iter::empty()));
     assert_eq!(error.code, Code::DictionaryUnavailable);
     let start = fake.starts.last().unwrap();
@@ -505,7 +506,7 @@ fn inside_a_pluggable_database_a_range_is_mined() {
     assert_eq!(stop(step(&mut miner, &mut fake)).code, Code::DictionaryUnavailable);
 }
 
-// dbz-2049, as far as LogMiner shows it: a thread that opens again loses nothing.
+// dbz-2049, as far as it is visible through LogMiner: a thread that reopens loses nothing.
 #[test]
 fn a_closed_thread_holds_back_nobody_and_loses_nothing_when_it_opens_again() {
     let mut fake = Fake::new(2);

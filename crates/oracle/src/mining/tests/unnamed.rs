@@ -1,4 +1,4 @@
-//! Rows of objects that neither the dictionary nor the miner knows.
+//! Tests of rows whose object is unknown to both the dictionary and the miner.
 
 use super::{apply, from_scn, miner, step, texts};
 use crate::Code;
@@ -18,7 +18,7 @@ fn write_unnamed(fake: &mut Fake) -> RedoRow {
     row
 }
 
-/// A fake whose first logs hold a dictionary.
+/// Returns a fake whose first log holds a dictionary.
 fn with_dictionary() -> Fake {
     let mut fake = Fake::new(1);
     fake.switch(1);
@@ -39,7 +39,7 @@ fn rows_of_an_object_that_came_and_went_are_read_by_a_dictionary_in_the_redo() {
     let mut miner = miner(&mut fake, from_scn(scn));
     let Ok(Step::Lagging { tables, objects }) = step(&mut miner, &mut fake) else { panic!() };
     assert_eq!((tables.len(), objects), (0, [GONE].into()));
-    // The fake gives the same row again: not even that dictionary has a name for it.
+    // The fake returns the same row again, so the redo dictionary cannot name it either.
     assert!(matches!(miner.replay(&mut fake, &mut std::iter::empty()), Ok(Step::Scanned)));
     // The scan finds a statement that may have dropped a captured table.
     while matches!(step(&mut miner, &mut fake), Ok(Step::Scanned)) {}
@@ -53,7 +53,8 @@ fn rows_of_an_object_that_came_and_went_are_read_by_a_dictionary_in_the_redo() {
     assert!(fake.queries.last().unwrap().objects.contains(&GONE));
 }
 
-/// Otherwise the second reading would not end at that row, and a late row after it would move the mark past it.
+/// If the replay omitted the unnamed row, it would not end there, and a later row would move the
+/// mark past the unnamed row.
 #[test]
 fn the_unnamed_row_that_ends_a_step_is_asked_for_in_the_second_reading() {
     let mut fake = with_dictionary();

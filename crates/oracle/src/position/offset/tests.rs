@@ -11,7 +11,7 @@ fn read(value: Value) -> Position {
     Position::read(&offset(value)).unwrap()
 }
 
-/// All fields of one thread, as they are written.
+/// Returns a single-thread offset with all fields, as they are written.
 fn whole() -> Value {
     json!({
         "v": 1,

@@ -14,7 +14,7 @@ fn stored() -> Value {
     })
 }
 
-/// How far another thread is, beside the stored one.
+/// Returns the stored offset with a second thread added.
 fn stored_of_two() -> Value {
     let block = r#"{"1":{"resume_scn":500,"resume_rs_id":"0x00002a.00001f40.0010","resume_ssn":0,
         "commit_scn":490,"commit_xid":"3:5.12.614","commit_rs_id":"0x00002a.00001e00.00a0",
@@ -22,7 +22,7 @@ fn stored_of_two() -> Value {
     edited(stored(), json!({"threads": block, "threads_generation": 7}))
 }
 
-/// With these fields set, or removed by null.
+/// Returns the offset with these fields set. A null removes the field.
 fn edited(mut offset: Value, edit: Value) -> Value {
     let fields = offset.as_object_mut().unwrap();
     for (field, value) in edit.as_object().unwrap() {
@@ -57,7 +57,7 @@ fn edit(edit: Value, allow_skip: bool) -> Result<Value, String> {
     asked(Some(&stored()), &edited(stored(), edit), allow_skip)
 }
 
-/// Another SCN, without its address.
+/// Returns an edit that sets the SCN and removes the address.
 fn at(scn: u64) -> Value {
     json!({"resume_scn": scn, "resume_rs_id": null, "resume_ssn": null})
 }
@@ -181,7 +181,7 @@ fn an_edit_applies_to_every_thread() {
     let block: Value = serde_json::from_str(accepted["threads"].as_str().unwrap()).unwrap();
     assert_eq!((&block["1"]["resume_scn"], &block["2"]["resume_scn"]), (&json!(250), &json!(250)));
     assert_eq!(block["1"]["commit_scn"], json!(490));
-    // Thread 1 goes forward, and thread 2 does not.
+    // Thread 1 moves forward, and thread 2 does not.
     assert!(of(edited(stored_of_two(), at(600)), false).is_err());
     assert!(of(edited(stored_of_two(), json!({"threads": null})), true).is_err());
 }

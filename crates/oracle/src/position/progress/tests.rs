@@ -93,7 +93,7 @@ fn a_record_outside_of_transactions_bears_all_that_was_emitted() {
     let safe = fields(&progress.safe(&none, &read).offset(), NAMES);
     assert_eq!(safe, [json!(300), json!("0x000032.00000028.0010"), json!(210), json!(4)]);
     assert_eq!(progress.resume_scn(), Scn(300));
-    // Work that the journal holds may lie before what was resumed from.
+    // Journaled work may precede the resume point, which must not move back.
     let open: OpenBounds = [row(1, 150, 10)].into_iter().collect();
     assert_eq!(fields(&progress.safe(&open, &read).offset(), NAMES), safe);
 }
@@ -196,7 +196,8 @@ fn what_was_given_up_must_not_commit() {
     assert_eq!(refused, Err(Code::OrphanReleaseViolation));
 }
 
-/// A restart reads it again, and its key was used again by what was then given up.
+/// A restart rereads the earlier commit, whose key was reused by a transaction that was later
+/// released.
 #[test]
 fn an_earlier_transaction_of_a_key_that_was_given_up_has_committed() {
     let mut progress = start(first(1), 1);
@@ -278,7 +279,7 @@ fn a_commit_without_address_stands_behind_what_was_applied() {
         assert_eq!(again.skip(&earlier, 1), Ok(Skip::Whole));
         assert_eq!(again.skip(&bare(5, 210), 2), Ok(Skip::First(1)));
         assert_eq!(again.skip(&commit(6, row(1, 207, place + 1)), 1), Ok(Skip::Nothing));
-        // It is never what is resumed from.
+        // The commit itself never becomes the resume point.
         let resume = restart(&positions.last().offset(), 1).position().lanes.lowest();
         assert_eq!(resume.address, row(1, 0, place).address);
     }
@@ -291,7 +292,8 @@ fn positions_can_be_sent_between_threads() {
     sent::<Progress>();
 }
 
-/// Redo of before its SCN may reach the log later: without an address it is no place to go on from.
+/// Redo with a lower SCN may reach the log later, so a commit without an address is not a safe
+/// resume point.
 #[test]
 fn a_commit_without_address_is_no_point_to_resume_from() {
     let mut progress = start(first(1), 1);

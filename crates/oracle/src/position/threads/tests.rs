@@ -30,7 +30,7 @@ fn read(value: &Value) -> Result<Position, OracleError> {
     Position::read(&serde_json::from_value::<SourceOffset>(value.clone()).unwrap())
 }
 
-/// The offset with these fields set, or removed by null.
+/// Returns the offset with these fields set. A null counts as removed.
 fn with(fields: Value) -> Value {
     let mut offset = offset_of_two();
     for (field, value) in fields.as_object().unwrap() {
@@ -118,7 +118,7 @@ fn an_edit_that_cannot_be_for_all_threads_is_refused() {
     }
 }
 
-/// A release that does not know the block has run: it counted the generation up.
+/// A release that does not know the `threads` field has run and incremented the generation.
 #[test]
 fn a_block_that_a_release_has_carried_along_is_ignored() {
     for moved in [
@@ -142,7 +142,7 @@ fn a_block_of_another_generation_counts_while_it_agrees() {
         let agreeing = read(&with(json!({"threads_generation": generation}))).unwrap();
         assert_eq!(agreeing.lanes, read(&offset_of_two()).unwrap().lanes);
     }
-    // Whose flat address is another.
+    // Another product's offset, whose top-level address differs.
     let theirs = json!({"threads_generation": null, "resume_rs_id": "0x000032.00000008.0010"});
     assert_eq!(read(&with(theirs)).unwrap().lanes, read(&offset_of_two()).unwrap().lanes);
 }

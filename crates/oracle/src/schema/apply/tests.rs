@@ -5,7 +5,7 @@ use crate::{Code, Scn, SupplementalLogging};
 
 const SECOND: i64 = 1_000_000;
 
-/// A table that was read at SCN 100 with the column ID.
+/// Test fixture: a table with the column `ID`, read at SCN 100.
 struct Bench {
     layouts: Layouts,
     table: TableName,
@@ -20,7 +20,7 @@ impl Bench {
         Self { layouts, table: sample::table() }
     }
 
-    /// A statement at an SCN, which is also its block and its second.
+    /// Applies a statement at an SCN, which also serves as its block and its time in seconds.
     fn apply(
         &mut self,
         scn: u64,
@@ -42,7 +42,7 @@ impl Bench {
     }
 }
 
-/// A layout whose last DDL was at this second.
+/// Returns a layout whose last DDL was at this second.
 fn layout_at(second: i64, columns: &[&str]) -> Option<TableLayout> {
     Some(TableLayout { last_ddl_us: second * SECOND, ..sample::layout(columns) })
 }
@@ -86,7 +86,8 @@ fn the_same_layout_makes_no_version() {
     assert_eq!(bench.current(), Some(1));
 }
 
-/// Two statements were behind: the first sees what both did, the second makes it certain.
+/// Mining lags two DDLs behind. The first sees the effect of both, and the second makes the version
+/// exact.
 #[test]
 fn a_dictionary_that_is_ahead_gives_an_inexact_version_until_it_is_caught_up() {
     let mut bench = Bench::new();
@@ -166,7 +167,7 @@ fn a_renamed_table_goes_on_under_its_new_name() {
     assert_eq!(bench.current(), None);
 }
 
-/// The offset behind a DDL may be lost with a crash; its description is not.
+/// A crash may lose the offset after a DDL, while the DDL's table description survives.
 #[test]
 fn a_ddl_that_is_read_again_begins_the_version_that_it_began() {
     let mut first = Bench::new();
@@ -177,7 +178,7 @@ fn a_ddl_that_is_read_again_begins_the_version_that_it_began() {
     let mut again = Bench { layouts: sample::layouts(), table: sample::table() };
     again.layouts.restore(versions, &cursor(150, Some(150)));
     assert_eq!(again.current(), Some(1));
-    // Meanwhile another column came, and the table may even be gone.
+    // Meanwhile another column was added, or the table was dropped.
     for layout in [layout_at(900, &["ID", "B", "C"]), None] {
         let repeated = again.apply(200, ADD, layout).unwrap();
         assert_eq!(next(repeated), (2, Scn(200), true, false));

@@ -11,7 +11,8 @@ fn written(owner: Option<&str>, name: &str) -> WrittenName {
     WrittenName { owner: owner.map(str::to_owned), name: name.to_owned() }
 }
 
-/// Each statement as it stands, in small letters, and with a comment between any two words.
+/// Asserts the class of each statement as written, with a comment between all words, and with a
+/// trailing semicolon.
 fn all_are(class: &DdlClass, statements: &[&str]) {
     for statement in statements {
         let commented = statement.replace(' ', " /* drop table */ -- alter\n ");
@@ -129,7 +130,7 @@ fn a_table_is_renamed() {
         &renamed_to(None, "To"),
         &["RENAME \"TO\" TO \"To\"", "alter table t rename to \"To\""],
     );
-    // What DROP TABLE does first where there is a recycle bin.
+    // With a recycle bin, DROP TABLE first issues this rename.
     all_are(
         &renamed_to(Some("HR"), "BIN$aB+/c==$0"),
         &["ALTER TABLE \"HR\".\"T\" RENAME TO \"HR\".\"BIN$aB+/c==$0\""],
@@ -326,7 +327,7 @@ const VOCABULARY: &[&str] = &[
 proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
-    /// The cut behind a statement is never missed where the class says that numbers change.
+    /// A mining step always ends after a statement whose class changes object numbers.
     #[test]
     fn what_changes_numbers_is_always_a_reason_to_resolve_them(
         words in prop::collection::vec(prop::sample::select(VOCABULARY), 1..8),

@@ -4,7 +4,7 @@ use super::*;
 use crate::settings::sample::config;
 use crate::settings::{fingerprint, problems, routing};
 
-/// Every key of that connector, with its default where it has one that is kept.
+/// Every key of OSO's connector, with its default if that is supported.
 const ALL: &str = r"
     database.host=db database.port=1521 database.service=ORCL database.sid= database.url=
     database.user=u database.password=p database.wallet.location=/wallet database.pdbs=PDB1

@@ -1,4 +1,4 @@
-//! What of a transaction is not in the journal so far, cut into chunks.
+//! Splits the unjournaled part of a transaction into chunks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use crate::transaction::spill::frame::Frame;
 use crate::transaction::spill::log::Frames;
 use crate::{OracleError, RedoPoint, TableName};
 
-/// Chunk records, oldest first. One at a time is held.
+/// Iterator over a transaction's new chunk records, oldest first. It holds one chunk in memory at a
+/// time.
 #[derive(Debug)]
 pub struct ChunkRecords<'a> {
     settings: &'a JournalSettings,
@@ -19,9 +20,9 @@ pub struct ChunkRecords<'a> {
     journaled: &'a mut Journaled,
     entry: &'a Entry,
     frames: Frames<'a>,
-    /// A frame that is of the next chunk.
+    /// A frame that did not fit and begins the next chunk.
     next: Option<Frame>,
-    /// Versions of tables that changes were written of.
+    /// The table versions that the written changes refer to.
     versions: BTreeSet<(Arc<TableName>, u32)>,
     /// The first row of each chunk that was returned.
     firsts: Vec<RedoPoint>,
@@ -47,8 +48,8 @@ impl<'a> ChunkRecords<'a> {
         }
     }
 
-    /// Versions of tables that changes were given out of since this was asked. A start that finds the chunk
-    /// must know them.
+    /// Returns the table versions referred to by the changes written since the last call. They must
+    /// be stored, because a start that restores the chunk needs them.
     pub fn take_versions(&mut self) -> BTreeSet<(Arc<TableName>, u32)> {
         std::mem::take(&mut self.versions)
     }

@@ -1,5 +1,5 @@
-//! Reads the journal when a task starts, in two passes over its topic: the first finds which chunks
-//! count, the second gives their frames, one chunk at a time.
+//! Loads the journal at task start, in two passes over its topic. The first pass finds the valid
+//! chunks, and the second returns their frames, one chunk at a time.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -11,42 +11,42 @@ use crate::transaction::entry::Start;
 use crate::transaction::spill::frame::Frame;
 use crate::{OracleError, RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey};
 
-/// What the stored position says to the journal.
+/// The parts of the stored position that the journal loader needs.
 pub trait StoredPosition {
-    /// Its journal generation.
+    /// Returns the position's journal generation.
     fn generation(&self) -> u64;
 
-    /// From where redo of a thread is read again, inclusive.
+    /// Returns the point from which a thread's redo is read again, inclusive.
     fn resume(&self, thread: RedoThread) -> RedoPoint;
 
-    /// Whether its ledger has the transaction: it was released or discarded.
+    /// Returns true if the position lists the transaction as released or discarded.
     fn is_released(&self, key: TransactionKey) -> bool;
 }
 
-/// The first pass: the chunks that are in the topic. The last record of a key is the one that counts.
+/// The first pass: an index of the chunks in the topic. The last record for a key wins.
 #[derive(Debug)]
 pub struct JournalIndex {
     server: String,
     chunks: BTreeMap<ChunkKey, Found>,
 }
 
-/// A chunk in the topic.
+/// A chunk found in the topic.
 #[derive(Debug)]
 struct Found {
-    /// Which record it is.
+    /// The offset of the chunk's record.
     place: u64,
     head: ChunkHead,
 }
 
-/// A transaction and a number of its chunks.
+/// A transaction and a chunk number.
 type ChunkId = (TransactionKey, u32);
 
-/// Why chunks of the journal are not used. None of them is needed.
+/// Counts of the unneeded journal chunks, by reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StaleChunks {
-    /// Chunks of a start of which no position was stored.
+    /// Chunks written by a run that stored no position.
     pub unacknowledged: u64,
-    /// Chunks that a later start has written again.
+    /// Chunks that a later run wrote again.
     pub superseded: u64,
     /// Chunks all of whose rows are mined again.
     pub mined_again: u64,
@@ -54,27 +54,27 @@ pub struct StaleChunks {
     pub released: u64,
 }
 
-/// A transaction that comes back from the journal, for an operator.
+/// Summary of a transaction that a start restores from the journal, for operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Returning {
-    /// Its key.
+    /// The transaction's key.
     pub key: TransactionKey,
-    /// Who began it, where the redo says it.
+    /// The user who began the transaction, if the redo records it.
     pub user: Option<String>,
-    /// Where it began.
+    /// The SCN at which the transaction began.
     pub first: Scn,
-    /// Where its last chunk ends.
+    /// The SCN at which its last chunk ends.
     pub last: Scn,
-    /// How many chunks it has.
+    /// Number of chunks.
     pub chunks: usize,
-    /// How many changes these have.
+    /// Number of changes in those chunks.
     pub changes: u64,
 }
 
-/// The second pass: the frames of the chunks that count.
+/// The second pass: returns the frames of the valid chunks.
 #[derive(Debug)]
 pub struct JournalPlan {
-    /// Chunks that count and are not read so far.
+    /// Valid chunks that have not been read yet.
     unread: BTreeMap<ChunkId, (ChunkKey, Found)>,
     transactions: HashMap<TransactionKey, Journaled>,
     starts: Vec<(TransactionKey, Start)>,
@@ -83,15 +83,15 @@ pub struct JournalPlan {
 }
 
 impl JournalIndex {
-    /// An index for the connector with this `cdc.topic.prefix`.
+    /// Creates an empty index for the connector with this `cdc.topic.prefix`.
     pub fn new(server: impl Into<String>) -> Self {
         Self { server: server.into(), chunks: BTreeMap::new() }
     }
 
-    /// Takes a record; `place` is its offset in the topic.
+    /// Indexes a record. `place` is its offset in the topic.
     ///
     /// # Errors
-    /// CDC-4002 when it cannot be read.
+    /// Fails with CDC-4002 if the record cannot be parsed.
     pub fn add(&mut self, place: u64, record: &JournalRecord) -> Result<(), OracleError> {
         let key = ChunkKey::decode(&record.key)?;
         if key.server != self.server {
@@ -107,10 +107,11 @@ impl JournalIndex {
         Ok(())
     }
 
-    /// Which chunks count with this position. `now` is the time from which transactions are due again.
+    /// Determines which chunks are valid for this position. `now` restarts the transactions'
+    /// journaling timers.
     ///
     /// # Errors
-    /// CDC-4002 when a chunk is missing among those of a transaction.
+    /// Fails with CDC-4002 if a transaction has a missing chunk.
     pub fn plan(
         self,
         position: &dyn StoredPosition,
@@ -123,7 +124,8 @@ impl JournalIndex {
             tombstones: Vec::new(),
             stale: StaleChunks::default(),
         };
-        // From the last chunk of a transaction to its first, and of one number from the newest on.
+        // Visit each transaction's chunks from last to first, and for one chunk number the newest
+        // generation first.
         for (key, found) in self.chunks.into_iter().rev() {
             match plan.staleness(&key, &found.head, position) {
                 Some(counted) => {
@@ -141,7 +143,7 @@ impl JournalIndex {
 }
 
 impl JournalPlan {
-    /// Where a chunk that does not count is counted.
+    /// Returns the counter for the reason why a chunk is stale, or `None` if the chunk is valid.
     fn staleness(
         &mut self,
         key: &ChunkKey,
@@ -163,8 +165,8 @@ impl JournalPlan {
         }
     }
 
-    /// Puts the chunks of each transaction together: their numbers have no hole, and each goes on where
-    /// the one before it ends.
+    /// Groups the chunks by transaction. Checks that their numbers have no gap, and that each
+    /// starts where the previous one ends.
     fn join(&mut self, now: Instant) -> Result<(), OracleError> {
         for (key, Found { head, .. }) in self.unread.values() {
             let journaled = self.transactions.entry(key.transaction).or_insert_with(|| {
@@ -199,23 +201,23 @@ impl JournalPlan {
         Ok(())
     }
 
-    /// Tombstones of the chunks that do not count. They are the first records that the task gives out,
-    /// under the stored position as it was loaded, before any record with the new generation.
+    /// Returns tombstones for the stale chunks. They must be the task's first records, under the
+    /// position as it was loaded, before any record with the new generation.
     pub fn tombstones(&self) -> &[JournalRecord] {
         &self.tombstones
     }
 
-    /// How many chunks do not count, and why.
+    /// Returns the counts of stale chunks, by reason.
     pub const fn stale(&self) -> StaleChunks {
         self.stale
     }
 
-    /// Transactions that come back.
+    /// Returns the keys of the transactions to restore.
     pub fn transactions(&self) -> impl Iterator<Item = TransactionKey> + '_ {
         self.transactions.keys().copied()
     }
 
-    /// What the chunks say of them; to be asked before any frame is taken.
+    /// Returns summaries of the transactions to restore. Call it before any frame is taken.
     pub fn returning(&self) -> Vec<Returning> {
         let firsts = self.unread.values().filter(|(key, _)| key.number == 0);
         let told = |(key, Found { head, .. }): &(ChunkKey, Found)| {
@@ -228,7 +230,8 @@ impl JournalPlan {
         firsts.filter_map(told).collect()
     }
 
-    /// Returns the first row of each chunk that counts, by transaction. Call it before any frame is taken.
+    /// Returns the first row of each valid chunk, by transaction. Call it before any frame is
+    /// taken.
     pub(crate) fn firsts(&self) -> BTreeMap<TransactionKey, Vec<RedoPoint>> {
         let mut firsts = BTreeMap::<_, Vec<_>>::new();
         for (key, found) in self.unread.values() {
@@ -237,16 +240,17 @@ impl JournalPlan {
         firsts
     }
 
-    /// START rows of transactions that come back, for the buffer before their frames.
+    /// Returns the START rows of the transactions to restore. The buffer needs them before their
+    /// frames.
     pub fn starts(&self) -> &[(TransactionKey, Start)] {
         &self.starts
     }
 
-    /// Takes a record again; `place` is its offset in the topic. The frames of a chunk that counts are
-    /// added to the buffer in this order.
+    /// Returns the frames of a record in the second pass, or `None` if it is not a valid chunk.
+    /// `place` is its offset in the topic. The frames must be added to the buffer in this order.
     ///
     /// # Errors
-    /// CDC-4002 when the chunk is damaged.
+    /// Fails with CDC-4002 if the chunk is corrupt.
     pub fn frames(
         &mut self,
         place: u64,
@@ -279,11 +283,11 @@ impl JournalPlan {
         }
     }
 
-    /// The journal of this start, of this generation, once all records were taken again. The buffer is
-    /// told then that [`transactions`](Self::transactions) are journaled.
+    /// Returns the journal for this run's generation, after the second pass. The caller must then
+    /// mark the [`transactions`](Self::transactions) as journaled in the buffer.
     ///
     /// # Errors
-    /// CDC-4002 when chunks that count were not among them.
+    /// Fails with CDC-4002 if a valid chunk was not seen in the second pass.
     pub fn into_journal(
         self,
         settings: JournalSettings,
@@ -296,15 +300,17 @@ impl JournalPlan {
     }
 }
 
-/// What names a row of a transaction.
+/// Returns the SCN and address, which identify a row within a transaction.
 const fn place(point: RedoPoint) -> (Scn, Option<RedoAddress>) {
     (point.scn, point.address)
 }
 
-/// Whether redo is read again from before a chunk. Without an address that is told by the SCN, and only of a
-/// whole transaction: no row of it is older than its START, or its first row where none was read. Of one that
-/// began before, redo may lie late under an earlier SCN: the chunk is used then, and its rows are left out when
-/// they come.
+/// Returns true if a restart mines all of a chunk's rows again.
+///
+/// Without an address, the SCN can prove that only for a whole transaction: none of its rows is
+/// older than its START, or than its first row if no START was read. A transaction that began
+/// before the resume point may have late redo with an earlier SCN. Its chunks are then used, and
+/// their rows are skipped when they are mined.
 fn is_mined_again(head: &ChunkHead, resume: &RedoPoint) -> bool {
     match head.first.address.zip(resume.address) {
         Some((first, resume)) => first >= resume,
@@ -312,12 +318,12 @@ fn is_mined_again(head: &ChunkHead, resume: &RedoPoint) -> bool {
     }
 }
 
-/// The SCN at which the transaction of a chunk began.
+/// Returns the SCN at which a chunk's transaction began.
 fn began(head: &ChunkHead) -> Scn {
     head.start.as_ref().map_or(head.first_captured.scn, |start| start.at.scn)
 }
 
-/// Counts a frame to what the journal gave.
+/// Extends the restored range of a frame's thread to include the frame.
 fn restore(restored: &mut BTreeMap<RedoThread, Restored>, frame: &Frame) {
     let Some(address) = end(frame).address.or(begin(frame).address) else { return };
     let new = Restored { through: address, rows: 0 };

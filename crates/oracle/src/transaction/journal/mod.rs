@@ -1,29 +1,33 @@
-//! The journal of long transactions: what of them a restart need not find in the redo any more.
+//! The journal of long transactions, which holds their changes so that a restart need not mine them
+//! again.
 //!
-//! Without it the oldest open transaction holds the point from which redo is read again. A transaction
-//! that is open for long, or large, is therefore written to a topic, in chunks, and what is there holds
-//! nothing.
+//! Without it, the oldest open transaction holds back the point from which redo is read again. A
+//! long or large transaction is therefore written to a topic in chunks, and its journaled changes
+//! no longer hold the position back.
 //!
-//! # Why a restart loses and doubles nothing
-//! The records of a task are acknowledged in their order, and a position is stored only after all
-//! records before it. Three rules follow from what may be torn:
+//! # Crash safety
+//! A task's records are acknowledged in order, and a position is stored only after all records
+//! before it. Three rules ensure that a restart neither loses nor duplicates changes:
 //!
-//! - A chunk carries the position from before it counts. So whenever a stored position lies behind the
-//!   rows of a chunk, the chunk was written.
-//! - The tombstones of a transaction that committed wait until a stored position has all its changes, and
-//!   it counts as open until they are given out. Otherwise a start from an older position would miss
-//!   its chunks, or one from a newer position its COMMIT row.
-//! - Tombstones of one transaction go from the last chunk to the first, so that what is left of them
-//!   is always a beginning, and never a hole.
+//! - A chunk carries the position from before it takes effect. A stored position past a chunk's
+//!   rows therefore proves that the chunk was written.
+//! - The tombstones of a committed transaction wait until a stored position covers all its changes.
+//!   Until they are emitted, the transaction counts as open. Otherwise a start from an older
+//!   position would miss its chunks, or a start from a newer one would miss its COMMIT row.
+//! - A transaction's tombstones go from the last chunk to the first, so that the remaining chunks
+//!   are always a prefix without gaps.
 //!
 //! # Generations
-//! Each start counts the generation of the stored position up by one and writes chunks under that. A
-//! chunk of a later generation than the stored one is of a start of which no position was stored: none
-//! of its records counts, and its successor, which has the same generation since it begins from the
-//! same position, removes it before it writes anything else. So the two never mix, however often
-//! the task is started in a row. A chunk of the stored generation or an earlier one was written by a
-//! start of which a position was stored; whether the chunk itself was acknowledged, the resume point
-//! says: behind one that was not, it never lies.
+//! Each start increments the stored position's generation and writes its chunks under the new one.
+//!
+//! A chunk with a later generation than the stored one comes from a run that stored no position, so
+//! it is invalid. The next run starts from the same position and thus has the same generation. It
+//! removes such chunks before it writes anything else, so the two runs never mix, however often the
+//! task restarts.
+//!
+//! A chunk with the stored generation or an earlier one comes from a run that stored a position.
+//! The resume point shows whether the chunk itself was acknowledged, because it never passes an
+//! unacknowledged chunk.
 
 mod flush;
 pub mod load;
@@ -38,17 +42,19 @@ use crate::{OracleError, RedoAddress, RedoPoint, RedoThread, TransactionKey};
 use flush::ChunkRecords;
 use record::{ChunkKey, JournalRecord};
 
-/// What is journaled, and how.
+/// The thresholds and chunk size for journaling transactions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JournalSettings {
-    /// `cdc.topic.prefix`, by which connectors that share a topic are told apart.
+    /// `cdc.topic.prefix`, which distinguishes connectors that share a journal topic.
     pub server: String,
-    /// `cdc.txjournal.threshold.ms`: a transaction that is open for so long is journaled, and again
-    /// when its last chunk is so old.
+    /// `cdc.txjournal.threshold.ms`: a transaction is journaled at this age, and again whenever its
+    /// last chunk reaches this age.
     pub threshold: Duration,
-    /// `cdc.txjournal.threshold.events`: so is one with more changes that are not in the journal.
+    /// `cdc.txjournal.threshold.events`: a transaction is journaled when it has more unjournaled
+    /// changes than this.
     pub threshold_changes: u64,
-    /// `cdc.txjournal.chunk.max.bytes`: about the size of a chunk, before it is written as text.
+    /// Approximate size of a chunk's payload before base64 encoding, derived from
+    /// `cdc.txjournal.chunk.max.bytes`.
     pub chunk_bytes: usize,
 }
 
@@ -56,7 +62,7 @@ pub struct JournalSettings {
 #[derive(Debug)]
 pub struct Journal {
     settings: JournalSettings,
-    /// The one of this start.
+    /// The journal generation of this run.
     generation: u64,
     open: HashMap<TransactionKey, Journaled>,
     ended: BTreeMap<TransactionKey, Ended>,
@@ -67,28 +73,28 @@ pub struct Journal {
 pub(super) struct Journaled {
     /// The generation that wrote each chunk, by its number.
     pub(super) chunks: Vec<u64>,
-    /// Where the last chunk ends.
+    /// The end of the last chunk.
     pub(super) last: RedoPoint,
-    /// How many changes are in the journal.
+    /// Number of journaled changes.
     pub(super) changes: u64,
-    /// When the last chunk was written, or the task began.
+    /// Time of the last chunk, or of the task's start for a restored transaction.
     pub(super) written: Instant,
-    /// Up to where the journal gave its rows at the start, by thread.
+    /// The extent of the rows restored from the journal at startup, by thread.
     pub(super) restored: BTreeMap<RedoThread, Restored>,
 }
 
-/// Up to where rows of a transaction came from the journal.
+/// The extent of a transaction's restored rows in one thread.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Restored {
-    /// The address of the last one.
+    /// The address of the last restored row.
     pub(super) through: RedoAddress,
-    /// How many of that address there were. An array DELETE gives many rows under one address, and a chunk
-    /// may end between them: what is behind it is mined again, and only that is taken.
+    /// Number of restored rows at that address. An array DELETE yields many rows with one address,
+    /// and a chunk may end between them. Only the remaining ones must be taken from the redo.
     pub(super) rows: u64,
 }
 
 impl Restored {
-    /// Whether the next row at this address is one of them.
+    /// Returns true if the next mined row at this address was already restored.
     fn has(&mut self, address: RedoAddress) -> bool {
         let is_last =
             address == self.through && rule!("journal.one_address", self.rows > 0 => true);
@@ -97,12 +103,13 @@ impl Restored {
     }
 }
 
-/// How a transaction ended whose chunks are no longer needed once that is stored.
+/// The way a journaled transaction ended. Its chunks can be deleted once a stored position reflects
+/// that end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// It committed, by this row. Stored: a position with this commit, all changes of it.
+    /// Committed at this row. The end is stored once a position covers all changes of the commit.
     Committed(RedoPoint),
-    /// It was released or discarded. Stored: a position with it in the ledger.
+    /// Released or discarded. The end is stored once a position lists the transaction as released.
     Released,
 }
 
@@ -110,12 +117,12 @@ pub enum End {
 struct Ended {
     end: End,
     chunks: Vec<u64>,
-    /// From where a restart has to read it, as long as it has its chunks.
+    /// The points from which a restart must read the transaction while its chunks exist.
     bounds: Vec<RedoPoint>,
 }
 
 impl Journal {
-    /// A journal without transactions.
+    /// Creates an empty journal.
     pub fn new(settings: JournalSettings, generation: u64) -> Self {
         Self::with(settings, generation, HashMap::new())
     }
@@ -128,24 +135,24 @@ impl Journal {
         Self { settings, generation, open, ended: BTreeMap::new() }
     }
 
-    /// Whether a transaction is in the journal. One that is, a rollback row without its sequence does not
-    /// end: its chunks cannot be removed at once.
+    /// Returns true if an open transaction is in the journal. A rollback row without a sequence
+    /// does not end such a transaction, because its chunks cannot be removed atomically.
     pub fn contains(&self, key: TransactionKey) -> bool {
         self.open.contains_key(&key)
     }
 
-    /// How many open transactions are in the journal.
+    /// Returns the number of open transactions in the journal.
     pub fn len(&self) -> usize {
         self.open.len()
     }
 
-    /// Whether no open transaction is in the journal.
+    /// Returns true if no open transaction is in the journal.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Whether a row of a transaction came from the journal at the start, so that it is left out now
-    /// that it is mined again. Asked once of each row, in their order.
+    /// Returns true if a mined row was already restored from the journal and must be skipped. Call
+    /// it once per row, in order.
     pub fn has_row(&mut self, key: TransactionKey, row: &RedoPoint) -> bool {
         let restored = self.open.get_mut(&key).map(|journaled| &mut journaled.restored);
         let restored = restored.and_then(|restored| restored.get_mut(&row.thread));
@@ -159,7 +166,7 @@ impl Journal {
         restored.zip(row.address).is_some_and(|(restored, address)| address <= restored.through)
     }
 
-    /// Whether a transaction has to be written to the journal now.
+    /// Returns true if a transaction must be written to the journal now.
     pub fn is_due(&self, entry: &Entry, now: Instant) -> bool {
         if self.ended.contains_key(&entry.key()) || !entry.has_frames_to_journal() {
             return false;
@@ -172,11 +179,12 @@ impl Journal {
             || changes > self.settings.threshold_changes
     }
 
-    /// The chunks with what of a transaction is not in the journal so far. Once all are given out, the
-    /// transaction counts as journaled (`Buffer::journaled`).
+    /// Returns the chunks for a transaction's unjournaled frames. After all are emitted, the caller
+    /// must call `Buffer::journaled`.
     ///
     /// # Errors
-    /// When its frames cannot be read back from disk; so, too, may each chunk.
+    /// Fails if the frames cannot be read back from disk. Reading each chunk can fail in the same
+    /// way.
     pub fn flush<'a>(
         &'a mut self,
         entry: &'a Entry,
@@ -195,7 +203,8 @@ impl Journal {
         Ok(ChunkRecords::new(&self.settings, self.generation, journaled, entry, frames))
     }
 
-    /// A transaction is about to commit. Its chunks stay until that is stored.
+    /// Records that a transaction is about to commit. Its chunks stay until a stored position
+    /// covers the commit.
     pub fn committed(&mut self, entry: &Entry, commit: RedoPoint) {
         let Some(journaled) = self.open.remove(&entry.key()) else { return };
         let bounds = entry.bounds().chain([commit]).collect();
@@ -203,26 +212,29 @@ impl Journal {
         self.ended.insert(entry.key(), ended);
     }
 
-    /// A transaction was released or discarded. Its chunks stay until that is stored.
+    /// Records that a transaction was released or discarded. Its chunks stay until a stored
+    /// position lists it.
     pub fn released(&mut self, key: TransactionKey) {
         let Some(journaled) = self.open.remove(&key) else { return };
         let ended = Ended { end: End::Released, chunks: journaled.chunks, bounds: Vec::new() };
         self.ended.insert(key, ended);
     }
 
-    /// A transaction was rolled back: the tombstones of its chunks. They carry the position from before
-    /// its ROLLBACK row counts, so that a start which finds some of the chunks finds the row, too.
+    /// Returns the tombstones for a transaction that was rolled back. They must carry the position
+    /// from before its ROLLBACK row, so that a start that finds some of the chunks also mines that
+    /// row.
     pub fn rolled_back(&mut self, key: TransactionKey) -> Vec<JournalRecord> {
         let journaled = self.open.remove(&key);
         journaled.map_or_else(Vec::new, |journaled| self.tombstones_of(key, &journaled.chunks))
     }
 
-    /// Transactions whose end has to be stored before their chunks are removed.
+    /// Returns the ended transactions whose chunks wait for their end to be stored.
     pub fn ended(&self) -> impl Iterator<Item = (TransactionKey, End)> + '_ {
         self.ended.iter().map(|(key, ended)| (*key, ended.end))
     }
 
-    /// The tombstones of transactions whose end is stored now.
+    /// Returns the tombstones of the transactions whose end is now stored, and forgets those
+    /// transactions.
     pub fn tombstones(
         &mut self,
         mut is_stored: impl FnMut(TransactionKey, End) -> bool,
@@ -236,8 +248,8 @@ impl Journal {
         tombstones.collect()
     }
 
-    /// From where a restart has to read transactions that have ended and still have their chunks: open
-    /// work, although they have left the buffer.
+    /// Returns the points from which a restart must read ended transactions that still have chunks.
+    /// They count as open work, although they have left the buffer.
     pub fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.ended.values().flat_map(|ended| ended.bounds.iter().copied())
     }

@@ -1,10 +1,11 @@
-//! The frames of a chunk as bytes, with the tables that they name, so that a chunk is read alone.
+//! The binary payload of a chunk: its frames and the tables that they name, so that each chunk is
+//! self-contained.
 
 use super::record::{ChunkHead, ChunkKey, damaged};
 use crate::transaction::spill::frame::{Frame, TableDictionary};
 use crate::{OracleError, RedoPoint};
 
-/// Frames that are gathered for a chunk.
+/// A chunk's payload while its frames are being collected.
 #[derive(Debug, Default)]
 pub(crate) struct Payload {
     tables: TableDictionary,
@@ -15,18 +16,18 @@ pub(crate) struct Payload {
 }
 
 impl Payload {
-    /// Where the first frame begins, and the last one ends.
+    /// Returns the start of the first frame and the end of the last one.
     pub(crate) const fn span(&self) -> Option<(RedoPoint, RedoPoint)> {
         self.span
     }
 
-    /// Changes and undos in it.
+    /// Returns the numbers of changes and undos.
     pub(crate) const fn counts(&self) -> (u64, u64) {
         (self.events, self.undos)
     }
 
-    /// Adds a frame and says whether it is in: those of a chunk are of one thread, and have `limit` bytes
-    /// where they are several.
+    /// Adds a frame and returns true if it fits. All frames of a chunk belong to one thread, and
+    /// only a single frame may exceed `limit` bytes.
     pub(crate) fn push(&mut self, frame: &Frame, limit: usize) -> bool {
         let (length, at) = (self.frames.len(), begin(frame));
         let first = self.span.map_or(at, |(first, _)| first);
@@ -46,7 +47,7 @@ impl Payload {
         true
     }
 
-    /// All as bytes.
+    /// Serializes the table dictionary and the frames.
     pub(crate) fn into_bytes(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(64 + self.frames.len());
         self.tables.encode(&mut bytes);
@@ -83,7 +84,7 @@ pub(crate) fn frames(
     Ok(frames)
 }
 
-/// Where the redo of a frame begins.
+/// Returns the start of a frame's redo.
 pub(crate) const fn begin(frame: &Frame) -> RedoPoint {
     match frame {
         Frame::Change(change) => change.at,
@@ -91,7 +92,7 @@ pub(crate) const fn begin(frame: &Frame) -> RedoPoint {
     }
 }
 
-/// Where the redo of a frame ends: with the last piece of its large objects.
+/// Returns the end of a frame's redo, which includes the pieces of its large objects.
 pub(crate) fn end(frame: &Frame) -> RedoPoint {
     match frame {
         Frame::Change(change) => change.last(),

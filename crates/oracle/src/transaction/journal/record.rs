@@ -10,30 +10,30 @@ use crate::{
     ClientSession, Code, OracleError, RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey,
 };
 
-/// Version of a chunk's form. 1 is one with another payload, which is not read.
+/// The chunk format version. Version 1 had a different payload and is not supported.
 const VERSION: u64 = 2;
 
-/// A record of the journal topic. The topic is compacted and has one partition.
+/// A record of the journal topic, which is compacted and has one partition.
 ///
-/// It carries the position that was right before it: before the call that made it.
+/// It must carry the position from before the call that created it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JournalRecord {
-    /// Key.
+    /// The chunk's key, as JSON.
     pub key: Vec<u8>,
-    /// A chunk; `None` is the tombstone of one.
+    /// The chunk, or `None` for a tombstone.
     pub value: Option<Vec<u8>>,
 }
 
-/// Names a chunk.
+/// Identifies a chunk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct ChunkKey {
-    /// `cdc.topic.prefix`: the connector whose chunk it is.
+    /// `cdc.topic.prefix` of the connector that wrote the chunk.
     pub(crate) server: String,
-    /// Its transaction.
+    /// The chunk's transaction.
     pub(crate) transaction: TransactionKey,
-    /// Its number in the transaction, from 0.
+    /// The chunk's number within the transaction, from 0.
     pub(crate) number: u32,
-    /// The start that wrote it.
+    /// The journal generation of the run that wrote the chunk.
     pub(crate) generation: u64,
 }
 
@@ -47,7 +47,7 @@ struct KeyForm {
 }
 
 impl ChunkKey {
-    /// The key as it is written: always the same bytes, since the topic is compacted by them.
+    /// Serializes the key. The bytes must be stable, because compaction compares them.
     #[expect(clippy::expect_used, reason = "numbers and texts are always JSON")]
     pub(crate) fn encode(&self) -> Vec<u8> {
         let TransactionKey { container, xid } = self.transaction;
@@ -73,38 +73,38 @@ impl ChunkKey {
         })
     }
 
-    /// The record that removes the chunk.
+    /// Returns the tombstone that deletes the chunk.
     pub(crate) fn tombstone(&self) -> JournalRecord {
         JournalRecord { key: self.encode(), value: None }
     }
 }
 
-/// What a chunk says of its frames and its transaction.
+/// A chunk's metadata about its frames and its transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ChunkHead {
-    /// Where its first frame begins.
+    /// Start of the first frame.
     pub(crate) first: RedoPoint,
-    /// Where its last frame ends.
+    /// End of the last frame.
     pub(crate) last: RedoPoint,
-    /// Where the chunk before it ends.
+    /// End of the previous chunk. `None` for the first chunk.
     pub(crate) after: Option<RedoPoint>,
-    /// Changes in it.
+    /// Number of changes in the chunk.
     pub(crate) events: u64,
-    /// Undos in it.
+    /// Number of undos in the chunk.
     pub(crate) undos: u64,
     /// First captured row of the transaction.
     pub(crate) first_captured: RedoPoint,
-    /// START row of the transaction, where that was read.
+    /// The transaction's START row, if it was read.
     pub(crate) start: Option<Start>,
 }
 
 impl ChunkHead {
-    /// The thread of its frames; all are of one.
+    /// Returns the redo thread that all frames of the chunk belong to.
     pub(crate) const fn thread(&self) -> RedoThread {
         self.first.thread
     }
 
-    /// The chunk as it is written.
+    /// Serializes the chunk, with its payload, as JSON.
     pub(crate) fn encode(&self, payload: &[u8]) -> Vec<u8> {
         let mut fields = Map::new();
         fields.insert("v".to_owned(), VERSION.into());
@@ -120,7 +120,7 @@ impl ChunkHead {
         Value::Object(fields).to_string().into_bytes()
     }
 
-    /// Reads a chunk, and its payload.
+    /// Parses a chunk into its metadata and its payload.
     pub(crate) fn decode(key: &ChunkKey, value: &[u8]) -> Result<(Self, Vec<u8>), OracleError> {
         let fields: Map<String, Value> =
             serde_json::from_slice(value).map_err(|error| damaged(key, &error))?;
@@ -157,7 +157,7 @@ fn put_start(start: &Start, fields: &mut Map<String, Value>) {
     fields.insert("serial".to_owned(), (*serial).into());
 }
 
-/// The fields of a chunk that is read.
+/// Typed access to the JSON fields of a chunk.
 #[derive(Clone, Copy)]
 struct Fields<'a> {
     key: &'a ChunkKey,
@@ -224,7 +224,7 @@ impl<'a> Fields<'a> {
 const REMEDY: &str = "configure the journal topic to keep its records (compacted, with no retention by time \
      or size), then use highwater offsets set to move the offset to before the transaction's first change";
 
-/// The error of a chunk that cannot be used.
+/// Returns the error for an unusable chunk.
 pub(crate) fn damaged(key: &ChunkKey, why: &dyn std::fmt::Display) -> OracleError {
     let ChunkKey { transaction, number, generation, .. } = key;
     OracleError::new(

@@ -1,10 +1,10 @@
-//! Puts the rows of large objects together with the row changes that they belong to.
+//! Joins large object rows with the row changes that they belong to.
 //!
-//! A statement that writes a large object gives several rows: the row change with a placeholder for
-//! its row id, the pieces of each large object, and a last row with the ROWID. The last row is an UPDATE
-//! if it has values that are stored in the row, and an INTERNAL row otherwise. XML documents and extended
-//! strings are written in the same way.
-//! One change a transaction is open for them at a time.
+//! A statement that writes a large object yields several rows: the row change with a placeholder
+//! ROWID, the pieces of each large object, and a last row with the real ROWID. The last row is an
+//! UPDATE if it has values that are stored in the row, and an INTERNAL row otherwise. XML documents
+//! and extended strings are written in the same way. Each transaction has at most one open change
+//! that collects pieces.
 
 use std::collections::HashMap;
 
@@ -13,62 +13,65 @@ use super::piece::{LobEdit, LobHead, LobPiece, RowPiece};
 use super::row_id::{is_placeholder, synthetic};
 use crate::{Change, LobColumn, LobValue, RedoPoint, TableName, TransactionKey};
 
-/// What is published of large objects (`cdc.lob.mode`).
+/// The delivery mode for large objects (`cdc.lob.mode`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LobMode {
-    /// Nothing. Rows are put together all the same, so that rows of rollbacks find them.
+    /// Large objects are omitted. Their rows are still joined, so that undo rows find their
+    /// changes.
     Skip,
-    /// What the redo holds whole.
+    /// Values that are complete in the redo are delivered.
     Inline,
-    /// As `Inline`; what the redo does not hold is read from the database after the commit.
+    /// Like `Inline`, but missing values are read from the table after the commit.
     Reselect,
 }
 
-/// How large objects are handled.
+/// Settings for large objects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LobSettings {
-    /// See [`LobMode`].
+    /// The delivery mode.
     pub mode: LobMode,
-    /// `cdc.lob.max.bytes`: values above it are not kept. Text counts as UTF-8.
+    /// `cdc.lob.max.bytes`: larger values are not kept. Text is measured as UTF-8.
     pub max_bytes: u64,
 }
 
-/// Changes that are open for the pieces of their large objects, by transaction. They precede nothing
-/// that was given out, and a restart has to read each from its first row.
+/// Holds each transaction's open change while the pieces of its large objects arrive. An open
+/// change follows all changes already returned for its transaction, and a restart must read it from
+/// its first row.
 #[derive(Debug)]
 pub struct LobAssembler {
     keeping: Keeping,
     transactions: HashMap<TransactionKey, Assembly>,
 }
 
-/// Of one transaction.
+/// The assembly state of one transaction.
 #[derive(Debug, Default)]
 struct Assembly {
     open: Option<OpenChange>,
-    /// The last locator, while only rows of large objects follow it.
+    /// The last locator, kept while only large object rows follow it.
     locator: Option<Locator>,
 }
 
-/// A row that selects the locator of a large object: of itself it changes nothing.
+/// A row that selects a large object's locator. It changes nothing by itself.
 #[derive(Debug)]
 struct Locator {
     change: Change,
     head: Option<LobHead>,
-    /// Whether no row followed it so far.
+    /// Whether no row has followed the locator yet.
     is_fresh: bool,
 }
 
-/// A row of a large object with what its locator says.
+/// A large object row, completed with the information from its locator.
 struct Located {
-    /// The change that it opens, if it opens one.
+    /// The change to open if the row does not join the open one.
     change: Change,
     head: Option<LobHead>,
-    /// Whether it has no locator to open a change with.
+    /// Whether the row must join the open change, because it has no fresh locator to start a new
+    /// one.
     must_join: bool,
 }
 
 impl LobAssembler {
-    /// Nothing is open.
+    /// Creates an assembler with no open changes.
     pub fn new(settings: LobSettings) -> Self {
         let keeping = match settings.mode {
             LobMode::Skip => Keeping::Nothing,
@@ -77,8 +80,8 @@ impl LobAssembler {
         Self { keeping, transactions: HashMap::new() }
     }
 
-    /// Takes a row of a table with large objects, or one with a placeholder for its row id. Returns the
-    /// changes that are whole now, in redo order.
+    /// Processes a row of a table with large objects, or a row with a placeholder ROWID. Returns
+    /// the changes that are now complete, in redo order.
     pub fn row(&mut self, key: TransactionKey, piece: RowPiece) -> Vec<Change> {
         let open = self.transactions.remove(&key).and_then(|assembly| assembly.open);
         match open {
@@ -106,7 +109,7 @@ impl LobAssembler {
         whole
     }
 
-    /// Takes a row of a large object. Returns the changes that are whole now, in redo order.
+    /// Processes a large object row. Returns the changes that are now complete, in redo order.
     pub fn lob(&mut self, key: TransactionKey, piece: LobPiece) -> Vec<Change> {
         let keeping = self.keeping;
         self.transactions.entry(key).or_default().lob(piece, keeping)
@@ -140,26 +143,26 @@ impl LobAssembler {
         self.transactions.contains_key(&key)
     }
 
-    /// Closes the open change of a transaction: before any other row of it, be it one of a table without
-    /// large objects, of a rollback, or its COMMIT.
+    /// Closes and returns a transaction's open change. Call it before any unrelated row of the
+    /// transaction, such as one of a table without large objects, an undo row or the COMMIT.
     pub fn close(&mut self, key: TransactionKey) -> Option<Change> {
         self.transactions.remove(&key)?.open.map(OpenChange::close)
     }
 
-    /// Drops what a transaction has open: it was rolled back, released or discarded.
+    /// Drops the open change of a transaction that was rolled back, released or discarded.
     pub fn forget(&mut self, key: TransactionKey) {
         self.transactions.remove(&key);
     }
 
-    /// Transactions with an open change, and where it begins. It is open work: no restart may begin
-    /// behind it.
+    /// Returns each transaction with an open change, and the start of that change. This is open
+    /// work, so no restart may begin after it.
     pub fn open(&self) -> impl Iterator<Item = (TransactionKey, RedoPoint)> + '_ {
         let begin = |(key, assembly): (&TransactionKey, &Assembly)| Some((*key, assembly.begin()?));
         self.transactions.iter().filter_map(begin)
     }
 
-    /// Bytes of memory that texts and values of open changes take. One transaction takes at most
-    /// `cdc.lob.max.bytes` for each large object of one row.
+    /// Returns the memory used by the texts and values of open changes, in bytes. A transaction
+    /// uses at most `cdc.lob.max.bytes` for each large object of one row.
     pub fn bytes(&self) -> u64 {
         let open = self.transactions.values().filter_map(|assembly| assembly.open.as_ref());
         open.map(OpenChange::bytes).sum()
@@ -205,7 +208,8 @@ impl Assembly {
         closed.map(OpenChange::close).into_iter().collect()
     }
 
-    /// What a row does not tell is told by the locator before it. What it opens begins with that locator.
+    /// Fills in a row's missing information from the preceding locator. A change that the row opens
+    /// begins at that locator.
     fn located(&mut self, change: Change, head: Option<LobHead>, edit: &LobEdit) -> Located {
         let locator = self.locator.as_mut();
         let is_fresh = locator.as_ref().is_some_and(|locator| locator.is_fresh);
@@ -231,7 +235,8 @@ impl Assembly {
         }
     }
 
-    /// Rows of a trim or an erase have the placeholder whatever they follow.
+    /// Gives a trim or erase row the open change's ROWID, because such rows always have the
+    /// placeholder.
     fn joined(&self, mut change: Change, edit: &LobEdit) -> Change {
         if let (LobEdit::Trim { .. } | LobEdit::Erase { .. }, Some(open)) = (edit, &self.open) {
             change.row_id = row_id(change.row_id, open.row_id());
@@ -239,7 +244,8 @@ impl Assembly {
         change
     }
 
-    /// A call that follows no locator names no row: an error if it commits.
+    /// Handles a call without a preceding locator. Its row is unknown, so it causes an error if it
+    /// commits.
     fn unlocated(&mut self, mut change: Change) -> Vec<Change> {
         let closed = self.open.take().map(OpenChange::close);
         let why = "a large object call has no preceding locator, so its row is unknown";
@@ -251,7 +257,7 @@ impl Assembly {
         closed.into_iter().chain([change]).collect()
     }
 
-    /// Where what is open begins.
+    /// Returns the start of the open change, or else of the pending locator.
     fn begin(&self) -> Option<RedoPoint> {
         let locator = self.locator.as_ref().map(|locator| locator.change.at);
         self.open.as_ref().map(OpenChange::at).or(locator.filter(|at| at.address.is_some()))
@@ -259,13 +265,13 @@ impl Assembly {
 }
 
 impl Locator {
-    /// Where a change begins whose first row is at `at` and follows this locator.
+    /// Returns the start of a change whose first row is at `at` and follows this locator.
     fn begin(&self, is_fresh: bool, at: RedoPoint) -> RedoPoint {
         if is_fresh && self.change.at.address.is_some() { self.change.at } else { at }
     }
 }
 
-/// The row's own id, or the other where the redo does not tell it.
+/// Returns `own`, or `other` if `own` is the placeholder ROWID.
 fn row_id(own: Box<str>, other: &str) -> Box<str> {
     if is_placeholder(&own) { other.into() } else { own }
 }

@@ -1,4 +1,4 @@
-//! A change that is open for the pieces of its large objects.
+//! A change that is still collecting the pieces of its large objects.
 
 use super::content::LobContent;
 use super::image::{ImageValue, RowImage};
@@ -6,23 +6,23 @@ use super::piece::{LobAssignment, LobEdit, LobHead, LobKind, LobLiteral, LobTarg
 use super::row_id::{is_placeholder, synthetic};
 use crate::{Change, LobColumn, RedoPoint, TableName, Verb};
 
-/// The longest extended string, 32,767 bytes of any character set, fits into this much UTF-8.
+/// Maximum UTF-8 size of an extended string, which has up to 32,767 bytes in any character set.
 const STRING_MAX_BYTES: u64 = 4 * 32_767;
 
-/// How much of large objects is kept.
+/// The amount of large object content that is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Keeping {
     /// No content.
     Nothing,
-    /// Values up to so many bytes.
+    /// Values up to this many bytes.
     UpTo(u64),
 }
 
-/// A row change with its large objects, or large objects of a row alone.
+/// A row change that is collecting its large objects, or a change to a row's large objects only.
 #[derive(Debug)]
 pub(crate) struct OpenChange {
     change: Change,
-    /// What names the row before the change, and what it sets there.
+    /// The columns of the WHERE clause, which identify the row before the change.
     before: RowImage,
     after: RowImage,
     /// Large objects that the statement sets.
@@ -33,35 +33,35 @@ pub(crate) struct OpenChange {
     keeping: Keeping,
 }
 
-/// A large object that rows of its own write.
+/// A large object that is written by separate redo rows.
 #[derive(Debug)]
 struct WrittenLob {
     column: String,
     content: LobContent,
-    /// Whether content was written, and not only cut or blanked.
+    /// Whether content was written, as opposed to only trimmed or erased.
     has_writes: bool,
     last: RedoPoint,
 }
 
 impl OpenChange {
-    /// A row change whose redo does not tell its row id.
+    /// Opens a change for a row with a placeholder ROWID.
     pub(crate) fn row(piece: RowPiece, keeping: Keeping) -> Self {
         let RowPiece { change, before, after, lobs } = piece;
         Self { change, before, after, set: lobs, written: Vec::new(), begun: None, keeping }
     }
 
-    /// Large objects of a row alone, which their first row opens.
+    /// Opens a change that only writes large objects, starting at its first row.
     pub(crate) fn lobs(change: Change, row: RowImage, keeping: Keeping) -> Self {
         let (after, set, written) = (RowImage::default(), Vec::new(), Vec::new());
         Self { change, before: row, after, set, written, begun: None, keeping }
     }
 
-    /// Where it begins.
+    /// Returns the position at which the change begins.
     pub(crate) const fn at(&self) -> RedoPoint {
         self.change.at
     }
 
-    /// Its row id.
+    /// Returns the change's ROWID, which may be the placeholder.
     pub(crate) fn row_id(&self) -> &str {
         &self.change.row_id
     }
@@ -76,15 +76,16 @@ impl OpenChange {
         self.begun.as_ref()
     }
 
-    /// Bytes of memory that its texts and values take.
+    /// Returns the memory used by the change's texts and values, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let texts = self.change.sql.len() + self.change.row_id.len();
         texts as u64 + self.written.iter().map(|lob| lob.content.bytes()).sum::<u64>()
     }
 
-    /// Whether a row of large objects belongs to it. `change` is that of the row.
+    /// Returns true if a large object row belongs to this change. `change` is the change made from
+    /// that row.
     ///
-    /// A write from the first unit into what was written before is another statement's.
+    /// A write at offset 1 to an object that was already written belongs to another statement.
     pub(crate) fn takes(&self, change: &Change, head: &LobHead, edit: &LobEdit) -> bool {
         let is_rewrite = matches!(edit, LobEdit::Write { offset: 1, .. } | LobEdit::Begin)
             && self.has_writes(&head.target.column);
@@ -98,14 +99,14 @@ impl OpenChange {
         self.written.iter().any(|lob| lob.column == column && lob.has_writes)
     }
 
-    /// Whether the image names this row: as it is after the change, or as it was before it.
+    /// Returns true if an image matches this row, either after or before the change.
     fn is_same_row(&self, row: &RowImage) -> bool {
         row.all(|column, value| self.value(column).is_some_and(|own| own.is_same(value)))
             || row
                 .all(|column, value| self.before.get(column).is_some_and(|own| own.is_same(value)))
     }
 
-    /// The value of a column after the change. What an INSERT does not name is NULL.
+    /// Returns a column's value after the change. A column that an INSERT omits is NULL.
     fn value(&self, column: &str) -> Option<&ImageValue> {
         let named = self.after.get(column).or_else(|| self.before.get(column));
         named.or_else(|| self.is_insert().then_some(&ImageValue::Null))
@@ -115,7 +116,7 @@ impl OpenChange {
         self.change.verb == Verb::Insert
     }
 
-    /// Applies a row of large objects.
+    /// Applies a large object row to the change.
     pub(crate) fn edit(&mut self, target: LobTarget, edit: LobEdit, at: RedoPoint) {
         let (kind, limit) = (target.kind, self.limit(target.kind));
         let has_writes = matches!(edit, LobEdit::Write { .. } | LobEdit::Begin);
@@ -149,7 +150,7 @@ impl OpenChange {
         &mut self.written[place]
     }
 
-    /// The value before the first row of a large object.
+    /// Returns a large object's content before its first piece.
     fn base(&self, target: &LobTarget) -> LobContent {
         let set = self.set.iter().find(|set| set.target.column == target.column);
         match set {
@@ -181,8 +182,8 @@ impl OpenChange {
             && self.is_same_row(&update.before)
     }
 
-    /// Takes the values and the row id of the UPDATE that completes it. What rows have written stays:
-    /// there the UPDATE has the locator alone.
+    /// Takes the values and the ROWID from the UPDATE that completes this change. Objects already
+    /// written by pieces are kept, because the UPDATE has only their locators.
     pub(crate) fn complete(&mut self, update: RowPiece) {
         self.change.row_id = update.change.row_id;
         for LobAssignment { target, value } in update.lobs {
@@ -205,7 +206,7 @@ impl OpenChange {
         self.close()
     }
 
-    /// The change. A row id that the redo does not tell is made.
+    /// Returns the finished change. A placeholder ROWID is replaced with a synthetic one.
     pub(crate) fn close(self) -> Change {
         let mut change = self.change;
         if is_placeholder(&change.row_id) {

@@ -1,11 +1,11 @@
-//! The value of one large object while its pieces come.
+//! The content of one large object while its pieces arrive.
 
 use super::piece::{LobData, LobEdit, LobKind, LobLiteral};
 use super::ranges::KnownRanges;
 use super::run::{Blank, Characters, Run};
 use crate::LobValue;
 
-/// What is known of a large object.
+/// The known content of a large object.
 #[derive(Clone, Debug)]
 pub(crate) enum LobContent {
     /// No content is kept.
@@ -16,11 +16,12 @@ pub(crate) enum LobContent {
     Text(KnownRanges<Characters>),
     /// A BLOB.
     Bytes(KnownRanges<Vec<u8>>),
-    /// More was written than is kept; the ranges say whether the value would be known.
+    /// The content exceeds the limit. Only its ranges are tracked, to tell whether the value would
+    /// be complete.
     TooLarge(KnownRanges<Blank>),
     /// An XML document or extended string whose last piece has not arrived.
     Appending(Appended),
-    /// Its redo is not understood: why.
+    /// The redo cannot be decoded, for the given reason.
     Undecodable(String),
 }
 
@@ -47,8 +48,9 @@ impl Appended {
         if bytes.len() as u64 > limit { Self::TooLarge } else { Self::Bytes(bytes) }
     }
 
-    /// Hexadecimal pieces use the database character set (Debezium dbz#1775, dbz#1798). Only UTF-8 is
-    /// decoded. XML cannot contain NUL, so a NUL byte indicates UTF-16.
+    /// Returns the assembled content. Hexadecimal pieces use the database character set (Debezium
+    /// dbz#1775, dbz#1798). Only UTF-8 is decoded. XML cannot contain NUL, so a NUL byte indicates
+    /// UTF-16.
     fn finish(self, kind: LobKind) -> LobContent {
         let is_text = |text: &String| kind == LobKind::String || !text.contains('\0');
         match self {
@@ -64,7 +66,7 @@ impl Appended {
 }
 
 impl LobContent {
-    /// A value that was there before and is not seen.
+    /// Returns the content of an existing value that is not in the redo.
     pub(crate) const fn unseen(kind: LobKind) -> Self {
         match kind {
             LobKind::Text | LobKind::String => Self::Text(KnownRanges::unknown()),
@@ -72,7 +74,7 @@ impl LobContent {
         }
     }
 
-    /// An empty value.
+    /// Returns an empty value.
     pub(crate) fn empty(kind: LobKind) -> Self {
         match kind {
             LobKind::Text | LobKind::String => {
@@ -82,7 +84,7 @@ impl LobContent {
         }
     }
 
-    /// The value of a literal.
+    /// Returns the content given by a literal.
     pub(crate) fn of(literal: LobLiteral, kind: LobKind, limit: u64) -> Self {
         let content = match (literal, kind) {
             (LobLiteral::Null, kind) => Self::Null(kind),
@@ -97,7 +99,7 @@ impl LobContent {
         content.within(limit)
     }
 
-    /// Bytes of memory that it takes.
+    /// Returns the memory used by the content, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         match self {
             Self::Text(ranges) => ranges.bytes(),
@@ -107,7 +109,7 @@ impl LobContent {
         }
     }
 
-    /// The content after an edit, of which at most `limit` bytes are kept.
+    /// Applies an edit, keeping at most `limit` bytes of content.
     pub(crate) fn edited(self, edit: LobEdit, kind: LobKind, limit: u64) -> Self {
         match (self, edit) {
             (unchanged @ (Self::NotKept | Self::Undecodable(_)), _) => unchanged,
@@ -136,7 +138,7 @@ impl LobContent {
         edited.unwrap_or_else(Self::Undecodable).within(limit)
     }
 
-    /// The value.
+    /// Returns the resulting value, which is unavailable unless it is completely known.
     pub(crate) fn value(&self) -> LobValue {
         let known = match self {
             Self::NotKept | Self::Appending(_) => None,
@@ -149,7 +151,7 @@ impl LobContent {
         known.unwrap_or(LobValue::Unavailable)
     }
 
-    /// Lets go of the content before an edit would fill in more than is kept.
+    /// Discards the content if an edit would pad or erase more than `limit` units.
     fn with_room(self, edit: &LobEdit, limit: u64) -> Self {
         let filled = match &self {
             Self::Text(ranges) => filled(ranges, edit),
@@ -159,7 +161,7 @@ impl LobContent {
         if filled > limit { self.let_go() } else { self }
     }
 
-    /// Lets go of the content if it is more than is kept.
+    /// Discards the content if it exceeds `limit` bytes.
     fn within(self, limit: u64) -> Self {
         if self.bytes() > limit { self.let_go() } else { self }
     }
@@ -173,7 +175,7 @@ impl LobContent {
     }
 }
 
-/// How many units an edit fills in.
+/// Returns the number of units that an edit pads or erases.
 fn filled<R: Run>(ranges: &KnownRanges<R>, edit: &LobEdit) -> u64 {
     match edit {
         LobEdit::Write { offset, .. } => ranges.padding(offset.saturating_sub(1)),
@@ -204,7 +206,7 @@ fn edit_ranges<R: Run>(
     Ok(ranges)
 }
 
-/// The offset, counted from 0.
+/// Converts a 1-based offset to a 0-based one, and checks that the range does not overflow.
 fn start(offset: u64, amount: u64) -> Result<u64, String> {
     let start =
         offset.checked_sub(1).ok_or("a large object offset is 0, but offsets start at 1")?;
@@ -230,7 +232,7 @@ fn octets(data: LobData) -> Result<Vec<u8>, String> {
     }
 }
 
-/// What is not kept is counted all the same.
+/// Returns the length of data whose content is not kept.
 fn blank(data: LobData) -> Result<Blank, String> {
     Ok(match data {
         LobData::Text(text) => Blank(Characters::from(text).units()),

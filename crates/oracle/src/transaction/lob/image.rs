@@ -1,11 +1,11 @@
-//! The columns of a row that its redo names, by which pieces of one row find each other.
+//! The column values that identify a row, used to match the pieces of that row.
 
-/// A value of a column that is no large object.
+/// The value of a column that is not a large object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ImageValue {
     /// NULL.
     Null,
-    /// Text, as its literal stands in the redo; numbers and times are text, too.
+    /// The literal's text as it appears in the redo. Numbers and times are text too.
     Text(String),
     /// A RAW.
     Bytes(Vec<u8>),
@@ -22,24 +22,25 @@ impl FromIterator<(String, ImageValue)> for RowImage {
 }
 
 impl RowImage {
-    /// Whether it names no column.
+    /// Returns true if the image has no columns.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether some column is named, and each one satisfies the condition.
+    /// Returns true if the image is not empty and every column satisfies the condition.
     pub(crate) fn all(&self, mut is_met: impl FnMut(&str, &ImageValue) -> bool) -> bool {
         !self.is_empty() && self.0.iter().all(|(column, value)| is_met(column, value))
     }
 
-    /// The value of a column, if it is named.
+    /// Returns a column's value, if the image has that column.
     pub(crate) fn get(&self, column: &str) -> Option<&ImageValue> {
         self.0.iter().find(|(name, _)| name == column).map(|(_, value)| value)
     }
 }
 
 impl ImageValue {
-    /// Whether two literals say the same. Numbers are compared by value: `.5` is `0.50`.
+    /// Returns true if two literals are equal. Numbers are compared by value, so `.5` equals
+    /// `0.50`.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Text(one), Self::Text(other)) => {
@@ -51,7 +52,7 @@ impl ImageValue {
     }
 }
 
-/// A decimal number without the zeros that say nothing.
+/// A decimal number without leading or trailing zeros.
 #[derive(PartialEq, Eq, Debug)]
 struct Number {
     is_negative: bool,

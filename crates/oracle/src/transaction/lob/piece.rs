@@ -1,9 +1,9 @@
-//! Rows that write large objects, as they were read.
+//! Parsed redo rows that write large objects.
 
 use super::image::RowImage;
 use crate::Change;
 
-/// What a large object holds.
+/// The content type of a large object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LobKind {
     /// A CLOB or NCLOB: offsets and amounts count code points.
@@ -14,100 +14,102 @@ pub enum LobKind {
     String,
 }
 
-/// A column of large objects.
+/// A large object column.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobTarget {
-    /// Its name.
+    /// The column's name.
     pub column: String,
-    /// See [`LobKind`].
+    /// The column's content type.
     pub kind: LobKind,
-    /// Whether it is captured. Of one that is not, no content is kept.
+    /// Whether the column is captured. If not, no content is kept.
     pub is_captured: bool,
 }
 
-/// A literal that stands for a large object in a statement.
+/// The literal for a large object in a statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LobLiteral {
     /// `NULL`.
     Null,
-    /// `EMPTY_CLOB()` or `EMPTY_BLOB()`. It also stands for a locator whose content is elsewhere.
+    /// `EMPTY_CLOB()` or `EMPTY_BLOB()`. It also represents a locator whose content is in other
+    /// rows.
     Empty,
     /// Text of a CLOB or NCLOB.
     Text(String),
     /// Bytes of a BLOB.
     Bytes(Vec<u8>),
-    /// A stand-in for an XML document or an extended string whose value is not in the statement.
+    /// A placeholder for an XML document or an extended string whose value is not in the statement.
     Unknown,
 }
 
-/// A column of large objects that a statement sets.
+/// An assignment to a large object column in a statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobAssignment {
     /// The column.
     pub target: LobTarget,
-    /// Its literal.
+    /// The assigned literal.
     pub value: LobLiteral,
 }
 
-/// An INSERT or UPDATE of a table with large objects. No undo: that closes the open change instead.
+/// An INSERT or UPDATE of a table with large objects. Undo rows are not pieces; they close the open
+/// change instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowPiece {
-    /// The change that it is.
+    /// The change made from this row.
     pub change: Change,
-    /// What its WHERE names.
+    /// The columns of the WHERE clause.
     pub before: RowImage,
-    /// What it sets or inserts, large objects aside.
+    /// The columns that are set or inserted, except large objects.
     pub after: RowImage,
-    /// Large objects that it sets or inserts.
+    /// The large objects that are set or inserted.
     pub lobs: Vec<LobAssignment>,
 }
 
-/// Which large object a block writes.
+/// Identifies the large object that a PL/SQL block writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobHead {
-    /// Its column.
+    /// The object's column.
     pub target: LobTarget,
-    /// What the WHERE of the block names.
+    /// The columns of the block's WHERE clause.
     pub row: RowImage,
 }
 
-/// A row of `LOB_WRITE`, `LOB_TRIM`, `LOB_ERASE`, or that of a locator.
+/// A `LOB_WRITE`, `LOB_TRIM`, `LOB_ERASE` or locator row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobPiece {
-    /// The change that it is when it follows no other: an UPDATE whose text is the block, and whose
-    /// row id is that of the row as LogMiner gave it.
+    /// The change to open if this row joins no other: an UPDATE with the block as its SQL and the
+    /// ROWID that LogMiner reported.
     pub change: Change,
-    /// What the block writes to. `None` where the text is a call alone, which goes on from the locator
-    /// before it, and for a locator without a text.
+    /// The object that the block writes. `None` for a bare call, which uses the preceding locator,
+    /// and for a locator row without SQL.
     pub head: Option<LobHead>,
-    /// See [`LobEdit`].
+    /// The operation on the object.
     pub edit: LobEdit,
 }
 
-/// What a row does to a large object. Offsets count from 1, as `DBMS_LOB` does.
+/// An operation on a large object. Offsets count from 1, as in `DBMS_LOB`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LobEdit {
-    /// Selects its locator.
+    /// Selects the object's locator.
     Locator,
     /// `DBMS_LOB.WRITE`.
     Write {
         /// First unit that is written.
         offset: u64,
-        /// How many units the call says that it writes.
+        /// Number of units that the call declares.
         amount: u64,
-        /// What it writes.
+        /// The data to write.
         data: LobData,
     },
     /// `DBMS_LOB.TRIM`.
     Trim {
-        /// Units that are left.
+        /// The new length in units.
         length: u64,
     },
     /// `DBMS_LOB.ERASE`.
     Erase {
-        /// First unit that is blanked.
+        /// First unit that is erased.
         offset: u64,
-        /// How many units are blanked.
+        /// Number of units that are erased.
         amount: u64,
     },
     /// Starts a new XML document or extended string.
@@ -118,15 +120,15 @@ pub enum LobEdit {
     End,
     /// A rollback row. The content that it leaves is unknown.
     Undo,
-    /// A row that is not understood: what is wrong with it, without values.
+    /// A row that cannot be decoded. Holds the reason, without values.
     NotUnderstood(String),
 }
 
 /// The buffer of a write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LobData {
-    /// Of a CLOB or NCLOB.
+    /// Text for a CLOB or NCLOB.
     Text(String),
-    /// Of a BLOB.
+    /// Bytes for a BLOB.
     Bytes(Vec<u8>),
 }

@@ -1,41 +1,40 @@
-//! What is known of a large object while its pieces come: which ranges, and whether its length.
+//! Tracks the known ranges and length of a large object while its pieces arrive.
 
 use super::run::Run;
 
 /// The known ranges of a large object.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownRanges<R> {
-    /// Start and content, by start; two never touch.
+    /// The start and content of each known range, sorted by start. Ranges never touch.
     runs: Vec<(u64, R)>,
     /// Length in units, once it is known.
     length: Option<u64>,
 }
 
 impl<R: Run> KnownRanges<R> {
-    /// Nothing is known: a value that was there before.
+    /// Returns ranges in which nothing is known, as for an existing value.
     pub(crate) const fn unknown() -> Self {
         Self { runs: Vec::new(), length: None }
     }
 
-    /// All is known.
+    /// Returns ranges in which the whole value is known.
     pub(crate) fn whole(content: R) -> Self {
         let length = content.units();
         let runs = if length == 0 { Vec::new() } else { vec![(0, content)] };
         Self { runs, length: Some(length) }
     }
 
-    /// Bytes of memory that the content takes.
+    /// Returns the memory used by the content, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.runs.iter().map(|(_, run)| run.bytes()).sum()
     }
 
-    /// How many units are filled before `offset` when something is written there: those between the
-    /// known end and it.
+    /// Returns the number of units between the known end and `offset`, which a write there pads.
     pub(crate) fn padding(&self, offset: u64) -> u64 {
         self.length.map_or(0, |length| offset.saturating_sub(length))
     }
 
-    /// `DBMS_LOB.WRITE` at an offset that counts from 0.
+    /// Applies `DBMS_LOB.WRITE` at a 0-based offset.
     pub(crate) fn write(&mut self, offset: u64, content: R) {
         let padding = self.padding(offset);
         if padding > 0 {
@@ -46,8 +45,8 @@ impl<R: Run> KnownRanges<R> {
         self.length = self.length.map(|length| length.max(end));
     }
 
-    /// `DBMS_LOB.TRIM`. The database refuses to trim to more than there is: a length that was thought
-    /// known and is shorter was none, and nothing before it is known any more.
+    /// Applies `DBMS_LOB.TRIM`. The database rejects a trim beyond the end, so a shorter known
+    /// length must have been wrong. All known content is then discarded.
     pub(crate) fn trim(&mut self, length: u64) {
         if self.length.is_some_and(|known| known < length) {
             self.runs.clear();
@@ -56,17 +55,17 @@ impl<R: Run> KnownRanges<R> {
         self.length = Some(length);
     }
 
-    /// `DBMS_LOB.ERASE`: what is there is blanked, the length stays.
+    /// Applies `DBMS_LOB.ERASE`, which blanks existing content and keeps the length.
     pub(crate) fn erase(&mut self, offset: u64, units: u64) {
         self.put(offset, R::filler(self.erased(offset, units)));
     }
 
-    /// How many units an erase blanks.
+    /// Returns the number of units that an erase blanks.
     pub(crate) fn erased(&self, offset: u64, units: u64) -> u64 {
         self.length.map_or(units, |length| units.min(length.saturating_sub(offset)))
     }
 
-    /// The value, if every unit and the length are known.
+    /// Returns the value if its length and every unit are known.
     pub(crate) fn value(&self) -> Option<R> {
         match (self.length?, self.runs.as_slice()) {
             (0, _) => Some(R::filler(0)),
@@ -75,7 +74,7 @@ impl<R: Run> KnownRanges<R> {
         }
     }
 
-    /// The same ranges with other content.
+    /// Returns the same ranges with their content converted.
     pub(crate) fn map<S: Run>(&self, content: impl Fn(&R) -> S) -> KnownRanges<S> {
         let runs = self.runs.iter().map(|(start, run)| (*start, content(run))).collect();
         KnownRanges { runs, length: self.length }
@@ -89,7 +88,8 @@ impl<R: Run> KnownRanges<R> {
         }
     }
 
-    /// Lays content over what is known. Pieces mostly come in order, so that the end is near.
+    /// Overwrites the known content at `start`. Pieces mostly arrive in order, so the affected
+    /// ranges are near the end.
     fn put(&mut self, start: u64, content: R) {
         if content.units() == 0 {
             return;
@@ -102,7 +102,7 @@ impl<R: Run> KnownRanges<R> {
     }
 }
 
-/// Content, with what was known before and after it. All of `touched` overlaps or touches it.
+/// Merges new content with the known ranges that overlap or touch it.
 fn join<R: Run>(touched: Vec<(u64, R)>, start: u64, content: R) -> (u64, R) {
     let end = start + content.units();
     let mut joined = (start, content);
@@ -119,7 +119,7 @@ fn join<R: Run>(touched: Vec<(u64, R)>, start: u64, content: R) -> (u64, R) {
     joined
 }
 
-/// The part of a run that begins at `at` which lies after `end`.
+/// Returns the part after `end` of a run that begins at `at`.
 fn after<R: Run>(mut run: R, at: u64, end: u64) -> R {
     run.split_off(end.saturating_sub(at))
 }
@@ -226,7 +226,7 @@ mod tests {
         ]
     }
 
-    /// The value itself, beside what of it is known to one who saw only the calls.
+    /// Reference model: the actual value, and the parts of it that are known from the calls alone.
     struct Model {
         actual: Vec<char>,
         is_known: Vec<bool>,
@@ -240,7 +240,7 @@ mod tests {
             Self { actual, is_known: is_known_flags, is_length_known: is_known }
         }
 
-        /// Applies a call as the database does; false where it would refuse it.
+        /// Applies a call as the database does. Returns false if the database would reject it.
         fn apply(&mut self, call: &Call) -> bool {
             match call {
                 Call::Write(at, text) => self.write(*at as usize, text),
@@ -310,7 +310,8 @@ mod tests {
                 }
                 let actual: String = model.actual.iter().collect();
                 prop_assert!(value(&ranges).is_none_or(|value| value == actual), "{:?}", call);
-                // An erase tells what is before it even where nothing was: padding is the same.
+                // The ranges may know more than the model, because an erased range and padding have
+                // the same content.
                 prop_assert!(!model.is_known() || value(&ranges).is_some(), "{:?}", call);
             }
         }

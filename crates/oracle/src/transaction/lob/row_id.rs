@@ -1,11 +1,11 @@
-//! Row ids of changes whose own the redo does not tell.
+//! Synthetic ROWIDs for changes whose real ROWID is not in the redo.
 //!
-//! An undo row names the change that it takes back by row id, so each change needs one that no other
-//! row has.
+//! An undo row identifies the change that it reverses by ROWID, so each change needs an ID that no
+//! other row has.
 
 use crate::RedoPoint;
 
-/// `ROW_ID` of a row whose place in its block was not known when its redo was written.
+/// The `ROW_ID` of a row whose slot in its block was not yet known when its redo was written.
 pub const PLACEHOLDER: &str = "AAAAAAAAAAAAAAAAAA";
 
 /// Whether a `ROW_ID` is the placeholder.
@@ -13,9 +13,9 @@ pub fn is_placeholder(row_id: &str) -> bool {
     row_id == PLACEHOLDER
 }
 
-/// The id of a change that begins at `at` and whose row's own is not known: the placeholder with the
-/// address behind it. It follows from the redo alone, so that a change which is mined again gets the
-/// same, and is never published.
+/// Returns a synthetic ROWID for a change that begins at `at`: the placeholder followed by the redo
+/// address. It depends only on the redo, so a change that is mined again gets the same ID. It is
+/// never published.
 pub fn synthetic(at: &RedoPoint) -> Box<str> {
     let id = match at.address {
         Some(address) => format!("{PLACEHOLDER}#{address}"),

@@ -1,24 +1,24 @@
-//! Values of large objects and parts of them, measured in the units in which `DBMS_LOB` counts.
+//! Contiguous parts of large objects, measured in the units that `DBMS_LOB` uses.
 
 /// A part of a large object: a CLOB is counted in code points, a BLOB in bytes.
 pub(crate) trait Run: Clone {
-    /// As many units of what `DBMS_LOB` fills a large object with: spaces or zero bytes.
+    /// Returns `units` units of the padding that `DBMS_LOB` uses: spaces or zero bytes.
     fn filler(units: u64) -> Self;
 
-    /// How many units it has.
+    /// Returns the length in units.
     fn units(&self) -> u64;
 
-    /// How many bytes of memory its content takes.
+    /// Returns the memory used by the content, in bytes.
     fn bytes(&self) -> u64;
 
     /// Appends a part.
     fn append(&mut self, other: Self);
 
-    /// Cuts it after so many units, and returns the rest.
+    /// Truncates the part to `units` units and returns the rest.
     fn split_off(&mut self, units: u64) -> Self;
 }
 
-/// Text, with its code points counted once.
+/// Text with a cached count of its code points.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Characters {
     text: String,
@@ -26,7 +26,7 @@ pub(crate) struct Characters {
 }
 
 impl Characters {
-    /// The text.
+    /// Returns the text.
     pub(crate) fn into_text(self) -> String {
         self.text
     }
@@ -91,7 +91,7 @@ impl Run for Vec<u8> {
     }
 }
 
-/// A part whose content was let go, as it is above the limit: its place is still known.
+/// A part whose content was discarded because it exceeds the limit. Only its length is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Blank(pub(crate) u64);
 
@@ -119,7 +119,7 @@ impl Run for Blank {
     }
 }
 
-/// What is in memory has a size that memory can have.
+/// Converts a length in units to `usize`. Content that is in memory always fits.
 fn size(units: u64) -> usize {
     usize::try_from(units).unwrap_or(usize::MAX)
 }

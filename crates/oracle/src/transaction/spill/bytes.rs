@@ -1,5 +1,5 @@
-//! Numbers and texts as bytes: numbers in seven bits a byte, lowest first; texts with their length
-//! before them.
+//! Binary encoding of numbers and strings: little-endian base-128 varints, and length-prefixed
+//! bytes.
 
 /// Writes a number.
 pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
@@ -16,7 +16,7 @@ pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// Bytes that are read from the front. Every call gives `None` where they are not what was written.
+/// A reader over encoded bytes. Every method returns `None` for truncated or invalid input.
 pub(crate) struct Bytes<'a>(pub(super) &'a [u8]);
 
 impl<'a> Bytes<'a> {
@@ -49,7 +49,7 @@ impl<'a> Bytes<'a> {
         u32::try_from(self.number()?).ok()
     }
 
-    /// Reads bytes that have their length before them.
+    /// Reads length-prefixed bytes.
     pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.number()?).ok()?;
         let (bytes, rest) = self.0.split_at_checked(length)?;

@@ -1,6 +1,7 @@
-//! Files for what does not fit the memory: one a transaction, removed when it is dropped.
+//! Spill files for transactions that do not fit in memory. Each transaction has one, which is
+//! removed on drop.
 //!
-//! They are no durable state, and are not synced: a restart reads the redo again.
+//! The files are not durable state and are never fsynced, because a restart reads the redo again.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
@@ -12,10 +13,10 @@ use thiserror::Error;
 use crate::TransactionKey;
 use crate::transaction::meter::{Held, Meter};
 
-/// The suffix by which a directory's own files are known.
+/// File extension that identifies spill files in the directory.
 const SUFFIX: &str = "spill";
 
-/// Where spill files are made, and how much they may hold in all.
+/// The directory of the spill files, and the limit on their total size.
 #[derive(Debug)]
 pub(crate) struct SpillDirectory {
     path: PathBuf,
@@ -24,31 +25,31 @@ pub(crate) struct SpillDirectory {
     made: u64,
 }
 
-/// Why bytes could not be moved to disk.
+/// An error while spilling to disk.
 #[derive(Debug, Error)]
 pub(crate) enum SpillError {
-    /// The bound of all files is reached.
+    /// The limit on the total size of spill files is reached.
     #[error("adding {wanted} bytes would use {} of {max} bytes", used + wanted)]
     Full {
-        /// Bytes of all files.
+        /// Current total size of all files, in bytes.
         used: u64,
-        /// Bytes that should be added.
+        /// Number of bytes to be added.
         wanted: u64,
-        /// The bound.
+        /// The limit, in bytes.
         max: u64,
     },
-    /// The volume is full, or fails.
+    /// An I/O error, such as a full volume.
     #[error("{path}: {error}")]
     Io {
         /// The file or directory.
         path: String,
-        /// What the system says.
+        /// The operating system's error.
         error: io::Error,
     },
 }
 
 impl SpillDirectory {
-    /// Makes the directory where it is not, and removes the files that an earlier start left there.
+    /// Creates the directory if necessary, and removes spill files left by an earlier run.
     pub(crate) fn open(path: &Path, max_bytes: u64) -> Result<Self, SpillError> {
         let open = || {
             DirBuilder::new().recursive(true).mode(0o700).create(path)?;
@@ -58,7 +59,7 @@ impl SpillDirectory {
         Ok(Self { path: path.to_owned(), max_bytes, used: Meter::default(), made: 0 })
     }
 
-    /// A file that is made with its first bytes.
+    /// Returns a new spill file. It is created on disk by its first write.
     pub(crate) fn file(&mut self, key: TransactionKey) -> SpillFile {
         self.made += 1;
         let name = format!("{}-{}-{}.{SUFFIX}", key.container, key.xid, self.made);
@@ -71,7 +72,7 @@ impl SpillDirectory {
         }
     }
 
-    /// Bytes of all files.
+    /// Returns the total size of all spill files, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.used.bytes()
     }
@@ -89,8 +90,8 @@ fn failed(path: &Path, error: io::Error) -> SpillError {
     SpillError::Io { path: path.display().to_string(), error }
 }
 
-/// A file that grows at its end. It is opened where it is used, so that thousands of transactions hold
-/// no descriptor.
+/// An append-only spill file. It is opened for each use, so that thousands of transactions hold no
+/// file descriptors.
 #[derive(Debug)]
 pub(crate) struct SpillFile {
     path: PathBuf,
@@ -100,18 +101,17 @@ pub(crate) struct SpillFile {
 }
 
 impl SpillFile {
-    /// How long it is.
+    /// Returns the file's length in bytes.
     pub(crate) const fn len(&self) -> u64 {
         self.held.bytes()
     }
 
-    /// Its name, for errors.
+    /// Returns the file's path, for error messages.
     pub(crate) fn name(&self) -> String {
         self.path.display().to_string()
     }
 
-    /// Writes at the end. After an error the length is what it was, and the same bytes may be tried
-    /// again.
+    /// Appends bytes. After an error the length is unchanged, and the same bytes may be retried.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), SpillError> {
         let (used, wanted) = (self.used.bytes(), bytes.len() as u64);
         if used.saturating_add(wanted) > self.max_bytes {
@@ -125,7 +125,8 @@ impl SpillFile {
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
         let mut file = match self.len() {
             0 => {
-                // What a write that failed has left. The file is a new one, and its owner's alone: it holds rows.
+                // Remove anything left by a failed write. The new file is readable only by its
+                // owner, because it holds row data.
                 drop(fs::remove_file(&self.path));
                 OpenOptions::new().write(true).create_new(true).mode(0o600).open(&self.path)?
             }
@@ -135,7 +136,7 @@ impl SpillFile {
         file.write_all(bytes)
     }
 
-    /// Opens it for reading from an offset.
+    /// Opens the file for reading from a byte offset.
     pub(crate) fn open(&self, offset: u64) -> io::Result<File> {
         let mut file = File::open(&self.path)?;
         file.seek(SeekFrom::Start(offset))?;
@@ -146,7 +147,7 @@ impl SpillFile {
 impl Drop for SpillFile {
     fn drop(&mut self) {
         if self.len() > 0 {
-            // What cannot be removed now is stale at the next start, and removed then.
+            // A file that cannot be removed now is removed at the next start.
             let _ = fs::remove_file(&self.path);
         }
     }

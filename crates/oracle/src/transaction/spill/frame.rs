@@ -1,8 +1,8 @@
-//! Changes and undos as frames of bytes, each with its length and checksum before it: in memory, in
-//! a spill file and in the journal.
+//! Binary frames for changes and undos, each prefixed with its length and checksum. The format is
+//! the same in memory, in spill files and in the journal.
 //!
-//! A frame names its table by a number in a [`TableDictionary`]. Whoever keeps frames where the
-//! dictionary is not, keeps the dictionary beside them ([`TableDictionary::encode`]).
+//! A frame refers to its table by a number in a [`TableDictionary`]. Frames stored apart from their
+//! dictionary must be stored with a copy of it ([`TableDictionary::encode`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,46 +15,46 @@ use crate::{
     Change, Image, LobColumn, LobValue, RedoAddress, RedoPoint, RedoThread, Scn, TableName, Verb,
 };
 
-/// Bytes before the payload of a frame: eight of length, four of CRC32C.
+/// Size of a frame's header: eight bytes of length and four of CRC32C.
 pub(crate) const HEADER: usize = 12;
 
-/// What happened in a transaction.
+/// One entry in a transaction's log: a change or an undo.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Frame {
     /// A row was changed.
     Change(Change),
-    /// A change was taken back.
+    /// A change was undone.
     Undo(Undo),
 }
 
-/// Bytes that are no frame, or not the frame that was written.
+/// An error while decoding a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum FrameError {
-    /// They end inside a frame.
+    /// The data ends inside a frame.
     #[error("the data ends in the middle of a frame")]
     Cut,
-    /// The checksum is that of other bytes.
+    /// The checksum does not match.
     #[error("the checksum of a frame does not match")]
     Checksum,
-    /// The checksum matches, the content is none that is written.
+    /// The checksum matches, but the content is invalid.
     #[error("a frame has invalid contents")]
     Content,
 }
 
-/// The tables that frames name, by number.
+/// Maps tables to the numbers by which frames refer to them.
 #[derive(Clone, Debug, Default)]
 pub struct TableDictionary {
     names: Vec<Arc<TableName>>,
-    /// Numbers by name, once there are more names than are quickly compared.
+    /// Index by name, built only when there are too many names for a linear search.
     numbers: HashMap<Arc<TableName>, u32>,
     last: u32,
 }
 
-/// Up to so many names are compared one by one.
+/// Maximum number of names that are searched linearly.
 const COMPARED: usize = 8;
 
 impl TableDictionary {
-    /// The number of a table, which is new where the table is.
+    /// Returns a table's number, assigning a new one if necessary.
     pub fn number(&mut self, table: &Arc<TableName>) -> u32 {
         let is_last = self.name(self.last).is_some_and(|name| Arc::ptr_eq(name, table));
         if !is_last {
@@ -80,17 +80,17 @@ impl TableDictionary {
         self.names.len() as u32 - 1
     }
 
-    /// The table of a number.
+    /// Returns the table with this number.
     pub fn name(&self, number: u32) -> Option<&Arc<TableName>> {
         self.names.get(number as usize)
     }
 
-    /// How many tables there are.
+    /// Returns the number of tables.
     pub const fn len(&self) -> usize {
         self.names.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if there are no tables.
     pub const fn is_empty(&self) -> bool {
         self.names.is_empty()
     }
@@ -105,10 +105,10 @@ impl TableDictionary {
         }
     }
 
-    /// Reads what [`encode`](Self::encode) wrote and leaves `bytes` behind it.
+    /// Decodes the output of [`encode`](Self::encode) and advances `bytes` past it.
     ///
     /// # Errors
-    /// When it is not that.
+    /// Fails if the bytes are truncated or invalid.
     pub fn decode(bytes: &mut &[u8]) -> Result<Self, FrameError> {
         let mut input = Bytes(bytes);
         let mut read = Self::default();
@@ -134,15 +134,15 @@ impl Frame {
         }
     }
 
-    /// Reads a frame, checks it, and leaves `bytes` behind it.
+    /// Decodes and verifies a frame, and advances `bytes` past it.
     ///
     /// # Errors
-    /// When the bytes are not a frame that was written with these tables.
+    /// Fails if the bytes are not a frame written with these tables.
     pub fn decode(bytes: &mut &[u8], tables: &TableDictionary) -> Result<Self, FrameError> {
         Self::from_payload(split_frame(bytes)?, tables)
     }
 
-    /// Reads the payload of a frame that was checked.
+    /// Decodes a payload whose checksum has been verified.
     pub(crate) fn from_payload(
         payload: &[u8],
         tables: &TableDictionary,
@@ -175,10 +175,10 @@ pub fn encode_undo(undo: &Undo, tables: &mut TableDictionary, out: &mut Vec<u8>)
     });
 }
 
-/// Takes a checked payload off the front.
+/// Splits the first frame off `bytes` and returns its verified payload.
 ///
 /// # Errors
-/// When the bytes end inside the frame, or its checksum is that of other bytes.
+/// Fails if the frame is truncated or its checksum does not match.
 pub(crate) fn split_frame<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], FrameError> {
     let (header, rest) = bytes.split_first_chunk::<HEADER>().ok_or(FrameError::Cut)?;
     let (length, checksum) = read_header(header);
@@ -189,13 +189,14 @@ pub(crate) fn split_frame<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], FrameErr
     Ok(payload)
 }
 
-/// Compares a payload with its checksum. None is empty: bytes of zeros are no frames.
+/// Verifies a payload's checksum. An empty payload is rejected, so that zeroed bytes never pass as
+/// a frame.
 pub(crate) fn check_payload(payload: &[u8], checksum: u32) -> Result<(), FrameError> {
     let is_sound = !payload.is_empty() && crc_fast::crc32_iscsi(payload) == checksum;
     if is_sound { Ok(()) } else { Err(FrameError::Checksum) }
 }
 
-/// Length and checksum of the payload that follows.
+/// Returns the length and checksum of the payload that follows a header.
 pub(crate) const fn read_header(header: &[u8; HEADER]) -> (u64, u32) {
     let [a, b, c, d, e, f, g, h, checksum @ ..] = *header;
     (u64::from_le_bytes([a, b, c, d, e, f, g, h]), u32::from_le_bytes(checksum))
@@ -210,7 +211,8 @@ fn put_frame(out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     header[8..].copy_from_slice(&crc_fast::crc32_iscsi(payload).to_le_bytes());
 }
 
-/// What names the change in a frame: read without the rest when undos are resolved.
+/// The leading fields of a frame, which identify its change. Undos are resolved from these without
+/// decoding the rest.
 pub(crate) struct Head<'a> {
     pub(crate) is_undo: bool,
     pub(crate) verb: Verb,
@@ -225,12 +227,12 @@ impl<'a> Head<'a> {
         head(&mut Bytes(payload)).ok_or(FrameError::Content)
     }
 
-    /// Whether it is the payload of an undo.
+    /// Returns true if a payload is that of an undo.
     pub(crate) fn is_undo(payload: &[u8]) -> bool {
         payload.first().is_some_and(|bits| bits & UNDO != 0)
     }
 
-    /// Bytes of the frame with this payload.
+    /// Returns the size in bytes of the frame with this payload.
     pub(crate) const fn frame_length(payload: &[u8]) -> u64 {
         (HEADER + payload.len()) as u64
     }
@@ -263,7 +265,7 @@ fn put_head(bits: u8, table: u32, row_id: &str, at: &RedoPoint, out: &mut Vec<u8
     put_point(at, out);
 }
 
-/// The thread comes with a bit that says whether there is an address.
+/// Writes a redo point. The lowest bit of the thread field says whether an address follows.
 fn put_point(at: &RedoPoint, out: &mut Vec<u8>) {
     put_number(u64::from(at.thread.0) << 1 | u64::from(at.address.is_some()), out);
     put_number(at.scn.0, out);
@@ -424,7 +426,7 @@ mod tests {
         prop::collection::vec(prop_oneof![3 => change(), 1 => undo()], 1..30)
     }
 
-    /// As the journal keeps them: the dictionary, then the frames.
+    /// Encodes frames as the journal does: the dictionary, then the frames.
     fn encoded(frames: &[Frame]) -> Vec<u8> {
         let (mut tables, mut bytes) = (TableDictionary::default(), Vec::new());
         frames.iter().for_each(|frame| frame.encode(&mut tables, &mut bytes));

@@ -1,5 +1,5 @@
-//! The changes and undos of one transaction in their order: the newest in memory, and older ones in a
-//! file once the transaction was spilled.
+//! The ordered log of one transaction's changes and undos. The newest frames are in memory, and
+//! older ones are in a file once the transaction has spilled.
 
 use std::ops::Range;
 
@@ -10,23 +10,23 @@ use crate::transaction::survivors::{Blocks, Mark};
 use crate::transaction::undo::{ChangeKey, Undo};
 use crate::{Change, OracleError, TransactionKey};
 
-/// A spilled transaction gathers so much before it writes.
+/// Number of bytes that a spilled transaction buffers before it writes.
 const WRITE_BYTES: usize = if cfg!(test) { 300 } else { 64 << 10 };
 
-/// Frames are read back from the newest in blocks of about so many bytes.
+/// Approximate size in bytes of the blocks in which the log is read backwards.
 const BLOCK_BYTES: u64 = if cfg!(test) { 400 } else { 64 << 10 };
 
-/// From so many bytes on memory grows to twice what it is.
+/// Size in bytes from which the buffer grows by doubling.
 const MANY_BYTES: usize = if cfg!(test) { 100 } else { 8 << 10 };
 
-/// About what a change takes beside its text.
+/// Approximate size of a change without its SQL, in bytes.
 const HEAD_BYTES: usize = 100;
 
-/// About what a table costs in a dictionary.
+/// Approximate memory per table in a dictionary, in bytes.
 const TABLE_BYTES: usize = 48;
 
-/// Frames in their order. An offset counts the bytes of all frames before; it does not change when
-/// frames move to the file.
+/// An ordered log of frames. A frame's offset is the total size of all earlier frames, and does not
+/// change when frames move to the file.
 #[derive(Debug, Default)]
 pub(crate) struct FrameLog {
     file: Option<SpillFile>,
@@ -42,37 +42,37 @@ pub(crate) struct FrameLog {
 #[derive(Clone, Copy, Debug, Default)]
 struct BlockStart {
     offset: u64,
-    /// Number of the first change from there on.
+    /// Index of the block's first change.
     change: u64,
 }
 
 impl FrameLog {
-    /// How many changes there are, taken back or not.
+    /// Returns the number of changes, including undone ones.
     pub(crate) const fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// How many undos there are.
+    /// Returns the number of undos.
     pub(crate) const fn undos(&self) -> u64 {
         self.undos
     }
 
-    /// Bytes of all frames.
+    /// Returns the total size of all frames, in bytes.
     pub(crate) fn len(&self) -> u64 {
         self.spilled() + self.memory.len() as u64
     }
 
-    /// Bytes in the file.
+    /// Returns the number of bytes in the spill file.
     pub(crate) fn spilled(&self) -> u64 {
         self.file.as_ref().map_or(0, SpillFile::len)
     }
 
-    /// Bytes that moving to the file would free.
+    /// Returns the number of bytes that spilling would free.
     pub(crate) const fn spillable(&self) -> usize {
         self.memory.len()
     }
 
-    /// Bytes of memory.
+    /// Returns the memory in use, in bytes.
     pub(crate) const fn memory(&self) -> usize {
         self.memory.capacity()
             + self.blocks.capacity() * size_of::<BlockStart>()
@@ -97,8 +97,8 @@ impl FrameLog {
         self.longest = self.longest.max((self.memory.len() - before) as u64);
     }
 
-    /// Most transactions have some changes: their memory grows to four times what it is, not to twice,
-    /// so that it is not copied for each of them.
+    /// Grows a small buffer fourfold instead of twofold. Most transactions have only a few changes,
+    /// and this avoids a copy for each.
     fn make_room(&mut self, more: usize) {
         let (length, capacity) = (self.memory.len(), self.memory.capacity());
         if (1..MANY_BYTES).contains(&length) && length + HEAD_BYTES + more > capacity {
@@ -114,7 +114,7 @@ impl FrameLog {
         }
     }
 
-    /// Whether a spilled transaction has gathered enough to write.
+    /// Returns true if the log is spilled and has buffered enough for another write.
     pub(crate) const fn is_write_due(&self) -> bool {
         self.file.is_some() && self.memory.len() >= WRITE_BYTES
     }
@@ -132,14 +132,14 @@ impl FrameLog {
         Ok(())
     }
 
-    /// Frames from an offset at which one begins.
+    /// Returns the frames from `offset` on, which must be the start of a frame.
     pub(crate) fn read(&self, offset: u64) -> Result<Frames<'_>, OracleError> {
         let at = offset.saturating_sub(self.spilled()) as usize;
         let reader = FrameReader::new(in_file(&self.file, offset, self.longest), &self.memory, at)?;
         Ok(Frames { reader, tables: &self.tables })
     }
 
-    /// Takes the log apart for reading it once from the first.
+    /// Consumes the log and returns a reader over its changes.
     pub(crate) fn into_changes(self) -> Result<LoggedChanges, OracleError> {
         let reader = FrameReader::new(in_file(&self.file, 0, self.longest), self.memory, 0)?;
         Ok(LoggedChanges { reader, tables: self.tables, _file: self.file })
@@ -179,7 +179,7 @@ impl Blocks for FrameLog {
     }
 }
 
-/// The changes of a log that is read once; its file is removed when this is dropped.
+/// A single-pass reader over a log's changes. Dropping it removes the spill file.
 #[derive(Debug)]
 pub(crate) struct LoggedChanges {
     reader: FrameReader<Vec<u8>>,
@@ -188,7 +188,8 @@ pub(crate) struct LoggedChanges {
 }
 
 impl LoggedChanges {
-    /// The next change that is wanted: each is asked for, in order. What is not wanted is not decoded.
+    /// Returns the next wanted change. `is_wanted` is called once per change, in order. Unwanted
+    /// changes are not decoded.
     pub(crate) fn next_wanted(
         &mut self,
         mut is_wanted: impl FnMut() -> bool,
@@ -208,7 +209,8 @@ impl LoggedChanges {
     }
 }
 
-/// Frames of a transaction, oldest first: changes, also those that were taken back since, and undos.
+/// Iterator over a transaction's frames, oldest first: all changes, including undone ones, and the
+/// undos.
 #[derive(Debug)]
 pub struct Frames<'a> {
     reader: FrameReader<&'a Vec<u8>>,
@@ -216,7 +218,7 @@ pub struct Frames<'a> {
 }
 
 impl Frames<'_> {
-    /// What the next frame names, and its length.
+    /// Returns the identifying fields of the next frame, and its length.
     fn next_mark(&mut self, number: u64) -> Result<(Mark, u64), OracleError> {
         let payload = self.reader.next_payload()?;
         let payload =

@@ -9,7 +9,7 @@ use crate::{Code, OracleError};
 
 const READ_BYTES: usize = 64 << 10;
 
-/// Payloads of frames, checked, from the first to the last. `M` holds those in memory.
+/// Reads verified frame payloads in order. `M` holds the frames that are in memory.
 #[derive(Debug)]
 pub(crate) struct FrameReader<M> {
     file: Option<FilePart>,
@@ -27,26 +27,27 @@ struct FilePart {
     payload: Vec<u8>,
 }
 
-/// Where frames lie in a file.
+/// The location of frames in a spill file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InFile<'a> {
     /// The file.
     pub(crate) file: &'a SpillFile,
-    /// Where the first of them begins.
+    /// Byte offset of the first frame to read.
     pub(crate) offset: u64,
-    /// Length of the longest payload that was written: no damaged length makes us ask for more.
+    /// Length of the longest frame written. It bounds the allocation that a corrupt length can
+    /// cause.
     pub(crate) longest: u64,
 }
 
 impl<M: AsRef<[u8]>> FrameReader<M> {
-    /// A reader of a file, and of memory from `at` on behind it.
+    /// Creates a reader over the file, followed by `memory` from index `at`.
     pub(crate) fn new(file: Option<InFile<'_>>, memory: M, at: usize) -> Result<Self, OracleError> {
         let file = file.filter(|part| part.offset < part.file.len());
         let file = file.map(FilePart::open).transpose()?;
         Ok(Self { file, memory, at, has_failed: false })
     }
 
-    /// The next payload; `None` at the end, and after an error.
+    /// Returns the next payload, or `None` at the end or after an error.
     pub(crate) fn next_payload(&mut self) -> Result<Option<&[u8]>, OracleError> {
         if self.has_failed {
             return Ok(None);
@@ -97,7 +98,7 @@ impl FilePart {
     }
 }
 
-/// The error of frames that cannot be read back.
+/// Returns the error for frames that cannot be read back.
 pub(crate) fn damaged(place: &str, why: impl std::fmt::Display) -> OracleError {
     OracleError::new(
         Code::Corruption,

@@ -1,5 +1,5 @@
-//! The buffer against a model that holds everything in one list and looks for each undo's change by
-//! walking it.
+//! Compares the buffer with a model that keeps all changes in one list and resolves each undo by a
+//! linear search.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::{
     TableName, TransactionKey, Verb,
 };
 
-/// The place of the `n`th row of the redo.
+/// Returns the position of the `n`th row of the redo.
 pub(crate) fn point(n: u64) -> RedoPoint {
     let address = RedoAddress { sequence: 9, block: n, byte: 16, ssn: 0 };
     RedoPoint { thread: RedoThread(1), scn: Scn(1_000 + n), address: Some(address) }
@@ -30,7 +30,7 @@ pub(crate) fn table(name: &str) -> Arc<TableName> {
     Arc::new(TableName { pdb: Some("SALES".into()), owner: "SHOP".into(), table: name.into() })
 }
 
-/// A change of a row, with a text of its own.
+/// Returns a change to a row, with unique SQL.
 pub(crate) fn change(n: u64, verb: Verb, row_id: &str) -> Change {
     Change {
         at: point(n),
@@ -48,7 +48,7 @@ pub(crate) fn undo(n: u64, verb: Verb, row_id: &str) -> Undo {
     Undo { at: point(n), verb, table: table("ORDERS"), row_id: row_id.into() }
 }
 
-/// A buffer whose directory lives as long as it does.
+/// A buffer together with its temporary spill directory.
 pub(crate) struct Held {
     pub(crate) buffer: Buffer,
     pub(crate) directory: tempfile::TempDir,
@@ -68,7 +68,7 @@ pub(crate) fn read(committed: Committed) -> Vec<Change> {
     changes
 }
 
-/// What happens to one of three transactions.
+/// An event in one of three transactions.
 #[derive(Clone, Debug)]
 enum Event {
     Change {
@@ -84,7 +84,7 @@ enum Event {
         row: u8,
         is_other_table: bool,
     },
-    /// Undoes of so many changes, as a server writes them.
+    /// Undo rows for this many of the newest changes, as a server writes them.
     Savepoint(u8),
     Journal,
     PartialRollback,
@@ -120,14 +120,14 @@ enum Fate {
     Gone,
 }
 
-/// One transaction as the model has it.
+/// The model's state of one transaction.
 #[derive(Default)]
 struct Model {
     changes: Vec<(Change, Fate)>,
     unmatched: u64,
-    /// Row of the newest change where the last event downgraded it.
+    /// ROWID of the newest change, if the last event downgraded it.
     downgraded: Option<Box<str>>,
-    /// Since the last flush of the journal, and all.
+    /// The frames since the last journal flush. `all` holds every frame.
     frames: Vec<Frame>,
     all: Vec<Frame>,
 }
@@ -179,7 +179,7 @@ impl Model {
         placeholder.or_else(|| self.newest(|change| change.row_id == undo.row_id))
     }
 
-    /// Downgraded changes go with the insert of their row.
+    /// Removes the downgraded changes whose row's insert was undone.
     fn settle(&mut self) {
         for row in (0..5).map(row_id) {
             let (mut history, mut number) = (Vec::new(), 0);
@@ -222,7 +222,8 @@ impl Model {
     }
 }
 
-/// Takes the downgraded changes out of a row's history that go with what an undo takes back.
+/// Removes from a row's history what an undo reverses, and returns the indexes of the downgraded
+/// changes among it.
 fn undone(history: &mut Vec<(Verb, usize)>, undo: Verb) -> Vec<usize> {
     let last_of = |verb| history.iter().rposition(|(other, _)| *other == verb);
     let cut = match undo {
@@ -342,7 +343,7 @@ impl Compared {
     }
 
     fn rollback(&mut self, transaction: u8) {
-        // So that no undo waits, which would not be counted.
+        // Resolve the waiting undos first, or they would not be counted.
         self.partial_rollback(transaction);
         let dropped = self.held.buffer.rollback(key(transaction));
         assert_eq!(dropped.is_some(), self.models.contains_key(&transaction));

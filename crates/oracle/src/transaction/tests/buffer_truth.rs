@@ -1,5 +1,5 @@
-//! The buffer against what sessions really did: savepoints, rollbacks to them, and what a server then
-//! writes into the redo.
+//! Compares the buffer with the true result of simulated sessions, including savepoints and the
+//! undo rows that a server writes for them.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use crate::transaction::lob::row_id::PLACEHOLDER;
 use crate::transaction::undo::UndoCounts;
 use crate::{Change, Image, LobColumn, LobValue, Verb};
 
-/// What a session does next. Rows are chosen among those that there are.
+/// A session's next action. Rows are chosen among those that exist.
 #[derive(Clone, Debug)]
 enum Step {
     Insert {
@@ -22,7 +22,7 @@ enum Step {
     Delete {
         row: prop::sample::Index,
     },
-    /// So many calls of `DBMS_LOB` on a large object of one row.
+    /// A number of `DBMS_LOB` calls on one row's large object.
     Calls {
         row: prop::sample::Index,
         count: u8,
@@ -43,7 +43,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A change that stands in the database.
+/// A change that is in effect in the database.
 #[derive(Clone)]
 struct Done {
     change: Change,
@@ -51,20 +51,20 @@ struct Done {
     undos: u8,
 }
 
-/// A row that is there.
+/// An existing row.
 #[derive(Clone, Copy, PartialEq)]
 struct Row {
     id: u8,
-    /// Rows with large objects are written by calls alone: an UPDATE before calls on its row is not
-    /// told apart from one of the calls when some of them are undone.
+    /// Whether the row has large objects. Such rows are written only by calls, because after a
+    /// partial undo an earlier UPDATE cannot be distinguished from a call.
     has_lobs: bool,
 }
 
-/// Rows that are there when the transaction begins.
+/// The rows that exist when the transaction begins.
 const FIRST: Row = Row { id: 100, has_lobs: false };
 const SECOND: Row = Row { id: 101, has_lobs: true };
 
-/// A transaction.
+/// A simulated session with one open transaction.
 struct Session {
     held: Held,
     done: Vec<Done>,
@@ -98,7 +98,7 @@ impl Session {
         }
     }
 
-    /// Ids of rows that are gone are used again.
+    /// Inserts a row, reusing the ROWIDs of deleted rows.
     fn insert(&mut self, has_placeholder: bool) {
         let used = self.done.len() as u8;
         let id = self.free.pop().unwrap_or(used);
@@ -125,7 +125,8 @@ impl Session {
         }
     }
 
-    /// Calls that follow calls on the same row are one change with them.
+    /// Adds calls on a row. The newest change's row is avoided, because consecutive calls on one
+    /// row form a single change.
     fn calls(&mut self, row: prop::sample::Index, count: u8) {
         let newest = self.done.last().map(|done| done.row);
         let Some(row) = self.chosen(row, |row| row.has_lobs && newest != Some(row)) else { return };
@@ -146,7 +147,8 @@ impl Session {
         self.at += 1;
     }
 
-    /// The server takes every change back by itself, newest first, and each call.
+    /// Rolls back to the savepoint. The server writes one undo row per change and per call, newest
+    /// first.
     fn roll_back(&mut self) {
         for done in self.done.split_off(self.savepoint.0.min(self.done.len())).iter().rev() {
             for _ in 0..done.undos {
@@ -179,7 +181,7 @@ impl Done {
     }
 }
 
-/// Whether a row is there in which a change was made.
+/// Returns true if the row that a change affects exists.
 fn has_row(change: &Change, done: &[Done]) -> bool {
     let was_there = [FIRST, SECOND].iter().any(|row| row_id(*row) == *change.row_id);
     was_there || done.iter().any(|done| done.inserts(change))
@@ -231,7 +233,7 @@ fn calls_that_are_undone_take_neither_their_row_nor_older_calls() {
     assert_eq!(held.buffer.counts().undo, counts);
 }
 
-// dbz-1917: a rollback takes large objects along.
+// dbz-1917: a rollback also removes large object changes.
 #[test]
 fn calls_go_with_the_insert_of_their_row() {
     let now = Instant::now();

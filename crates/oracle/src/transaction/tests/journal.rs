@@ -1,4 +1,4 @@
-//! Single decisions of the journal. What restarts may tear is tried in `journal_restart`.
+//! Tests of individual journal decisions. Crashes and restarts are tested in `journal_restart`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ impl Held {
     }
 }
 
-/// Numbers of the chunks that records name, and whether each is a chunk.
+/// Returns each record's chunk number, and whether the record is a chunk rather than a tombstone.
 fn numbers(records: &[JournalRecord]) -> Vec<(u32, bool)> {
     let number = |record: &JournalRecord| {
         (ChunkKey::decode(&record.key).unwrap().number, record.value.is_some())
@@ -149,7 +149,7 @@ fn plan(records: &[JournalRecord], stored: &Stored) -> Result<JournalPlan, Oracl
     index.plan(stored, Instant::now())
 }
 
-/// Blocks of the changes that a plan gives.
+/// Returns the block numbers of the frames that a plan restores, and the resulting journal.
 fn read(mut plan: JournalPlan, records: &[JournalRecord]) -> (Vec<u64>, Journal) {
     let mut blocks = Vec::new();
     for (record, place) in records.iter().zip(0..) {
@@ -163,7 +163,7 @@ fn read(mut plan: JournalPlan, records: &[JournalRecord]) -> (Vec<u64>, Journal)
     (blocks, plan.into_journal(settings(1), GENERATION + 1).unwrap())
 }
 
-/// The same record under another key.
+/// Returns a copy of the record with a modified key.
 fn under(record: &JournalRecord, change: impl FnOnce(&mut ChunkKey)) -> JournalRecord {
     let mut key = ChunkKey::decode(&record.key).unwrap();
     change(&mut key);
@@ -268,7 +268,7 @@ fn the_end_of_a_commit_is_waited_for() {
     held.add(1, [5]);
     held.commit(1, 8);
     assert_eq!(held.journal.ended().collect::<Vec<_>>(), [(key(1), End::Committed(at(8)))]);
-    // All of the transaction is needed until its chunks are gone.
+    // The transaction counts as open work until its chunks are deleted.
     assert_eq!(held.journal.open_bounds().collect::<Vec<_>>(), [at(5), at(8)]);
     assert!(held.journal.tombstones(|_, _| false).is_empty());
     let tombstones = held.journal.tombstones(|_, end| end == End::Committed(at(8)));
@@ -294,7 +294,7 @@ fn the_end_of_what_is_released_is_waited_for() {
     held.journal.released(key(1));
     assert_eq!(held.journal.ended().collect::<Vec<_>>(), [(key(1), End::Released)]);
     assert_eq!(held.journal.open_bounds().count(), 0);
-    // Its name is not used for chunks before the old ones are gone.
+    // A reused key gets no new chunks until the old ones are deleted.
     held.add(1, 2..=9);
     assert!(!held.is_due(1, 1000));
     assert_eq!(numbers(&held.journal.tombstones(|_, _| true)), [(0, false)]);
@@ -359,7 +359,8 @@ fn a_chunk_whose_rows_are_mined_again_is_not_used() {
     assert_eq!(by_address.stale(), StaleChunks { mined_again: 2, ..StaleChunks::default() });
     assert_eq!(numbers(by_address.tombstones()), [(2, false), (1, false)]);
     assert_eq!(read(by_address, &records).0, [1]);
-    // An SCN says nothing about places in the redo: rows that come again are left out instead.
+    // An SCN does not identify a place in the redo, so the chunks are kept and the repeated rows
+    // are skipped.
     let by_scn = RedoPoint { address: None, ..at(2) };
     let (blocks, mut journal) = read(plan(&records, &stored(by_scn)).unwrap(), &records);
     assert_eq!(blocks, [1, 2, 3]);
@@ -422,7 +423,7 @@ fn a_hole_stops_the_start() {
     assert_eq!(error.code, Code::JournalCorruption);
     assert!(error.what.contains("preceding chunk 1 is missing"), "{error}");
     assert!(plan(&records[1..], &stored(at(9))).is_err());
-    // What is mined again is not missed.
+    // A missing chunk is no error if its rows are mined again.
     assert!(plan(&[records[0].clone(), records[2].clone()], &stored(at(2))).is_ok());
     let wrong = under(&records[2], |key| key.number = 1);
     let error = plan(&[records[0].clone(), wrong], &stored(at(9))).unwrap_err();

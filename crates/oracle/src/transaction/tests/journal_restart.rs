@@ -1,4 +1,4 @@
-//! Whatever is torn by a restart, the same changes come out. Tests of the journal.
+//! Property test of the journal: the same changes are published wherever a task crashes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +9,18 @@ use super::journal_world::{Action, Broken, Position, Record, Row, Task, redo};
 use crate::RedoThread;
 use crate::transaction::journal::record::JournalRecord;
 
-/// What happens while a task runs.
+/// An event while a task runs.
 #[derive(Clone, Debug)]
 enum Event {
     Mine(usize),
     Flush(usize),
     Heartbeat,
-    /// A position is stored, of those that were given out.
+    /// One of the emitted positions is stored.
     Stored(Index),
 }
 
-/// A task that is killed: which of its records were appended, and which position was stored.
+/// A run that ends in a crash: its events, how many of its records were appended, and which
+/// position was stored.
 #[derive(Clone, Debug)]
 struct Run {
     events: Vec<Event>,
@@ -56,19 +57,19 @@ fn run() -> impl Strategy<Value = Run> {
     })
 }
 
-/// Changes by thread: two threads are in no order.
+/// Published changes by thread, because there is no order across threads.
 type Published = BTreeMap<RedoThread, Vec<String>>;
 
-/// What is outside of tasks, and survives them.
+/// The durable state that outlives tasks.
 struct Cluster {
     directory: tempfile::TempDir,
     redo: Vec<Row>,
     broken: Broken,
     position: Position,
     topic: Vec<JournalRecord>,
-    /// The start that wrote each record of the topic.
+    /// The number of the run that wrote each record of the topic.
     starts: Vec<usize>,
-    /// Starts of which a position was stored.
+    /// The runs that stored a position.
     acknowledged: BTreeSet<usize>,
     published: Published,
 }
@@ -97,7 +98,7 @@ impl Cluster {
         task
     }
 
-    /// Keeps what was appended and stored of a task that ends.
+    /// Keeps the records that a crashed task appended, and the position that it stored.
     fn keep(&mut self, number: usize, task: &Task, appended: usize, stored: usize) {
         for (given, place) in task.given[..appended].iter().zip(0..) {
             match &given.record {
@@ -133,7 +134,7 @@ impl Cluster {
         self.keep(number, &task, appended, stored);
     }
 
-    /// Runs to the end, and says how many transactions are open then.
+    /// Runs a task to the end, and returns the number of transactions still open.
     fn finish(&mut self, number: usize) -> usize {
         let mut task = self.start();
         task.finish();
@@ -150,7 +151,7 @@ fn check(actions: &[(u8, Action)], runs: &[Run], broken: Broken) {
         cluster.run(number, run);
     }
     let open = cluster.finish(runs.len());
-    // A task that is never killed, without a journal.
+    // The reference: a task that never crashes and journals nothing.
     let mut undisturbed = Cluster::new(&redo, Broken::default());
     assert_eq!(open, undisturbed.finish(0), "a transaction that ended came back");
     assert_eq!(cluster.published, undisturbed.published);

@@ -1,5 +1,5 @@
-//! A task in small for tests of the journal: redo of two threads, the topics that records go to, and
-//! starts that begin from the position that was stored last.
+//! A miniature task for journal tests. It has the redo of two threads, output topics, and restarts
+//! from the last stored position.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::{
 
 pub(crate) const SERVER: &str = "shop";
 
-/// What a row of the redo does.
+/// The operation of a redo row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
     Insert {
@@ -30,7 +30,7 @@ pub(crate) enum Action {
     Lob {
         row: u8,
     },
-    /// Takes back the newest change of the row.
+    /// Undoes the row's newest change.
     Undo {
         row: u8,
         is_insert: bool,
@@ -47,8 +47,8 @@ pub(crate) struct Row {
     pub(crate) action: Action,
 }
 
-/// Puts actions into the redo: those of transactions with an even number into thread 1, and of the
-/// others into thread 2. A number stands for another transaction once one has ended.
+/// Builds redo from actions. Even-numbered transactions use thread 1, and odd-numbered ones thread 2.
+/// After a transaction ends, its number denotes a new one.
 pub(crate) fn redo(actions: &[(u8, Action)]) -> Vec<Row> {
     let (mut blocks, mut ended) = ([0, 0], [0_u32; 4]);
     let mut rows = Vec::new();
@@ -70,7 +70,7 @@ pub(crate) fn redo(actions: &[(u8, Action)]) -> Vec<Row> {
     rows
 }
 
-/// How far the commits of a thread were acknowledged.
+/// The last acknowledged commit of a thread.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Mark {
     commit: Option<RedoAddress>,
@@ -78,7 +78,7 @@ struct Mark {
     of: u64,
 }
 
-/// A position as far as it matters here.
+/// A simplified position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Position {
     pub(crate) generation: u64,
@@ -87,7 +87,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// From an SCN, before any redo.
+    /// Returns the initial position, at SCN 0.
     pub(crate) fn first() -> Self {
         let begin = |thread| RedoPoint { thread, scn: Scn(0), address: None };
         let none = Mark { commit: None, changes: 0, of: 0 };
@@ -105,7 +105,7 @@ impl Position {
         mark.commit > commit.address || (mark.commit == commit.address && mark.changes >= mark.of)
     }
 
-    /// How many changes of a commit are skipped.
+    /// Returns the number of a commit's changes to skip.
     fn skip(&self, commit: &RedoPoint, size: u64) -> u64 {
         let mark = self.marks[&commit.thread];
         match mark.commit.cmp(&commit.address) {
@@ -131,7 +131,7 @@ impl StoredPosition for Position {
     }
 }
 
-/// A record that a task gives out, with the position it carries.
+/// An emitted record and its position.
 #[derive(Clone, Debug)]
 pub(crate) struct Given {
     pub(crate) position: Position,
@@ -145,7 +145,7 @@ pub(crate) enum Record {
     Journal(JournalRecord),
 }
 
-/// Rules that a test may break, to see that they are needed.
+/// Switches that break individual rules, to show that each rule is needed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Broken {
     pub(crate) counts_chunks_at_once: bool,
@@ -160,14 +160,14 @@ pub(crate) struct Task {
     lobs: LobAssembler,
     journal: Journal,
     position: Position,
-    /// Rows that are not applied.
+    /// Rows that have not been applied yet.
     rows: std::vec::IntoIter<Row>,
     pub(crate) given: Vec<Given>,
-    /// How many records were stored, as the task knows.
+    /// Number of records that the task knows to be stored.
     pub(crate) stored: usize,
     now: Instant,
     broken: Broken,
-    /// Places of the chunks that came back.
+    /// Topic offsets of the restored chunks.
     pub(crate) restored: Vec<u64>,
 }
 
@@ -181,7 +181,7 @@ fn settings() -> JournalSettings {
 }
 
 impl Task {
-    /// Starts from a stored position and what is in the topic of the journal.
+    /// Starts a task from a stored position and the contents of the journal topic.
     pub(crate) fn start(
         redo: &[Row],
         position: &Position,
@@ -240,7 +240,7 @@ impl Task {
         }
     }
 
-    /// The position of a record outside of transactions.
+    /// Returns the position for a record outside any transaction.
     fn safe(&self) -> Position {
         let mut position = self.position.clone();
         let work = self.buffer.open_bounds().chain(self.lobs.open().map(|(_, at)| at));
@@ -256,7 +256,7 @@ impl Task {
         self.give(Record::Heartbeat, position);
     }
 
-    /// Applies the next rows; false where there are none.
+    /// Applies the next `count` rows. Returns false if the redo ends first.
     pub(crate) fn mine(&mut self, count: usize) -> bool {
         for _ in 0..count {
             let Some(row) = self.rows.next() else { return false };
@@ -322,7 +322,8 @@ impl Task {
         }
     }
 
-    /// The position of a record of a transaction. Until its last one, all of it is needed.
+    /// Returns the position for a record of a transaction. Until the last record, a restart needs
+    /// the whole transaction.
     fn inside(&self, row: &Row, bounds: &[RedoPoint], changes: u64, of: u64) -> Position {
         let mut position = self.safe();
         position.marks.insert(row.at.thread, Mark { commit: row.at.address, changes, of });
@@ -340,7 +341,7 @@ impl Task {
         self.buffer.rollback(row.key);
     }
 
-    /// Writes a transaction to the journal; `number` is one of those that are open.
+    /// Writes the `number`th open transaction to the journal.
     pub(crate) fn flush(&mut self, number: usize) {
         let mut keys: Vec<TransactionKey> =
             self.buffer.entries().map(|entry| entry.key()).collect();
@@ -354,7 +355,7 @@ impl Task {
         self.give_journal(chunks.unwrap(), &position);
     }
 
-    /// The worker says that the position of a record is stored.
+    /// Simulates the worker reporting that a record's position is stored.
     pub(crate) fn stored(&mut self, number: usize) {
         let Some(given) = self.given.get(number) else { return };
         self.stored = self.stored.max(number + 1);
@@ -367,7 +368,7 @@ impl Task {
         self.give_journal(tombstones, &before);
     }
 
-    /// Reads all the redo, and has all that is given out stored.
+    /// Mines all the redo, and marks all emitted records as stored.
     pub(crate) fn finish(&mut self) {
         while self.mine(1) {}
         self.heartbeat();
@@ -376,7 +377,7 @@ impl Task {
         self.stored(self.given.len() - 1);
     }
 
-    /// How many transactions are open.
+    /// Returns the number of open transactions.
     pub(crate) fn open(&self) -> usize {
         self.buffer.len()
     }

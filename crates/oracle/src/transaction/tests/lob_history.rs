@@ -1,5 +1,5 @@
-//! Random statements on large objects, beside the values that they leave in the table. Tests of the
-//! assembler.
+//! Property tests of the assembler: random statements on large objects, compared with the values
+//! that they leave in the table.
 
 use std::collections::HashMap;
 
@@ -16,16 +16,16 @@ use crate::{Change, LobValue};
 /// A statement on one of two rows, and one of two columns.
 #[derive(Clone, Debug)]
 enum Statement {
-    /// A value that is set by a bind variable; `is_basic` is the storage.
+    /// Sets a value through a bind variable. `is_basic` selects BasicFile storage.
     SetLarge {
         value: String,
         is_basic: bool,
     },
-    /// A literal.
+    /// Sets a value with a literal.
     SetSmall {
         value: String,
     },
-    /// Calls of `DBMS_LOB`.
+    /// A `DBMS_LOB.WRITE` call.
     Write {
         offset: usize,
         value: String,
@@ -37,7 +37,7 @@ enum Statement {
         offset: usize,
         amount: usize,
     },
-    /// Something else in the transaction.
+    /// An unrelated statement in the transaction.
     Else,
 }
 
@@ -84,7 +84,8 @@ impl Table {
         Self(cells.map(|cell| (cell, b"before".to_vec())).into())
     }
 
-    /// Applies a step as the database does; false where it would refuse it or give no row.
+    /// Applies a step as the database does. Returns false if the database would reject it or write
+    /// no redo row.
     fn apply(&mut self, step: &Step) -> bool {
         let Some(value) = self.0.get_mut(&(step.row, step.column)) else { return false };
         let filler = if step.column == "B" { 0 } else { b' ' };
@@ -138,7 +139,7 @@ fn rows_of(step: &Step) -> Vec<Row> {
     }
 }
 
-/// A transaction: its rows, and for each the step it is of and the table after that.
+/// A transaction's rows, each with its step and the table's state after that step.
 struct History {
     rows: Vec<Row>,
     states: Vec<(Step, Table, bool)>,
@@ -160,7 +161,8 @@ impl History {
         history
     }
 
-    /// Changes from the row with this number on, with the number of the row that gave each out.
+    /// Assembles the rows from index `first` on. Returns each change with the index of the row that
+    /// completed it.
     fn changes_from(&self, first: usize) -> Vec<(usize, Change)> {
         let mut assembler = assembler(LobMode::Inline);
         let rows = self.rows.iter().cloned().enumerate().skip(first);
@@ -172,7 +174,7 @@ impl History {
     }
 }
 
-/// A value in bytes, if it is known.
+/// Returns a value's bytes, if it is known.
 fn bytes(value: &LobValue) -> Option<Vec<u8>> {
     match value {
         LobValue::Text(text) => Some(text.clone().into_bytes()),

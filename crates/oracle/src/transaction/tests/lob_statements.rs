@@ -1,5 +1,4 @@
-//! The rows that statements on large objects give, seen on a database of release 23ai, and the changes
-//! that they are. Tests of the assembler.
+//! Tests of the assembler with the redo rows that large object statements produce on Oracle 23ai.
 
 use std::sync::Arc;
 
@@ -17,12 +16,12 @@ use crate::{
 pub(crate) const REAL: &str = "AAAR9zAAHAAAACrAAB";
 pub(crate) const OTHER: &str = "AAAR9zAAHAAAACrAAC";
 
-/// A row of a transaction, before it has a place in the redo.
+/// A row of a transaction, without a redo position yet.
 #[derive(Clone, Debug)]
 pub(crate) enum Row {
     Piece(RowPiece),
     Lob(LobPiece),
-    /// A row that closes what is open: one of a rollback, of another table, or the COMMIT.
+    /// A row that closes the open change: an undo row, a row of another table, or the COMMIT.
     Else,
 }
 
@@ -93,13 +92,13 @@ fn piece(
 /// The row that most tests write.
 const ROW: &[(&str, &str)] = &[("ID", "7"), ("NAME", "a")];
 
-/// Its INSERT, where no value of a large object is in the row.
+/// Returns an INSERT of the row with empty large objects.
 pub(crate) fn insert(row: &[(&str, &str)]) -> Row {
     let lobs = [("C", "EMPTY"), ("NC", "EMPTY"), ("B", "EMPTY")];
     piece(Verb::Insert, PLACEHOLDER, &[], row, &lobs)
 }
 
-/// An UPDATE of the row.
+/// Returns an UPDATE of the row.
 pub(crate) fn update(row_id: &str, set: &[(&str, &str)], lobs: &[(&str, &str)]) -> Row {
     piece(Verb::Update, row_id, ROW, set, lobs)
 }
@@ -120,7 +119,7 @@ pub(crate) fn write_edit(column: &str, offset: u64, value: &str) -> LobEdit {
     LobEdit::Write { offset, amount: value.chars().count() as u64, data }
 }
 
-/// A row of operation 9, which has no text in this release.
+/// Returns a locator row (operation 9), which has no SQL in this release.
 pub(crate) fn internal(row_id: &str) -> Row {
     lob(row_id, None, LobEdit::Locator)
 }
@@ -145,7 +144,7 @@ pub(crate) fn assembler(mode: LobMode) -> LobAssembler {
     LobAssembler::new(LobSettings { mode, max_bytes: 1000 })
 }
 
-/// Gives a row, as the redo at this block, to the assembler.
+/// Passes a row to the assembler, at this redo block.
 pub(crate) fn give(assembler: &mut LobAssembler, row: Row, block: u64) -> Vec<Change> {
     match row {
         Row::Piece(mut piece) => {
@@ -160,7 +159,8 @@ pub(crate) fn give(assembler: &mut LobAssembler, row: Row, block: u64) -> Vec<Ch
     }
 }
 
-/// A change in a line: verb, block, row id, and each large object with the block of its last row.
+/// Formats a change on one line: verb, block, ROWID, and each large object with the block of its
+/// last row.
 pub(crate) fn line(change: &Change) -> String {
     let verb = format!("{:?}", change.verb).to_lowercase();
     let block = |point: RedoPoint| point.scn.0;
@@ -192,12 +192,13 @@ fn changes(rows: &[Row]) -> Vec<String> {
     changes_in(LobMode::Inline, rows)
 }
 
-/// The id that a change from this block on is given.
+/// Returns the suffix of the synthetic ROWID for a change that begins at this block.
 fn made(block: u64) -> String {
     format!("#0x000001.{block:08x}.0010/0")
 }
 
-/// Rows of a value that is set by a bind variable: two writes, and a trim where there was one before.
+/// Returns the rows for a value set through a bind variable: two writes, and a trim if it replaces
+/// an earlier value.
 fn bind(column: &str, trims: bool) -> Vec<Row> {
     let mut rows = vec![
         internal(PLACEHOLDER),
@@ -210,7 +211,7 @@ fn bind(column: &str, trims: bool) -> Vec<Row> {
     rows
 }
 
-/// The same with basic storage, which has a row of operation 9 before the trim.
+/// Returns the rows of `bind` for BasicFile storage, which has a locator row before the trim.
 fn bind_basic(column: &str) -> Vec<Row> {
     [bind(column, false), vec![internal(PLACEHOLDER), trim(column, 11)]].concat()
 }
@@ -235,7 +236,7 @@ fn an_insert_of_one_large_value_takes_the_others_from_its_update() {
     let locator = update(REAL, &[], &[("NC", "NULL"), ("B", "NULL")]);
     let rows = [vec![insert(ROW)], bind("C", false), vec![locator]].concat();
     assert_eq!(changes(&rows), ["insert 1 real C='large value'@4 NC=null@5 B=null@5"]);
-    // Where the update also names what was written, it has the locator alone.
+    // If the update also names a written column, it has only that column's locator.
     let locator = update(REAL, &[], &[("C", "EMPTY"), ("NC", "short"), ("B", "NULL")]);
     let rows = [vec![insert(ROW)], bind("C", false), vec![locator]].concat();
     assert_eq!(changes(&rows), ["insert 1 real C='large value'@4 NC='short'@5 B=null@5"]);

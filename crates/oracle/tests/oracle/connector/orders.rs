@@ -1,4 +1,4 @@
-//! What an operator orders and asks to see, and offsets of the connector for Kafka Connect.
+//! Tests of operator actions and reports, and of offsets written by the Kafka Connect connector.
 
 use highwater_connector::{Order, OrderedWrite, Outcome, SideTopics};
 use highwater_oracle::position::Position;
@@ -37,7 +37,7 @@ impl Desk {
         Self { bench: Bench::with(Simulated::of(&simulation), &more), simulation, logs }
     }
 
-    /// An offset at the beginning of a log.
+    /// Returns an offset at the start of an archived log.
     fn at(&self, log: usize) -> SourceOffset {
         let identity = self.simulation.session().database().unwrap().identity;
         offset(json!({
@@ -46,7 +46,7 @@ impl Desk {
         }))
     }
 
-    /// Removes the file of a log; the catalog does not know it.
+    /// Removes a log's file while the control file still lists it.
     fn lose(&self, log: usize) {
         self.simulation.remove_files(RedoThread(1), self.logs[log].sequence);
     }
@@ -164,7 +164,7 @@ async fn no_signal_is_written_that_a_first_start_would_pass_over() {
 async fn a_resnapshot_waits_for_a_transaction_that_has_changes_in_the_gap() {
     let desk = Desk::new(SimulationSettings::seeded(3));
     let open = desk.simulation.open_now()[0].key;
-    // Until the online logs have nothing of it.
+    // Switch logs until no online log contains the transaction's changes.
     (0..4).for_each(|_| desk.simulation.switch_log(RedoThread(1)));
     desk.simulation.purge_logs(RedoThread(1), u64::MAX);
     let refusal = desk.order("resnapshot", &desk.at(1), json!({ "all": true })).await.unwrap_err();
@@ -190,7 +190,7 @@ async fn a_resnapshot_follows_one_that_runs_and_behind_a_gap_takes_its_place() {
 async fn the_reports_say_what_a_start_would_find() {
     let simulation = Simulation::at(SimulationSettings::seeded(5), 200);
     let sessions = Simulated::of(&simulation);
-    // The position of a heartbeat lies behind the last chunk.
+    // A heartbeat advances the position past the last chunk.
     let long = [("cdc.txjournal.threshold.events", "1"), ("cdc.heartbeat.interval.ms", "100")];
     let bench = Bench::with(sessions.clone(), &long);
     let mut task = bench.start(None).await.unwrap();
@@ -259,7 +259,8 @@ async fn an_offset_of_that_connector_inside_of_a_transaction_is_gone_on_from() {
     let is_inside =
         |it: &SourceRecord| it.hw.as_ref().is_some_and(|hw| hw.index == 1 && hw.count != Some(2));
     let cut = all.iter().rposition(is_inside).unwrap();
-    // It does not count a transaction, and keeps an address as LogMiner pads it.
+    // The Kafka Connect connector stores no event count, and keeps LogMiner's padding around the
+    // address.
     let mut theirs = all[cut].position.offset();
     theirs.0.remove("event_count");
     theirs.set("last_commit_rs_id", format!(" {} ", theirs.text("last_commit_rs_id").unwrap()));

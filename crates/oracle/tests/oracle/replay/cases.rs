@@ -1,11 +1,11 @@
-//! Histories that once came out wrong.
+//! Regression tests for random histories that once failed.
 
 use highwater_oracle_sim::{Definitions, Quirk, SimulationSettings};
 
 use crate::replay::judge;
 use crate::replay::life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 
-/// What such a history is made of.
+/// The parameters of one regression history.
 struct Case<'a> {
     seed: u64,
     threads: u32,
@@ -109,8 +109,8 @@ fn a_part_of_a_transaction_whose_commit_has_no_address() {
     });
 }
 
-/// The rows of an array DELETE share an address, and a chunk of the journal ended between them: those behind
-/// it were taken for rows that had come back, and lost.
+/// The rows of an array DELETE share a redo address. When a journal chunk ended between them, the
+/// later rows were mistaken for restored ones and lost.
 #[test]
 fn rows_at_one_address_that_a_chunk_of_the_journal_parts() {
     use Quirk::*;
@@ -134,8 +134,8 @@ fn rows_at_one_address_that_a_chunk_of_the_journal_parts() {
     });
 }
 
-/// A ROLLBACK row without sequence and address, of an earlier transaction of the slot, is read again with each
-/// step of its log: it closed what the present one had open for large objects.
+/// A ROLLBACK row of the slot's earlier transaction has no sequence or address, so every step of
+/// its log reads it again. It used to close the current transaction's pending LOB change.
 #[test]
 fn the_end_of_an_earlier_transaction_of_the_slot_closes_nothing() {
     use Quirk::*;
@@ -167,8 +167,8 @@ fn the_end_of_an_earlier_transaction_of_the_slot_closes_nothing() {
     });
 }
 
-/// The row that ends a rollback to a savepoint, without sequence and address, is read again with each step of
-/// its log: it closed what its own transaction had opened for large objects since.
+/// The row that ends a rollback to a savepoint has no sequence or address, so every step of its log
+/// reads it again. It used to close a LOB change that its transaction had begun later.
 #[test]
 fn the_end_of_a_rollback_to_a_savepoint_closes_nothing_later() {
     use Quirk::*;
@@ -195,8 +195,8 @@ fn the_end_of_a_rollback_to_a_savepoint_closes_nothing_later() {
     });
 }
 
-/// A row of an object that came and went ended a step when it was read by the present dictionary, and was not
-/// asked for when the step was read again by one in the redo: a late row behind it moved the mark over it.
+/// A row of a dropped object ended a step under the online dictionary, but was not selected when
+/// the step was repeated with a redo dictionary. A late row after it then moved the mark past it.
 #[test]
 fn a_row_of_an_object_that_is_gone_ends_a_step_in_both_readings() {
     use Quirk::*;
@@ -236,8 +236,8 @@ fn a_row_of_an_object_that_is_gone_ends_a_step_in_both_readings() {
     assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
 }
 
-/// A chunk that was not acknowledged, of a start whose position had no address yet, was used, and with it the rows
-/// of an earlier transaction of the key were left out.
+/// A restart from a position without a redo address used an unacknowledged chunk. That dropped the
+/// rows of an earlier transaction with the same id.
 #[test]
 fn chunks_behind_a_position_without_address_are_mined_again() {
     use Quirk::*;

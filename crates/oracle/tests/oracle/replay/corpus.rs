@@ -1,4 +1,4 @@
-//! Cases that other capture engines had trouble with, by the number of the issue.
+//! Cases that caused bugs in other CDC engines, with their issue numbers.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,8 @@ use crate::replay::judge::{self, value};
 use crate::replay::life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 use crate::replay::watch::{Watch, sparing};
 
-/// Histories of a kind, each with an early stop, a later one, and two transactions acknowledged in part.
+/// Checks 40 histories with these quirks. Each has three stops, at which only part of the records
+/// is acknowledged.
 fn hold(quirks: &[Quirk], delivery: Delivery) {
     for seed in 1..=40 {
         let plan = Plan {
@@ -39,19 +40,19 @@ fn hold(quirks: &[Quirk], delivery: Delivery) {
     }
 }
 
-/// A stop that loses nothing of what was given out.
+/// Returns a stop that loses none of the emitted records.
 fn stop(records: usize, acknowledged: u8) -> Stop {
     Stop { records, acknowledged, lost: Lost::Nothing }
 }
 
-/// dbz-2779: a transaction that is open at the first start, and commits after a restart, arrives whole;
-/// those that had ended stay out.
+/// dbz-2779: a transaction that is open at the first start and commits after a restart is delivered
+/// completely. Earlier commits are not delivered.
 #[test]
 fn what_is_open_at_the_first_start_arrives_whole_after_a_restart() {
     hold(&[Quirk::LateStrands, Quirk::MissingStart], Delivery::AtLeastOnce);
 }
 
-/// ddl-under-dml: definitions change while others commit and transactions stay open.
+/// ddl-under-dml: DDL runs while other transactions commit or stay open.
 #[test]
 fn a_ddl_among_changes_loses_no_row() {
     hold(&[Quirk::Ddl, Quirk::Partitions], Delivery::AtLeastOnce);
@@ -63,8 +64,8 @@ fn an_update_of_a_new_row_with_large_objects_is_delivered() {
     hold(&[Quirk::LobPieces], Delivery::ExactlyOnce);
 }
 
-/// dbz-1914, dbz-1422, dbz-1735, dbz-1917: a rollback to a savepoint takes back what is behind it, large
-/// objects included, also over several steps.
+/// dbz-1914, dbz-1422, dbz-1735, dbz-1917: a rollback to a savepoint undoes all later changes,
+/// including LOB writes, even across mining steps.
 #[test]
 fn a_rollback_to_a_savepoint_takes_back_what_is_behind_it() {
     let rollbacks = [Quirk::PartialXid, Quirk::ZeroAddress, Quirk::ArrayDeletes, Quirk::LobPieces];
@@ -79,13 +80,13 @@ fn hidden_columns_and_rows_without_statements_change_nothing() {
     hold(&[&added[..], &[Quirk::LobPieces, Quirk::LateStrands]].concat(), Delivery::AtLeastOnce);
 }
 
-/// dbz-2683: START rows of zeros open nothing.
+/// dbz-2683: START rows with an all-zero transaction id open no transaction.
 #[test]
 fn start_rows_of_zeros_open_nothing() {
     hold(&[Quirk::ZeroXid], Delivery::AtLeastOnce);
 }
 
-/// dbz-2781, dbz-2475: nothing that is captured changes, and the position goes on with the database.
+/// dbz-2781, dbz-2475: the position follows the database even if no captured table changes.
 #[test]
 fn the_position_goes_on_where_nothing_captured_changes() {
     let simulation = Simulation::at(SimulationSettings::seeded(4), 100);
@@ -102,8 +103,8 @@ fn the_position_goes_on_where_nothing_captured_changes() {
     assert!(records.iter().all(|record| record.hw.is_none()));
 }
 
-/// The database does not know a transaction any more, but its session is there: nobody says that its end
-/// will not come.
+/// The database no longer lists the transaction, but its session is alive, so its end may still
+/// arrive.
 #[test]
 fn a_transaction_whose_session_lives_is_no_orphan() {
     let released = |is_alive: bool| {
@@ -117,8 +118,8 @@ fn a_transaction_whose_session_lives_is_no_orphan() {
     assert_eq!(released(true), 0);
 }
 
-/// dbz-1599: columns that are left out are so when a DDL brings them, too, and in rows from before it that
-/// a dictionary in the redo has read.
+/// dbz-1599: column exclusions also apply to columns added by DDL, and to earlier rows decoded with
+/// a redo dictionary.
 #[test]
 fn columns_that_a_ddl_brings_are_left_out() {
     let shown = |patterns: &[String]| {
@@ -137,7 +138,7 @@ fn columns_that_a_ddl_brings_are_left_out() {
     assert_eq!(shown(&[r".*\.ADDED_\d+".to_owned()]), 0);
 }
 
-/// A TRUNCATE takes all rows of a table, and stands in the trail where it was done.
+/// A TRUNCATE removes all rows of a table, and appears in the trail at the point where it ran.
 #[test]
 fn a_truncate_is_a_record_of_the_trail() {
     let (mut told, mut done) = (0, 0);
@@ -167,7 +168,8 @@ fn a_table_that_was_renamed_before_it_was_looked_up_stops_the_task() {
     assert_eq!(watch.follow(), Err(Code::DictionaryUnavailable));
 }
 
-/// A session with a database of which every client is there, or none.
+/// A session wrapper that can alter rows and dictionary answers, and reports all client sessions as
+/// alive or all as dead.
 pub(crate) struct Watched {
     session: SimSession,
     is_alive: bool,
@@ -175,7 +177,7 @@ pub(crate) struct Watched {
     rewrite: fn(&mut RedoRow),
     /// Changes each layout.
     pub(crate) relayout: fn(&mut TableLayout),
-    /// Whether the dictionary lists one object a table.
+    /// Whether the dictionary lists only one object per table.
     pub(crate) hides_partitions: bool,
     /// The columns that the dictionary reports as invisible.
     pub(crate) invisible: Vec<String>,

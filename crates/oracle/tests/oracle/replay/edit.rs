@@ -1,4 +1,4 @@
-//! The edits of a stored offset that an operator makes by hand, and what is owed after each.
+//! Manual edits of a stored offset, and the expected delivery after each.
 
 use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
 use highwater_oracle::Scn;
@@ -6,41 +6,43 @@ use highwater_oracle::mining::MiningSettings;
 use highwater_oracle::position::{Available, judge};
 use highwater_oracle_sim::Simulation;
 
-/// What an operator wants.
+/// The purpose of an operator's edit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Intent {
-    /// Redo is read again from an earlier SCN; nothing comes twice.
+    /// Mine again from an earlier SCN, without delivering duplicates.
     MineAgain,
-    /// The same without the last commit: what was committed since comes again.
+    /// Mine again from an earlier SCN and clear the last commit, so that later commits are
+    /// delivered again.
     DeliverAgain,
-    /// What lies before a later SCN is left out.
+    /// Skip the changes before a later SCN.
     SkipForward,
 }
 
-/// An edit behind the first stop.
+/// An offset edit that is applied after the first stop.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Edit {
     pub(crate) intent: Intent,
-    /// How far it goes, in percent of how far it can.
+    /// Distance of the move, as a percentage of the maximum.
     pub(crate) reach: u64,
 }
 
-/// An edit that was made.
+/// An edit that was applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Edited {
     pub(crate) intent: Intent,
     /// The SCN that the operator gave.
     pub(crate) scn: Scn,
-    /// What was stored for it.
+    /// The offset that was stored.
     pub(crate) offset: SourceOffset,
-    /// Up to where the log was acknowledged then.
+    /// Number of acknowledged log records at the time of the edit.
     pub(crate) stored: usize,
-    /// Where the records behind it begin in the log.
+    /// Index of the first log record after the edit.
     pub(crate) begins: usize,
 }
 
 impl Edit {
-    /// The SCN that is given: back as far as the first start, or forward into what the database does meanwhile.
+    /// Chooses the target SCN: backward at most to the first start, or forward into new database
+    /// activity.
     pub(crate) fn scn(self, current: &SourceOffset, began: Scn, simulation: &Simulation) -> Scn {
         if self.intent == Intent::SkipForward {
             simulation.run(self.reach);
@@ -53,7 +55,7 @@ impl Edit {
         Scn(resume - resume.saturating_sub(began.0) * self.reach / 100)
     }
 
-    /// What the connector's check stores for it.
+    /// Returns the offset that the connector's offset check accepts for this edit.
     pub(crate) fn checked(
         self,
         current: SourceOffset,

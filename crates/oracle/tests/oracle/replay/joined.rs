@@ -1,4 +1,4 @@
-//! Snapshot plus stream equals the table: for any history, wherever the engine is stopped.
+//! Checks that the snapshot plus the change stream equals the table, for any history and any stop.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -12,11 +12,11 @@ use serde_json::{Map, Value};
 use crate::replay::judge::{self, is_same, is_unknown, value};
 use crate::replay::life::{Delivery, Plan, Reads, Run};
 
-/// What is wrong with a run that has a snapshot, if anything is.
+/// Checks a run that includes a snapshot. The error describes the violation.
 pub(crate) fn judge(run: &Run, plan: &Plan) -> Result<(), String> {
     judge::repeats(run)?;
     if let Some(failure) = &run.failure {
-        // A first start is so early here that the first dictionary need not be before it.
+        // The first start is so early here that it may precede the first redo dictionary.
         let may = judge::may_stop(failure, run, plan)
             || (has_ddl(plan) && failure.code == Code::DictionaryUnavailable);
         return if may { Ok(()) } else { Err(format!("the engine failed: {failure}")) };
@@ -29,7 +29,8 @@ pub(crate) fn judge(run: &Run, plan: &Plan) -> Result<(), String> {
     if plan.delivery == Delivery::ExactlyOnce {
         stands_where_it_is_true(&all)?;
     }
-    // As a stream hands them on, which knows a repeated change and no repeated row of a snapshot (rule P5); and as a Kafka client reads them.
+    // Check two consumers: a data stream, which drops duplicate changes but not duplicate snapshot
+    // rows (rule P5), and a plain Kafka client.
     let mut seen = HashSet::new();
     let is_of_snapshot = |record: &SourceRecord| value(record)["source"]["commit_scn"].is_null();
     let once =
@@ -44,7 +45,8 @@ fn has_ddl(plan: &Plan) -> bool {
     [Quirk::Ddl, Quirk::Partitions].iter().any(|quirk| plan.settings.quirks.contains(quirk))
 }
 
-/// No row is read twice, and each stands behind the commits that are in it and before the others.
+/// Checks that no snapshot row is read twice, and that each follows the commits that it includes
+/// and precedes all others.
 fn stands_where_it_is_true(records: &[&SourceRecord]) -> Result<(), String> {
     let (mut committed, mut read_at, mut read) = (0, 0, HashSet::<(TableName, _, _)>::new());
     for record in records {
@@ -80,15 +82,15 @@ fn table_of(came: &Value) -> TableName {
     TableName { pdb: text("pdb"), owner: text("schema").unwrap(), table: text("table").unwrap() }
 }
 
-/// A row as a consumer has it.
+/// A row in the consumer's replica.
 #[derive(Default, Debug)]
 struct Kept {
     cells: Map<String, Value>,
-    /// It came under its key by a change of that, which does not tell all of a row.
+    /// True if the row got its key through a key change, which does not carry all columns.
     has_moved: bool,
 }
 
-/// The tables of a consumer, each by key.
+/// The consumer's replica of the tables, with rows by key.
 #[derive(Default)]
 struct Replica(BTreeMap<TableName, BTreeMap<Vec<String>, Kept>>);
 
@@ -102,7 +104,7 @@ impl Replica {
             match came["op"].as_str().unwrap() {
                 "snapshot_begin" | "t" => rows.clear(),
                 "snapshot_end" => {}
-                // Which rows a partition had that is gone, only the books say.
+                // Only the simulation's history knows which rows a dropped partition had.
                 "ddl" => {
                     let ddl = definitions.iter().filter(|it| it.table == table);
                     let ddl = ddl.filter(|it| came["source"]["scn"] == it.at.scn.to_string());
@@ -158,7 +160,8 @@ fn apply(
     let [before, after] =
         [&came["before"], &came["after"]].map(|it| it.is_object().then(|| key(it)));
     let old = before.as_ref().and_then(|key| rows.remove(key));
-    // Calls of DBMS_LOB that were taken back may stay as such an update, with the row as it was then.
+    // Rolled-back `DBMS_LOB` calls may leave such an update, which shows the row as it was at that
+    // time.
     let is_as_before = |name: &String| came["before"].get(name) == came["after"].get(name);
     let is_of_lobs =
         came["before"].as_object().is_some_and(|before| before.keys().all(is_as_before));
@@ -178,7 +181,7 @@ fn apply(
     rows.insert(after, row);
 }
 
-/// The columns of each table's key, which are whole numbers, also where the dictionary hides them.
+/// The integer key columns of each table, even if the dictionary hides the key.
 struct Keys(BTreeMap<TableName, Vec<String>>);
 
 impl Keys {
@@ -190,7 +193,7 @@ impl Keys {
         )
     }
 
-    /// Tables that are made later have one column of this name.
+    /// Returns a table's key columns. Tables created later have the single key column `ID`.
     fn columns(&self, table: &TableName) -> Vec<String> {
         self.0.get(table).cloned().unwrap_or_else(|| vec!["ID".to_owned()])
     }

@@ -1,4 +1,4 @@
-//! Holds what was delivered against the books of the database.
+//! Compares the delivered records with the simulation's committed history.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,15 +14,15 @@ use crate::replay::edit::{Edited, Intent};
 use crate::replay::life::{self, Plan, Restart, Run};
 use crate::replay::settings;
 
-/// A change by its place: the position of its commit, which names its thread, and its index.
+/// A change's identity: its commit position, which includes the thread, and its index.
 type Identity = (String, u64);
 
-/// What is wrong with a run, if anything is.
+/// Checks a run. The error describes the violation and lists the commits.
 pub(crate) fn judge(run: &Run, plan: &Plan) -> Result<(), String> {
     judge_lanes(run, plan).map_err(|wrong| format!("{wrong}\n  {}", books(run)))
 }
 
-/// The commits of the books, for a person.
+/// Formats the simulation's commits for a failure message.
 fn books(run: &Run) -> String {
     let commits = run.simulation.history().into_iter().flat_map(|history| history.transactions);
     let commits = commits.map(|it| {
@@ -45,8 +45,8 @@ fn books(run: &Run) -> String {
     )
 }
 
-/// Whether an engine may stop for good: where redo is not known to be of a captured table, or not in
-/// which layout. What it delivered before is judged all the same.
+/// Returns true if the fatal error is acceptable, because the table or layout of some redo cannot
+/// be determined. The records delivered before it are still checked.
 pub(crate) fn may_stop(failure: &OracleError, run: &Run, plan: &Plan) -> bool {
     let has_definitions =
         [Quirk::Partitions, Quirk::Ddl].iter().any(|quirk| plan.settings.quirks.contains(quirk));
@@ -68,7 +68,7 @@ fn skipped_its_ddl(failure: &OracleError, run: &Run) -> bool {
     definitions.iter().any(|ddl| ddl.at.scn < skip.scn && ddl.text.contains(column))
 }
 
-/// Whether the first life came further than to describe its tables.
+/// Returns true if the first run delivered a change, and so had stored its table descriptions.
 fn was_described(run: &Run) -> bool {
     let first = &run.log[..run.starts.first().map_or(run.log.len(), |second| second.begins)];
     first.iter().any(|record| record.hw.is_some())
@@ -106,15 +106,15 @@ fn judge_lanes(run: &Run, plan: &Plan) -> Result<(), String> {
     journal(run)
 }
 
-/// What has to come of a transaction.
+/// The delivery expected for a transaction.
 enum Owed {
     Nothing,
     Whole,
-    /// An edit has cut it.
+    /// Any part is acceptable, because an offset edit split the transaction.
     Any,
 }
 
-/// A transaction by the SCN of its commit, and its id.
+/// A transaction's commit SCN and id.
 type Name = (String, String);
 
 fn name(transaction: &CommittedTransaction) -> Name {
@@ -126,14 +126,15 @@ fn transaction_of(came: &Value) -> Name {
     (text("commit_scn"), text("txId"))
 }
 
-/// Transactions whose last change is among these records.
+/// Returns the transactions whose last change is among these records.
 fn acknowledged(records: &[SourceRecord]) -> HashSet<Name> {
     let is_last =
         |it: &&SourceRecord| it.hw.as_ref().is_some_and(|hw| hw.count == Some(hw.index + 1));
     records.iter().filter(is_last).map(|record| transaction_of(&value(record))).collect()
 }
 
-/// To go back never loses what was not acknowledged; to go forward never brings what lies before.
+/// Decides the expected delivery of a transaction. A backward move loses no unacknowledged change,
+/// and a forward move delivers nothing earlier.
 fn owed(
     run: &Run,
     edited: Option<&Edited>,
@@ -143,7 +144,7 @@ fn owed(
     let commit = transaction.commit.scn;
     let is_new = commit >= run.began && !acknowledged.contains(&name(transaction));
     match edited.map(|edited| (edited.intent, edited.scn.max(run.began))) {
-        // The present SCN may still get redo, so that no step reads it.
+        // The current SCN may still receive redo, so no step mines it.
         _ if commit >= run.simulation.scn() => Owed::Nothing,
         None | Some((Intent::DeliverAgain, _)) if is_new => Owed::Whole,
         None => Owed::Nothing,
@@ -153,7 +154,7 @@ fn owed(
     }
 }
 
-/// Each DDL from an SCN on that changed a table or its rows came as a record, once.
+/// Checks that each DDL from `from` on that changed a table or its rows was delivered exactly once.
 fn definitions(run: &Run, delivered: &[Value], from: Scn) -> Result<(), String> {
     let owed = run.simulation.definitions().into_iter().filter(|ddl| ddl.at.scn >= from);
     for ddl in owed.filter(|ddl| !ddl.text.starts_with("GRANT")) {
@@ -168,7 +169,7 @@ fn definitions(run: &Run, delivered: &[Value], from: Scn) -> Result<(), String> 
     Ok(())
 }
 
-/// Of what has ended nothing is left in the journal.
+/// Checks that the journal has no chunks of ended transactions.
 fn journal(run: &Run) -> Result<(), String> {
     let mut chunks = BTreeMap::new();
     for JournalRecord { key, value } in life::journal(&run.log) {
@@ -189,7 +190,7 @@ fn journal(run: &Run) -> Result<(), String> {
     Ok(())
 }
 
-/// The values of changes, in the order in which each came first.
+/// Returns the values of the changes, without duplicates, in order of first delivery.
 fn delivered(log: &[SourceRecord]) -> Vec<Value> {
     let mut seen = HashSet::new();
     let is_first = |record: &&SourceRecord| identity(record).is_some_and(|it| seen.insert(it));
@@ -208,7 +209,7 @@ pub(crate) fn value(record: &SourceRecord) -> Value {
     record.value.as_ref().map_or(Value::Null, |value| serde_json::from_slice(value).unwrap())
 }
 
-/// Nothing that a start's position covers comes again.
+/// Checks that no restart delivers a change that its position already covers.
 pub(crate) fn repeats(run: &Run) -> Result<(), String> {
     for (nth, Restart { covered, begins }) in run.starts.iter().enumerate() {
         let stored = covered.iter().cloned().flatten().filter_map(|at| identity(run.log.get(at)?));
@@ -254,8 +255,9 @@ fn compare(
     }
 }
 
-/// How many calls of `DBMS_LOB` a group of rows stands for is not told, so that one of which some were
-/// taken back is kept as an update of which no large object is known: it may say nothing new.
+/// Accepts a surplus update whose only new values are unavailable LOBs. The redo does not show how
+/// many `DBMS_LOB` calls a group of rows represents, so a partly rolled-back group is delivered as
+/// such an update.
 fn left_over(came: &Value, wrong: impl FnOnce() -> String) -> Result<(), String> {
     let (before, after) = (came["before"].as_object(), came["after"].as_object());
     let says_nothing = before.zip(after).is_some_and(|(before, after)| {
@@ -297,7 +299,7 @@ fn image(came: &Value, expected: Option<&RowImage>) -> Result<(), String> {
     if told == expected.len() { Ok(()) } else { Err(format!("it has {told} columns")) }
 }
 
-/// Whether a value is what the books show as this text.
+/// Returns true if a delivered value equals the simulation's text for it.
 pub(crate) fn is_same(value: &Value, text: Option<&str>) -> bool {
     match (value, text) {
         (Value::Null, None) => true,
@@ -308,7 +310,7 @@ pub(crate) fn is_same(value: &Value, text: Option<&str>) -> bool {
     }
 }
 
-/// Text is the same, or the numbers of a time are; bytes are the same, in base64 and in hexadecimal digits.
+/// Compares two strings as text, as times, as base64 against hexadecimal, or as numbers.
 fn is_same_text(value: &str, text: &str) -> bool {
     let is_bytes = || hex(&STANDARD.decode(value).unwrap_or_default()).eq_ignore_ascii_case(text);
     value == text
@@ -321,12 +323,12 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A word stands for a large object whose value the redo does not tell.
+/// Returns true for the placeholder of a LOB whose value is not in the redo.
 pub(crate) fn is_unknown(value: &Value) -> bool {
     *value == settings::UNAVAILABLE || *value == settings::UNAVAILABLE_BYTES
 }
 
-/// A moment or an interval without what says nothing: zeros around its numbers, plus signs, and the zone of UTC.
+/// Normalizes a timestamp or interval by removing padding zeros, plus signs and the UTC offset.
 fn time(text: &str) -> Option<String> {
     let is_separator = |letter| " :+-".contains(letter);
     let text = text.trim_end_matches("+00:00").replace(" +", "+").replace(" -", "-");
@@ -341,7 +343,7 @@ fn time(text: &str) -> Option<String> {
     text.contains([':', '-']).then(|| plain.split_off(unsigned))
 }
 
-/// A decimal without the zeros in front of it and behind its fraction.
+/// Normalizes a decimal by removing leading zeros and trailing fractional zeros.
 fn digits(number: &str) -> Option<String> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let is_number = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
@@ -349,7 +351,8 @@ fn digits(number: &str) -> Option<String> {
     is_number.then(|| plain.trim_end_matches('.').to_owned())
 }
 
-/// Binary floating point is written with an exponent; decimals have to be the same digit by digit.
+/// Compares decimals digit by digit, and binary floating-point numbers, which have an exponent, by
+/// value.
 fn is_same_number(value: &str, text: &str) -> bool {
     let decimal = |it: &str| Some((it.starts_with('-'), digits(it.trim_start_matches('-'))?));
     match decimal(text) {

@@ -1,4 +1,4 @@
-//! Lives of an engine over one simulated database.
+//! Runs an engine against one simulated database, with stops and restarts.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -15,18 +15,18 @@ use crate::replay::edit::{Edit, Edited, Intent};
 use crate::replay::settings;
 use crate::replay::wire::{Served, Wire};
 
-/// Where a life ends.
+/// A point at which the engine is stopped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stop {
-    /// After so many records of this life.
+    /// Number of records that the engine emits before this stop.
     pub(crate) records: usize,
-    /// How much of what is not acknowledged is then, in percent.
+    /// Percentage of those records that are acknowledged.
     pub(crate) acknowledged: u8,
-    /// What of the rest never reached the log.
+    /// The unacknowledged records that never reach the log.
     pub(crate) lost: Lost,
 }
 
-/// Records of the last moments are in flight, each topic's by itself.
+/// The topics whose in-flight records are lost at a stop. Each topic loses them independently.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lost {
     Nothing,
@@ -46,120 +46,123 @@ impl Lost {
 
 const JOURNAL: &str = "shop.cdc.txjournal";
 
-/// How records and positions are stored.
+/// The delivery guarantee, which determines how records and positions are stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Delivery {
-    /// Records first, positions later.
+    /// Records are stored first, and positions later.
     AtLeastOnce,
-    /// In one transaction, which ends with a source transaction.
+    /// Records and positions are stored in one Kafka transaction, which ends at a source commit.
     ExactlyOnce,
 }
 
-/// Which transactions are long, and so journaled.
+/// The transactions that count as long and are journaled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Long {
     None,
-    /// Those with more changes that are not in the journal.
+    /// Transactions with more than this many unjournaled changes.
     Above(u64),
     All,
 }
 
-/// What is read of the database.
+/// The data that the engine reads from the database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reads {
     Redo,
-    /// A snapshot, too.
+    /// Redo and a snapshot.
     Tables,
-    /// And large objects that redo does not hold.
+    /// Redo, a snapshot, and LOB values that are missing from the redo.
     TablesAndLobs,
 }
 
-/// One case.
+/// The parameters of one test history.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) settings: SimulationSettings,
-    /// What the database does before the first start, and after it in all.
+    /// Scale of the workload. A quarter of this many actions run before the first start, and about
+    /// twice this many in total.
     pub(crate) actions: u64,
-    /// What it does between two turns of the engine.
+    /// Number of database actions between two turns of the engine.
     pub(crate) pace: u64,
     pub(crate) stops: Vec<Stop>,
     pub(crate) delivery: Delivery,
-    /// One call in so many fails while an engine runs.
+    /// If set, one in this many database calls fails while an engine runs.
     pub(crate) faults: Option<u64>,
-    /// Which transactions are journaled.
+    /// The transactions that are journaled.
     pub(crate) journal: Long,
     pub(crate) edit: Option<Edit>,
     pub(crate) reads: Reads,
-    /// Without it the engine asks the simulation itself.
+    /// The protocol server to connect through. With `None`, the engine calls the simulation
+    /// directly.
     pub(crate) wire: Option<Wire>,
 }
 
-/// Errors that pass: the task is started again after them.
+/// Transient errors, after which the task is restarted.
 const PASSING: [Code; 3] = [Code::TransientDatabase, Code::MiningStepRetry, Code::MiningStalled];
-/// Starts after such errors, at most.
+/// Maximum number of starts, including restarts after transient errors.
 const MORE_STARTS: usize = 60;
 
-/// Turns without anything new after which there is nothing more: an engine that reads a step again and
-/// again has stopped by then.
+/// Number of idle turns after which the run is complete. An engine that keeps retrying a step has
+/// failed by then.
 const QUIET: u32 = 30;
 
-/// Turns at the end that may be disturbed; where reads were for ever, there would be no end.
+/// Number of turns after the last database action in which faults still occur. Endless faults would
+/// prevent the run from finishing.
 const DISTURBED: u32 = 12;
 
-/// Turns after the last action of the database beyond which an engine is taken to loop.
+/// Number of turns after the last database action at which the engine is assumed to loop.
 const MOST_TURNS: u32 = 5_000;
 
-/// What came of a case.
+/// The result of running a plan.
 pub(crate) struct Run {
     pub(crate) simulation: Simulation,
     pub(crate) served: Option<Served>,
     /// The SCN of the first start.
     pub(crate) began: Scn,
     pub(crate) edited: Option<Edited>,
-    /// Everything in the log, in order.
+    /// All records in the log, in order.
     pub(crate) log: Vec<SourceRecord>,
     /// The starts after the first.
     pub(crate) starts: Vec<Restart>,
-    /// What the first start stored.
+    /// The offset that the first start stored.
     first: Option<SourceOffset>,
-    /// Why the engine failed for good, if it did.
+    /// The engine's fatal error, if any.
     pub(crate) failure: Option<OracleError>,
-    /// Transactions that starts had from the journal.
+    /// Number of transactions that starts restored from the journal.
     pub(crate) restored: usize,
-    /// Open transactions that are in the journal at the end, as the engine says.
+    /// Number of open transactions in the journal at the end, as reported by the engine.
     pub(crate) journaled: usize,
 }
 
 /// A start after the first.
 #[derive(Clone, Debug)]
 pub(crate) struct Restart {
-    /// Records of the log that its position covers.
+    /// The ranges of log records that the restart's position covers.
     pub(crate) covered: Vec<Range<usize>>,
-    /// Where its own records begin.
+    /// Index of the first log record written after the restart.
     pub(crate) begins: usize,
 }
 
-/// Takes records until the life ends.
+/// An outlet that accepts records until the planned stop.
 #[derive(Clone)]
 struct Taking {
     log: Arc<Mutex<Vec<SourceRecord>>>,
     left: Arc<Mutex<usize>>,
-    /// What of this life is stored at any time.
+    /// The rule for how many of this run's records count as stored.
     storing: Storing,
 }
 
-/// How much of the records of a life is stored.
+/// The share of one engine run's records that is stored.
 #[derive(Clone, Copy)]
 struct Storing {
-    /// Where they begin in the log.
+    /// Index of the run's first record in the log.
     begins: usize,
-    /// In percent.
+    /// Percentage of the run's records that are acknowledged.
     acknowledged: u8,
     delivery: Delivery,
 }
 
 impl Storing {
-    /// Up to where the log is stored.
+    /// Returns the length of the stored prefix of the log.
     fn end(self, log: &[SourceRecord]) -> usize {
         let Self { begins, acknowledged, delivery } = self;
         let stored = begins + (log.len() - begins) * usize::from(acknowledged) / 100;
@@ -171,7 +174,7 @@ impl Storing {
     }
 }
 
-/// The journal, as a start finds it.
+/// The journal topic's content at a start.
 pub(crate) struct Journal(pub(crate) Vec<JournalRecord>);
 
 impl JournalTopic for Journal {
@@ -285,7 +288,7 @@ impl Run {
         self.edited = Some(Edited { intent: edit.intent, scn, offset, stored, begins });
     }
 
-    /// One life; the error that ended it, if one did.
+    /// Runs the engine once. Returns the error that ended the run, if any.
     fn live(
         &mut self,
         plan: &Plan,
@@ -327,8 +330,8 @@ impl Run {
         }
     }
 
-    /// Turns while the database goes on; in the last life until nothing comes any more. Says how many open
-    /// transactions are in the journal then.
+    /// Turns the engine while the database works, and in the last run until it is idle. Returns the
+    /// number of open transactions in the journal.
     fn turn(
         &self,
         mut engine: Engine<Taking>,
@@ -363,14 +366,15 @@ impl Run {
         Ok(engine.progress().journaled_transactions)
     }
 
-    /// Whether the database may rest where it is. No table can be read as of the SCN before a DDL on it.
+    /// Returns true if the workload may end here. A table cannot be read as of the SCN before a DDL
+    /// on it.
     fn is_readable(&self, plan: &Plan) -> bool {
         let is_now = |ddl: &Definition| ddl.at.scn == self.simulation.scn();
         self.simulation.is_readable()
             && (plan.reads == Reads::Redo || !self.simulation.definitions().iter().any(is_now))
     }
 
-    /// The stored offset, where so much of the log is acknowledged.
+    /// Returns the stored offset when the first `stored` records are acknowledged.
     fn offset(&self, stored: usize) -> Option<SourceOffset> {
         if let Some(edited) = self.edited.as_ref().filter(|edited| edited.stored == stored) {
             return Some(edited.offset.clone());
@@ -382,13 +386,13 @@ impl Run {
     }
 }
 
-/// All table descriptions of the log.
+/// Returns all table descriptions in the log.
 pub(crate) fn descriptions(log: &[SourceRecord]) -> Vec<TableDescription> {
     let records = log.iter().filter(|record| record.kind == RecordKind::TableDescription);
     records.map(|record| serde_json::from_slice(record.value.as_ref().unwrap()).unwrap()).collect()
 }
 
-/// All records of the journal in the log.
+/// Returns all journal records in the log.
 pub(crate) fn journal(log: &[SourceRecord]) -> Vec<JournalRecord> {
     let own = log.iter().filter(|record| &*record.topic == JOURNAL);
     let bytes = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| bytes.to_vec());

@@ -1,6 +1,6 @@
-//! The central property: whatever the history, wherever the engine is stopped and whatever was
-//! acknowledged, what was delivered plus what is delivered after each restart is the committed history of
-//! each redo thread, in its order, and only what was not acknowledged comes again.
+//! The central property test. For any history, stop and acknowledgement, the records delivered
+//! across all restarts equal each redo thread's committed history, in order. Only unacknowledged
+//! records are repeated.
 
 mod cases;
 pub(crate) mod corpus;
@@ -25,12 +25,12 @@ use proptest::test_runner::{Config, RngSeed, TestCaseError, TestRunner};
 use edit::{Edit, Intent};
 use life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 
-/// How many histories are tried.
+/// Returns the number of histories to run.
 fn cases() -> u32 {
     highwater_testkit::cases(300)
 }
 
-/// How long a smaller history is looked for that fails, too.
+/// Returns the maximum number of attempts to shrink a failing history.
 fn shrinks() -> u32 {
     highwater_testkit::number("HW_SHRINKS").unwrap_or(400)
 }
@@ -44,7 +44,7 @@ fn stop() -> impl Strategy<Value = Stop> {
     })
 }
 
-/// What the engine is known to live with.
+/// The quirks that the engine must tolerate.
 const QUIRKS: [Quirk; 17] = [
     Quirk::LateStrands,
     Quirk::ZeroAddress,
@@ -65,16 +65,18 @@ const QUIRKS: [Quirk; 17] = [
     Quirk::ClosedPdb,
 ];
 
-/// The same of definitions that change. An engine may stop at them, so that most histories have none.
+/// The quirks that change table definitions. The engine may stop at them, so most histories omit
+/// them.
 const DEFINITIONS: [Quirk; 2] = [Quirk::Partitions, Quirk::Ddl];
 
-/// Quirks that every history has, by the names in `HW_QUIRKS`.
+/// Returns the quirks named in `HW_QUIRKS`, which every history gets.
 fn forced() -> Quirks {
     let names = std::env::var("HW_QUIRKS").unwrap_or_default();
     names.split(',').filter_map(|name| Quirk::named(name.trim())).collect()
 }
 
-/// How often calls fail, in half of the cases or as `HW_FAULTS` says.
+/// Generates the failure rate of database calls. Half of the cases have faults, unless `HW_FAULTS`
+/// sets the rate.
 fn faults() -> impl Strategy<Value = Option<u64>> {
     let forced = highwater_testkit::number("HW_FAULTS");
     (any::<bool>(), 10..60u64).prop_map(move |(has, one_in)| forced.or(has.then_some(one_in)))
@@ -126,7 +128,7 @@ fn plan() -> impl Strategy<Value = Plan> {
     )
 }
 
-/// A history whose offset is edited by hand behind its first stop.
+/// Generates a history whose offset is edited after its first stop.
 fn edited(intent: Intent) -> impl Strategy<Value = Plan> {
     let reach = prop_oneof![0..5u64, 0..=100u64];
     (plan(), stop(), reach).prop_map(move |(mut plan, stop, reach)| {
@@ -135,7 +137,7 @@ fn edited(intent: Intent) -> impl Strategy<Value = Plan> {
     })
 }
 
-/// A history whose first start has a snapshot, by keys or by ROWIDs.
+/// Generates a history whose first start takes a snapshot, by key or by ROWID.
 fn joined() -> impl Strategy<Value = Plan> {
     let reads = prop_oneof![Just(Reads::Tables), Just(Reads::TablesAndLobs)];
     (plan(), reads, any::<bool>(), 0..15u64).prop_map(
@@ -146,17 +148,17 @@ fn joined() -> impl Strategy<Value = Plan> {
     )
 }
 
-/// Histories are tried by so many threads, each with a seed of its own.
+/// Number of threads that run histories, each with its own seed.
 const RUNNERS: u32 = 4;
 
-/// Histories that are tried, and what is counted of them.
+/// A set of histories to run, and its statistics.
 #[derive(Default)]
 struct Trial {
     cases: u32,
     tried: AtomicU32,
-    /// How many had something from the journal.
+    /// Number of histories that restored a transaction from the journal.
     restored: AtomicU32,
-    /// How many ended with a stop at a layout that cannot be known.
+    /// Number of histories that stopped at a layout that could not be determined.
     stopped: AtomicU32,
 }
 
@@ -188,7 +190,7 @@ fn judged(run: &Run, plan: &Plan) -> Result<(), String> {
     if plan.reads == Reads::Redo { judge::judge(run, plan) } else { joined::judge(run, plan) }
 }
 
-/// Tries so many histories of a kind.
+/// Runs `cases` histories from a strategy and asserts that all pass.
 fn hold<S: Strategy<Value = Plan>>(cases: u32, plans: impl Fn() -> S + Sync) {
     let trial = Trial { cases, ..Trial::default() };
     let run = |runner| trial.run(runner, &plans());
@@ -200,7 +202,7 @@ fn hold<S: Strategy<Value = Plan>>(cases: u32, plans: impl Fn() -> S + Sync) {
     let (restored, stopped) = (trial.restored.into_inner(), trial.stopped.into_inner());
     let counts = format!("of {cases} histories {restored} had the journal, {stopped} were stopped");
     println!("{counts}");
-    // Or too little is said of the journal, or of how histories end.
+    // Otherwise too few histories exercise the journal or run to completion.
     assert!(restored > cases / 20 && stopped < cases / 4, "{counts}");
 }
 

@@ -213,7 +213,7 @@ fn a_lob_write_that_is_marked_as_a_rollback_makes_the_value_unavailable() {
         rewritten(&[Clob("STORY", "new"), Clob("STORY", "old")], undone),
         Ok(json!([["u", {}]]))
     );
-    // The change that it takes back is closed, so its value would be delivered.
+    // The change that the write undoes is already complete, so its value would be delivered.
     let late = rewritten(&[Clob("STORY", "new"), RENAMED, Clob("STORY", "old")], undone);
     assert_eq!(late, Err(Code::Decode));
 }
@@ -346,7 +346,7 @@ fn a_journal_that_lost_its_last_chunk_stops_the_commit() {
     };
     assert_eq!(outcome(|_, _| {}), Ok(4));
     assert_eq!(outcome(|_, journal| journal.0.truncate(2)), Err(Code::JournalCorruption));
-    // An offset of release 46d8793.
+    // An offset written by version 0.1.0.
     assert_eq!(
         outcome(|start, _| drop(start.offset.as_mut().unwrap().0.remove("journaled_chunks"))),
         Ok(4)

@@ -23,25 +23,25 @@ use highwater_oracle::transaction::orphans::{OrphanAction, OrphanSettings};
 
 use crate::replay::life::{Long, Reads};
 
-/// What stands for a large object that is not known.
+/// The placeholder for an unavailable LOB value.
 pub(crate) const UNAVAILABLE: &str = "__cdc_unavailable_value";
 
-/// The same in place of bytes.
+/// The placeholder for an unavailable binary LOB value, in base64.
 pub(crate) const UNAVAILABLE_BYTES: &str = "X19jZGNfdW5hdmFpbGFibGVfdmFsdWU=";
 
-/// An engine that captures the simulation's tables into a trail.
+/// Returns settings that capture the simulation's tables into a trail.
 pub(crate) fn engine(spill_dir: &Path, threads: u32, long: Long) -> EngineSettings {
     EngineSettings {
         mining: MiningSettings {
             is_rac_enabled: threads > 1,
             max_logs_per_step: 3,
             excluded_users: vec!["BATCH".to_owned()],
-            // So small that steps overflow to disk.
+            // Small enough that steps overflow to disk.
             stage_max_bytes: 40_000,
             ..MiningSettings::default()
         },
         buffer: BufferSettings {
-            // So small that transactions spill.
+            // Small enough that transactions spill.
             memory_max_bytes: 20_000,
             spill_dir: spill_dir.to_owned(),
             spill_max_bytes: 1 << 30,
@@ -78,7 +78,7 @@ pub(crate) fn engine(spill_dir: &Path, threads: u32, long: Long) -> EngineSettin
     }
 }
 
-/// Lets it read tables, too. The rows of a user who is left out are in those.
+/// Enables table reads. User exclusions are cleared, because a snapshot includes those users' rows.
 pub(crate) fn reading(settings: &mut EngineSettings, reads: Reads) {
     if reads != Reads::Redo {
         settings.snapshot.mode = SnapshotMode::Initial;
@@ -97,6 +97,6 @@ fn journal(long: Long) -> JournalSettings {
         Long::Above(changes) => (NEVER, changes),
         Long::All => (Duration::ZERO, u64::MAX),
     };
-    // So small that there are several chunks of a transaction.
+    // The chunk size is small enough that a transaction has several chunks.
     JournalSettings { server: "shop".to_owned(), threshold, threshold_changes, chunk_bytes: 300 }
 }

@@ -1,4 +1,4 @@
-//! Snapshots and signals, case by case.
+//! Tests of individual snapshot and signal scenarios.
 
 use highwater_oracle::engine::EngineSettings;
 use highwater_oracle::snapshot::SnapshotMode;
@@ -15,13 +15,13 @@ fn initial(settings: &mut EngineSettings) {
     settings.snapshot.mode = SnapshotMode::Initial;
 }
 
-/// A database whose tables have so many rows.
+/// Creates a database whose tables start with `first_rows` rows.
 fn of_rows(first_rows: u64) -> Simulation {
     Simulation::at(SimulationSettings { first_rows, ..sparing(1) }, 20)
 }
 
 impl Watch {
-    /// The outcome of a signal.
+    /// Sends a signal and returns its outcome.
     fn send(&mut self, signal: &Value) -> Value {
         let offset = self.engine.next_signal();
         self.engine.signal(offset, Some(signal.to_string().as_bytes())).unwrap();
@@ -29,7 +29,7 @@ impl Watch {
         self.events("signal-ack").pop().unwrap()["details"]["outcome"].take()
     }
 
-    /// A member of `source` of each row of snapshots.
+    /// Returns the field `member` of each snapshot row's `source`.
     fn read(&self, member: &str) -> Vec<Value> {
         let rows = self.values("shop").into_iter().filter(|came| came["op"] == "r");
         rows.map(|came| came["source"][member].clone()).collect()
@@ -132,7 +132,7 @@ fn a_snapshot_is_stopped_by_the_signal_right_behind_its_own() {
     assert_eq!(watch.run().read("table").len(), 0);
 }
 
-/// An engine that goes on in a snapshot of which its offset has this block.
+/// Opens an engine that resumes the snapshot described by `block` in its offset.
 fn inside_of(block: &Value, simulation: &Simulation, rewrite: fn(&mut RedoRow)) -> Watch {
     let mut first = Watch::first(simulation, |_| {});
     assert_eq!(first.send(&json!({"type": "log-state"})), "ok");
@@ -160,14 +160,14 @@ fn a_table_that_is_renamed_before_it_is_read_is_read_under_its_new_name() {
             row.sql_redo = Some("ALTER TABLE SHOP.ORDERS RENAME TO LATER".to_owned());
         }
     });
-    // The simulation goes on under the old name, which may stop the engine behind the rename.
+    // The simulation keeps using the old name, which may stop the engine after the rename.
     let _ = watch.follow();
     let offsets = watch.records().into_iter().map(|record| record.position.offset());
     let blocks: Vec<_> = offsets.filter_map(|it| it.text("snapshot").map(str::to_owned)).collect();
     assert!(blocks.iter().any(|block| block.contains("SHOP.LATER")), "{:?}", blocks.last());
 }
 
-/// Tables whose snapshot began, where each DDL is so rewritten.
+/// Returns the new tables whose snapshot began, with `rewrite` applied to the redo rows.
 fn begun(rewrite: fn(&mut RedoRow)) -> Vec<Value> {
     let simulation = Simulation::at(sparing(1).with(Quirk::Ddl), 100);
     let session = Box::new(Watched::rewriting(simulation.session(), rewrite));
@@ -204,7 +204,7 @@ fn a_table_that_joins_with_rows_is_read_and_an_empty_one_is_not() {
 fn rows_of_a_partition_that_came_without_a_ddl_are_captured() {
     let sales = |is_hidden: bool| {
         let settings = sparing(1).with(Quirk::Partitions);
-        // No DDL comes so early.
+        // No DDL occurs this early.
         let simulation = Simulation::at(settings, 20);
         let mut session = Watched::rewriting(simulation.session(), |_| {});
         session.hides_partitions = is_hidden;

@@ -1,4 +1,4 @@
-//! What goes wrong with a database, and what the engine says of it.
+//! Tests of database problems and the engine's reports of them.
 
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ fn a_journal_that_is_gone_stops_before_a_part_of_a_transaction_is_published() {
     assert_eq!(without.follow(), Err(Code::JournalCorruption));
     assert_eq!(without.restart().unwrap().follow(), Err(Code::JournalCorruption));
 
-    // What the error advises.
+    // Apply the remedy that the error suggests.
     let mut offset = without.offset();
     let listed = offset.0["journaled_xids"].as_str().unwrap().split(',');
     let first = listed.map(|entry| entry.split('/').nth(2).unwrap().parse::<u64>().unwrap()).min();

@@ -1,4 +1,4 @@
-//! One engine over a simulated database, and all that it says.
+//! A test harness that runs one engine against a simulated database and collects its records.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,13 +14,13 @@ use crate::replay::judge::value;
 use crate::replay::life::{Journal, Long};
 use crate::replay::settings;
 
-/// A database at whose DDL no engine may stop.
+/// Returns settings for a database whose DDL must never stop the engine.
 pub(crate) fn sparing(seed: u64) -> SimulationSettings {
     let definitions = Definitions::Sparing { rarity: 1 };
     SimulationSettings { definitions, ..SimulationSettings::seeded(seed) }
 }
 
-/// See the module.
+/// An engine, its simulated database and the records that it has emitted.
 pub(crate) struct Watch {
     pub(crate) engine: Engine<Kept>,
     simulation: Simulation,
@@ -29,12 +29,12 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// At its first start.
+    /// Opens an engine without a stored offset.
     pub(crate) fn first(simulation: &Simulation, change: impl FnOnce(&mut EngineSettings)) -> Self {
         Self::open(simulation, Box::new(simulation.session()), None, change).unwrap()
     }
 
-    /// The next one, with the usual settings, where all records were acknowledged and the journal is empty.
+    /// Restarts the engine with default settings, all records acknowledged and an empty journal.
     pub(crate) fn restart(&self) -> Result<Self, Code> {
         let session = Box::new(self.simulation.session());
         Self::open(&self.simulation, session, Some(self.offset()), |_| {})
@@ -65,13 +65,13 @@ impl Watch {
         Ok(Self { engine, simulation: simulation.clone(), kept, _spill: spill })
     }
 
-    /// Lets the database go on for a while, which must not stop the engine.
+    /// Like `follow`, but asserts that the engine does not fail.
     pub(crate) fn run(&mut self) -> &mut Self {
         assert_eq!(self.follow(), Ok(()));
         self
     }
 
-    /// Lets the database go on for a while.
+    /// Runs 1,500 database actions while the engine keeps up.
     pub(crate) fn follow(&mut self) -> Result<(), Code> {
         (0..50).try_for_each(|_| {
             self.simulation.run(30);
@@ -91,17 +91,17 @@ impl Watch {
         self.kept.0.lock().unwrap().clone()
     }
 
-    /// The position of the last record.
+    /// Returns the position of the last record.
     pub(crate) fn offset(&self) -> SourceOffset {
         self.records().last().unwrap().position.offset()
     }
 
-    /// The values of a topic's records.
+    /// Returns the values of a topic's records.
     pub(crate) fn values(&self, topic: &str) -> Vec<Value> {
         self.records().iter().filter(|record| &*record.topic == topic).map(value).collect()
     }
 
-    /// The events of a type.
+    /// Returns the ops events of one type.
     pub(crate) fn events(&self, kind: &str) -> Vec<Value> {
         self.values("shop.cdc.ops").into_iter().filter(|event| event["type"] == kind).collect()
     }
@@ -114,7 +114,7 @@ fn code(stopped: Stopped) -> Code {
     }
 }
 
-/// Takes all records, and stores none.
+/// An outlet that collects all records and never reports a stored offset.
 #[derive(Clone, Default)]
 pub(crate) struct Kept(Arc<Mutex<Vec<SourceRecord>>>);
 

@@ -1,4 +1,4 @@
-//! Between engine and simulation: the real driver, and a server that speaks to it and fails.
+//! Runs the engine through the real driver and a protocol server that injects faults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use proptest::prelude::*;
 
 use crate::replay::life::{Delivery, Long, Plan, Reads, Run};
 
-/// What an engine has to get over, whichever answer it befalls.
+/// The faults that the engine must survive at any response.
 const FAULTS: [Fault; 4] = [Fault::Cut, Fault::CutInside, Fault::Corrupt, Fault::Refuse(1089)];
 
 const PROFILES: [Profile; 2] = [Profile::V19, Profile::V23];
 
-/// Answers at the end of a run that are all of turns in which nothing is new, at least: three a turn, and most of
-/// the quiet turns.
+/// Lower bound on the responses that belong to idle turns at the end of a run: three per turn, for
+/// most of the idle turns.
 const IDLE_ANSWERS: u64 = 3 * 28;
 
-/// The server of a case.
+/// The protocol server's settings for one case.
 #[derive(Clone, Debug)]
 pub(crate) struct Wire {
     profile: Profile,
     /// `cdc.snapshot.threads`.
     threads: u32,
-    /// Each with the number of the answer that it befalls.
+    /// The faults, each with the number of the response that it affects.
     faults: Vec<(u64, Fault)>,
 }
 
@@ -38,7 +38,8 @@ impl Wire {
     pub(crate) const SOUND: Self = Self { profile: Profile::V23, faults: Vec::new(), threads: 1 };
 }
 
-/// These cases, through the driver. A call of the engine is several of the simulation there.
+/// Routes these plans through the driver. Fault rates are reduced, because one engine call then
+/// makes several simulation calls.
 pub(crate) fn wired(
     plans: impl Strategy<Value = Plan>,
     threads: u32,
@@ -53,7 +54,7 @@ pub(crate) fn wired(
     })
 }
 
-/// A simulation behind a listener.
+/// A simulation served over a TCP listener.
 pub(crate) struct Served {
     double: Double,
     settings: Settings,
@@ -74,7 +75,7 @@ impl Served {
             ("cdc.tables.include", ".*"),
             ("cdc.topic.prefix", "shop"),
             ("cdc.snapshot.threads", &wire.threads.to_string()),
-            // So small that there are several lists, fetches and ranges of ROWIDs.
+            // Small enough to force several IN lists, fetches and ROWID ranges.
             ("cdc.mining.inlist.max", "3"),
             ("cdc.mining.fetch.size", "100"),
             ("cdc.snapshot.fetch.size", "2"),
@@ -89,7 +90,8 @@ impl Served {
     }
 }
 
-/// A short history with a snapshot: logon, dictionary, chunks and steps.
+/// Returns a short history with a snapshot. It covers logon, dictionary queries, chunks and mining
+/// steps.
 fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
     Plan {
         settings: SimulationSettings {
@@ -108,7 +110,7 @@ fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
     }
 }
 
-/// Each answer has one of the faults in `make test`, and all of them where there are more cases.
+/// In `make test`, each response gets one of the faults. With more cases, each gets all of them.
 #[test]
 fn a_fault_at_any_answer_loses_nothing() {
     let whole = Run::of(&short(Profile::V19, Vec::new()));

@@ -1,4 +1,4 @@
-//! What a client says of its variables, and the values that it binds.
+//! Descriptions of a client's bind and define variables, and the bind values.
 
 use std::io;
 
@@ -10,11 +10,11 @@ use crate::tns::wire::reader::{Reader, malformed};
 use crate::tns::wire::writer::Writer;
 use crate::tns::{ColumnType, Value};
 
-/// A variable that is larger counts as LONG.
+/// Maximum size of a string variable, in bytes. A larger variable counts as LONG.
 const LONGEST_STRING: u64 = 32767;
 const DIRECTION_IN: u8 = 0x20;
 
-/// A variable of the client: a bind, or a define, into which a column is fetched.
+/// A client variable: either a bind, or a define that receives a column.
 #[derive(Clone, Copy)]
 pub(crate) struct Variable {
     code: u8,
@@ -26,16 +26,16 @@ impl Variable {
     pub(crate) fn read(input: &mut Reader, version: FieldVersion) -> io::Result<Self> {
         let [code, _flags, _precision, _scale] = input.array()?;
         let size = input.integer()?;
-        // The length of an array, flags, an object's type and version, the character set.
+        // Array length, flags, object type and version, and character set.
         input.skip(&[Integer, Integer, Counted, Integer, Integer])?;
         let national = input.byte()? == NATIONAL;
-        // How much of a LOB to prefetch, and the collation.
+        // LOB prefetch size and collation.
         input.skip(&[Integer])?;
         input.skip_if(version >= FieldVersion::V12_2, &[Integer])?;
         Ok(Self { code, size, national })
     }
 
-    /// Whether it takes the content of a LOB, not a locator.
+    /// Returns true if the variable receives a LOB's content instead of a locator.
     pub(crate) fn is_inline(&self) -> bool {
         matches!(self.code, code::LONG | code::LONG_RAW)
     }
@@ -71,7 +71,8 @@ pub(crate) struct Binds {
 }
 
 impl Binds {
-    /// The values, in the order of the variables. In SQL the long ones are sent last.
+    /// Reads the bind values and returns them in variable order. For SQL, the client sends LONG
+    /// values last.
     pub(crate) fn values(&self, input: &mut Reader) -> io::Result<Vec<Value>> {
         input.skip_if(!self.variables.is_empty(), &[Byte])?;
         let mut sent: Vec<_> = self.variables.iter().enumerate().collect();
@@ -83,10 +84,10 @@ impl Binds {
         Ok(values)
     }
 
-    /// Tells the client that its block changes none of them.
+    /// Tells the client that all binds of its PL/SQL block are IN parameters.
     pub(crate) fn write_directions(&self, out: &mut Writer) {
         let count = self.variables.len();
-        // Flags before the number; iterations, a length, a bit vector and a ROWID behind it.
+        // Flags precede the count. Iterations, a length, a bit vector and a ROWID follow it.
         out.byte(message::BIND_DIRECTIONS).zeros(1).count(count % 256).count(count / 256).zeros(4);
         out.raw(&vec![DIRECTION_IN; count]);
     }

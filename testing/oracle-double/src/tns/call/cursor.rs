@@ -1,4 +1,4 @@
-//! A statement that a client holds open, and the rows that it has yet to fetch.
+//! Cursors: open statements and their unfetched rows.
 
 use crate::tns::call::binds::{Binds, Variable};
 use crate::tns::datatype::rowid;
@@ -6,14 +6,15 @@ use crate::tns::wire::message;
 use crate::tns::wire::writer::Writer;
 use crate::tns::{Column, ColumnType, Ora, Rows, Value};
 
-/// The most bytes of one answer. A fetch cannot be cut short: clients take that for the last one.
+/// Maximum size of one response, in bytes. A fetch cannot return fewer rows instead, because
+/// clients treat a short fetch as the last one.
 const LONGEST_ANSWER: usize = 256 << 20;
 const INTERNAL_ERROR: u32 = 600;
 const OUT_OF_SEQUENCE: u32 = 1002;
 pub(crate) const UNIMPLEMENTED: u32 = 3001;
 const OUT_OF_MEMORY: u32 = 4030;
 
-/// Each value of a row as it is sent.
+/// The encoded values of a row.
 type Cells = Vec<Vec<u8>>;
 
 #[derive(Default)]
@@ -23,7 +24,7 @@ pub(crate) struct Cursor {
     pub(crate) columns: Vec<Column>,
     pub(crate) defines: Vec<Variable>,
     pub(crate) rows: Option<Rows>,
-    /// The row sent last, of which the next repeats nothing.
+    /// The last row sent. The next row omits the values that are unchanged.
     previous: Option<Cells>,
 }
 
@@ -32,7 +33,8 @@ impl Cursor {
         Self { sql, ..Self::default() }
     }
 
-    /// Takes the result of an execution; says whether the client has to be told of its columns.
+    /// Stores the result of an execution. Returns true if the columns changed and must be described
+    /// to the client.
     pub(crate) fn open(&mut self, columns: Vec<Column>, rows: Rows) -> bool {
         let changed = self.columns != columns;
         if changed {
@@ -42,13 +44,13 @@ impl Cursor {
         changed
     }
 
-    /// Whether there is a LOB that the client has not asked to have inline.
+    /// Returns true if the client has not requested some LOB column inline.
     pub(crate) fn needs_locators(&self) -> bool {
         let inline = |at| self.defines.get(at).is_some_and(Variable::is_inline);
         self.columns.iter().enumerate().any(|(at, column)| column.kind.is_lob() && !inline(at))
     }
 
-    /// Writes up to `count` rows; says whether it came to their end.
+    /// Writes up to `count` rows. Returns true if the end of the rows was reached.
     pub(crate) fn fetch(&mut self, count: u64, out: &mut Writer) -> Result<bool, Ora> {
         if self.needs_locators() {
             return Err(Ora::new(UNIMPLEMENTED, "unimplemented feature: LOB locators"));
@@ -76,14 +78,14 @@ impl Cursor {
         Ok(())
     }
 
-    /// Says which columns follow, even if all do: the driver in Rust would go by the bits of the
-    /// row before.
+    /// Writes the bit vector of the columns that follow, even if all do. Otherwise the Rust driver
+    /// would reuse the bit vector of the previous row.
     fn announce(&self, changed: &[usize], first: bool, out: &mut Writer) {
         let mut bits = vec![0; self.columns.len().div_ceil(8)];
         changed.iter().for_each(|at| bits[at / 8] |= 1 << (at % 8));
         if first {
             let bits = if self.previous.is_some() { &bits[..] } else { &[] };
-            // Flags and four counters before the bits, a ROWID behind them.
+            // Flags and four counters precede the bit vector. A ROWID follows it.
             out.byte(message::ROW_HEADER).zeros(5).counted(bits).zeros(1);
         } else {
             out.byte(message::CHANGED_COLUMNS).count(changed.len()).raw(&bits);
@@ -111,12 +113,12 @@ fn cell(value: &Value, kind: ColumnType) -> Option<Vec<u8>> {
         (Value::Text(text), ColumnType::Rowid) => rowid::write(text, &mut out)?,
         _ => _ = out.string(&value.encode(kind)?),
     }
-    // What is sent as LONG has an indicator and a return code behind it.
+    // A value sent as LONG is followed by an indicator and a return code.
     out.zeros(if kind.is_lob() || kind == ColumnType::Long { 2 } else { 0 });
     Some(out.0)
 }
 
-/// A mistake of the backend.
+/// Returns ORA-00600 for a bug in the backend.
 fn internal(what: String) -> Ora {
     Ora::new(INTERNAL_ERROR, format!("internal error code, arguments: [{what}]"))
 }

@@ -1,4 +1,4 @@
-//! The calls that run a statement: with everything said, or again with new values alone.
+//! The calls that run a statement: a full execute, or a re-execute with only new bind values.
 
 use std::io;
 
@@ -11,26 +11,26 @@ use crate::tns::wire::reader::{Reader, malformed, text};
 const EXECUTE: u64 = 0x20;
 const FETCH: u64 = 0x40;
 const PLSQL_BINDS: u64 = 0x400;
-/// Places in the list of controls.
+/// Indexes into the list of controls.
 const ITERATIONS: usize = 1;
 const IS_QUERY: usize = 7;
 
-/// What a client wants of a cursor; the steps are taken in the order of the fields.
+/// A client's request on a cursor. The steps run in the order of the fields.
 #[derive(Default)]
 pub(crate) struct Execution {
-    /// Zero asks for a new one.
+    /// The cursor id. Zero requests a new cursor.
     pub(crate) cursor: u64,
     /// A statement to parse.
     pub(crate) sql: Option<String>,
     pub(crate) binds: Option<Binds>,
-    /// The statement is run if there are values, be it none.
+    /// The bind values. The statement is executed if this is `Some`, even if the list is empty.
     pub(crate) values: Option<Vec<Value>>,
     pub(crate) defines: Vec<Variable>,
-    /// How many rows to fetch.
+    /// Number of rows to fetch.
     pub(crate) rows: u64,
 }
 
-/// The fixed part of a full call, which says how much of everything follows.
+/// The fixed part of a full execute call, with the lengths of the variable parts.
 struct Head {
     options: u64,
     cursor: u64,
@@ -45,10 +45,10 @@ impl Head {
     fn read(input: &mut Reader, version: FieldVersion) -> io::Result<Self> {
         let (options, cursor) = (input.integer()?, input.integer()?);
         let (sql_length, controls) = (input.pointer()?, input.pointer()?);
-        // Where controls are returned, and the size of the buffer for rows.
+        // Pointers for returned controls, and the size of the row buffer.
         input.skip(&[Byte, Byte, Integer])?;
         let (rows, _longest_long, binds) = (input.integer()?, input.integer()?, input.pointer()?);
-        // Of the application's context, the transaction and keywords.
+        // Fields for the application context, the transaction and keywords.
         input.skip(&[Byte; 5])?;
         let defines = input.pointer()?;
         Self::skip_rest(input, version)?;
@@ -56,7 +56,7 @@ impl Head {
     }
 
     fn skip_rest(input: &mut Reader, version: FieldVersion) -> io::Result<()> {
-        // Of change notification, and of the row counts of arrays.
+        // Fields for change notification and array row counts.
         input.skip(&[Integer, Byte, Byte, Pointer, Pointer, Integer, Pointer, Byte])?;
         // The statement's signature and its SQL_ID.
         input.skip_if(version >= FieldVersion::V12_2, &[Pointer, Pointer, Byte])?;
@@ -81,7 +81,8 @@ impl Execution {
         Ok(Self { cursor: head.cursor, sql, binds, values, defines, rows })
     }
 
-    /// What follows the cursor when its statement is run again, with a first fetch or without.
+    /// Reads the rest of a re-execute call, after the cursor id. `fetches` is true if the call
+    /// includes the first fetch.
     pub(crate) fn read_again(
         input: &mut Reader,
         cursor: u64,

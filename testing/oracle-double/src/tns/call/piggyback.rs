@@ -1,4 +1,4 @@
-//! Calls that ride in front of another and get no answer.
+//! Piggyback calls, which precede another call and get no response.
 
 use std::io;
 
@@ -10,7 +10,7 @@ const SET_TRACING: u8 = 135;
 const SET_SCHEMA: u8 = 152;
 const SET_KEYS: u8 = 154;
 
-/// Reads one; returns the cursors that it closes, for nothing else matters to the double.
+/// Reads a piggyback call. Returns the cursors that it closes and ignores everything else.
 pub(crate) fn read(function: u8, input: &mut Reader) -> io::Result<Vec<u64>> {
     match function {
         CLOSE_CURSORS => return input.pointer().and_then(|n| input.list(n, Reader::integer)),
@@ -22,7 +22,8 @@ pub(crate) fn read(function: u8, input: &mut Reader) -> io::Result<Vec<u64>> {
     Ok(Vec::new())
 }
 
-/// Client identifier, module, action and the like: nine lengths, then what they announce.
+/// Skips the client identifier, module, action and similar attributes: nine lengths followed by the
+/// values.
 fn skip_tracing(input: &mut Reader) -> io::Result<()> {
     const ATTRIBUTES: u64 = 9;
     input.skip(&[Byte, Pointer])?;
@@ -30,7 +31,7 @@ fn skip_tracing(input: &mut Reader) -> io::Result<()> {
     lengths.into_iter().try_for_each(|length| input.announced(length).map(drop))
 }
 
-/// A namespace, and keys with a value and flags each.
+/// Skips a namespace and a list of keys, each with a value and flags.
 fn skip_keys(input: &mut Reader) -> io::Result<()> {
     let (namespace, keys) = (input.pointer()?, input.pointer()?);
     input.skip(&[Integer, Byte])?;

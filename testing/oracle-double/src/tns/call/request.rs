@@ -1,4 +1,4 @@
-//! What a client asks, read off the wire.
+//! Decoding of client requests.
 
 use std::io;
 
@@ -26,26 +26,26 @@ pub(crate) enum Request {
     Protocol,
     DataTypes(FieldVersion),
     Challenge,
-    /// The three above in one.
+    /// `Protocol`, `DataTypes` and `Challenge` in one request.
     FastLogon(FieldVersion),
     Authenticate(Credentials),
     Execute(Execution),
-    /// A ping, a commit or a rollback: nothing is ever written through the double.
+    /// A ping, commit or rollback. These do nothing, because the double never writes data.
     Nothing,
     LogOff,
-    /// No message but a marker, which came when the call that it was to end had been answered.
+    /// A break marker that arrived after the call that it was meant to cancel had been answered.
     Break,
 }
 
-/// What it takes to read a request.
+/// The connection state needed to decode a request.
 pub(crate) struct Context<'a> {
     pub(crate) version: FieldVersion,
-    /// The binds of an open cursor.
+    /// Returns the binds of an open cursor.
     pub(crate) binds: &'a dyn Fn(u64) -> Option<Binds>,
 }
 
 impl Context<'_> {
-    /// A request, and the cursors that are closed before it.
+    /// Reads a request. Also returns the cursors that its piggyback calls close.
     pub(crate) fn read(&self, input: &mut Reader) -> io::Result<(Request, Vec<u64>)> {
         let mut closed = Vec::new();
         loop {
@@ -94,7 +94,8 @@ impl Context<'_> {
     fn fast_logon(&self, input: &mut Reader) -> io::Result<FieldVersion> {
         let [_version, _flags, _more_flags, _protocol] = input.array()?;
         negotiation::skip_protocol(input)?;
-        // The character sets that the client expects; the fields of its call are of an old version.
+        // Skip the character sets that the client expects. The embedded call uses an older field
+        // version.
         let [.., version, _data_types] = input.array::<7>()?;
         let offered = negotiation::read_data_types(input)?;
         let old = Self { version: FieldVersion(version), ..*self };

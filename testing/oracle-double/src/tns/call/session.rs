@@ -1,4 +1,4 @@
-//! A client that has logged on: its cursors, and the session of the backend behind them.
+//! A logged-on client: its cursors and its backend session.
 
 use std::collections::HashMap;
 use std::io;
@@ -13,13 +13,13 @@ use crate::tns::wire::message::FieldVersion;
 use crate::tns::wire::writer::Writer;
 use crate::tns::{Ora, Reply, Statements, Value};
 
-/// Oracle's default of `open_cursors`.
+/// Oracle's default for `open_cursors`.
 pub(crate) const MOST_CURSORS: u64 = 300;
 const TOO_MANY_CURSORS: u32 = 1000;
 const INVALID_CURSOR: u32 = 1001;
 const NO_DATA_FOUND: u32 = 1403;
 
-/// Why a call did not get the answer that it was made for.
+/// The reason why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     #[error(transparent)]
@@ -58,7 +58,8 @@ impl Session {
         let known = call.cursor != 0;
         let (id, mut cursor) = self.take_cursor(&mut call)?;
         let ended = self.advance(&mut cursor, call, link, out);
-        // A client never learns of a new cursor whose first call fails, so it would not close it.
+        // A client never learns the id of a new cursor whose first call fails, so it would not
+        // close it.
         if known || ended.is_ok() {
             self.cursors.insert(id, cursor);
         }
@@ -82,7 +83,7 @@ impl Session {
         free.ok_or_else(|| Ora::new(TOO_MANY_CURSORS, "maximum open cursors exceeded"))
     }
 
-    /// Takes the steps of a call; says whether the rows came to their end.
+    /// Runs the steps of a call. Returns true if the end of the rows was reached.
     fn advance(
         &mut self,
         cursor: &mut Cursor,
@@ -98,7 +99,7 @@ impl Session {
         }
         if let Some(values) = &call.values {
             self.run(cursor, values, link, out)?;
-            // A client sees only now that there are LOBs, and has yet to say how it wants them.
+            // The client learns of LOB columns only now, and must still define how to fetch them.
             if cursor.rows.is_none() || cursor.needs_locators() {
                 return Ok(false);
             }

@@ -5,9 +5,9 @@ use crate::tns::handshake::negotiation::{AL16UTF16, AL32UTF8};
 use crate::tns::wire::message::{self, FieldVersion};
 use crate::tns::wire::writer::Writer;
 
-/// The form of text in the database's character set.
+/// Character set form for text in the database character set.
 const ORDINARY: u8 = 1;
-/// The form of text in the national character set.
+/// Character set form for text in the national character set.
 pub(crate) const NATIONAL: u8 = 2;
 /// The scale of a NUMBER that was declared without one.
 const FLOATING: i8 = -127;
@@ -17,9 +17,9 @@ const NULLABLE: u8 = 1;
 /// A column of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// Its type.
+    /// The column type.
     pub kind: ColumnType,
 }
 
@@ -42,7 +42,7 @@ pub enum ColumnType {
     TimestampTz,
     /// RAW.
     Raw,
-    /// CLOB. Like every LOB it can be fetched inline only, not by locator.
+    /// CLOB. All LOBs can only be fetched inline, not by locator.
     Clob,
     /// NCLOB.
     NationalClob,
@@ -65,7 +65,7 @@ impl ColumnType {
         matches!(self, Self::Clob | Self::NationalClob | Self::Blob)
     }
 
-    /// The type's number, and the bytes that a client is told to set aside for a value.
+    /// Returns the type code and the buffer size in bytes that is reported to the client.
     fn code_and_size(self) -> (u8, u16) {
         match self {
             Self::Number => (code::NUMBER, 22),
@@ -116,7 +116,7 @@ pub(crate) fn describe(columns: &[Column], version: FieldVersion, out: &mut Writ
 
 fn describe_type(kind: ColumnType, version: FieldVersion, out: &mut Writer) {
     let ((code, size), (set, form)) = (kind.code_and_size(), kind.character_set_and_form());
-    // Between them: flags and precision; then the length of an array, flags, an object's type and version.
+    // The zeros are flags and precision, then array length, flags, and object type and version.
     out.byte(code).zeros(2).byte(kind.scale().cast_unsigned()).integer(size).zeros(4);
     out.integer(set).byte(form).integer(if form == 0 { 0 } else { size });
     // The collation.
@@ -125,7 +125,8 @@ fn describe_type(kind: ColumnType, version: FieldVersion, out: &mut Writer) {
 
 fn describe_name(name: &str, position: usize, version: FieldVersion, out: &mut Writer) {
     use FieldVersion as Since;
-    // Between them: the name's length for version 7; schema and name of an object's type; flags.
+    // The zeros are the name length for version 7, the schema and name of an object type, and
+    // flags.
     out.byte(NULLABLE).zeros(1).counted(name.as_bytes()).zeros(2).count(position).zeros(1);
     out.zeros(version.count(&[Since::DOMAINS, Since::DOMAINS, Since::ANNOTATIONS]));
     // Dimensions, format and flags of a vector.

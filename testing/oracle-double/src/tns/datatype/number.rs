@@ -1,16 +1,17 @@
-//! NUMBER: a byte of sign and exponent, then digits to the base of 100, made so that the bytes
-//! sort as the numbers do.
+//! The NUMBER encoding: a sign and exponent byte followed by base-100 digits. The bytes sort in
+//! numeric order.
 
 const ZERO: u8 = 0x80;
 /// The first byte of a positive number 0.d × 100⁰.
 const EXPONENT_BIAS: i64 = 192;
 const MOST_PAIRS: usize = 20;
-/// The digits of a negative number are taken from this.
+/// The digits of a negative number are subtracted from this value.
 const COMPLEMENT: u8 = 101;
-/// Ends a negative number that leaves room for it.
+/// Terminates a negative number that has fewer than the maximum number of digits.
 const TERMINATOR: u8 = 102;
 
-/// The bytes of decimal text, which may have an exponent; none if NUMBER cannot hold it.
+/// Encodes decimal text, which may have an exponent. Returns `None` if NUMBER cannot hold the
+/// value.
 pub(crate) fn encode(text: &str) -> Option<Vec<u8>> {
     let magnitude = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (digits, point) = scientific(magnitude)?;
@@ -21,7 +22,7 @@ pub(crate) fn encode(text: &str) -> Option<Vec<u8>> {
     Some(if text.starts_with('-') { negative(head, &pairs) } else { positive(head, &pairs) })
 }
 
-/// The significant digits d and the power p of 0.d × 10ᵖ.
+/// Returns the significant digits d and the exponent p of 0.d × 10ᵖ.
 fn scientific(text: &str) -> Option<(String, i64)> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -53,7 +54,8 @@ fn negative(head: u8, pairs: &[u8]) -> Vec<u8> {
     [!head].into_iter().chain(pairs).chain(terminator).collect()
 }
 
-/// Decimal text without an exponent and without a needless zero, but for the one in `0.5`.
+/// Decodes a NUMBER to decimal text without an exponent or redundant zeros. The leading zero of
+/// `0.5` is kept.
 pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
     let (&head, rest) = bytes.split_first()?;
     if head >= ZERO {

@@ -1,4 +1,4 @@
-//! ROWID: printed as four numbers to the base of 64, sent as those numbers.
+//! The ROWID encoding. The text form has four base-64 numbers, which are sent as integers.
 
 use std::ops::Range;
 
@@ -9,10 +9,10 @@ const OBJECT: Range<usize> = 0..6;
 const FILE: Range<usize> = 6..9;
 const BLOCK: Range<usize> = 9..15;
 const SLOT: Range<usize> = 15..18;
-/// Clients only look whether this is zero, which is NULL.
+/// The length byte. Clients only check whether it is zero, which means NULL.
 const LENGTH: u8 = 14;
 
-/// Writes the text of a ROWID, if it is one.
+/// Encodes a ROWID from its text form. Returns `None` if the text is not a ROWID.
 pub(crate) fn write(text: &str, out: &mut Writer) -> Option<()> {
     let text = Some(text.as_bytes()).filter(|text| text.len() == SLOT.end)?;
     let (object, file): (u32, u16) = (number(&text[OBJECT])?, number(&text[FILE])?);

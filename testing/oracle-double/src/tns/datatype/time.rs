@@ -6,9 +6,9 @@ use jiff::tz::Offset;
 
 const YEAR_BIAS: i16 = 100;
 const ZONE_HOUR_BIAS: i32 = 20;
-/// Of the minutes of a zone, and of the small parts of an interval.
+/// Bias of the minutes of a zone offset and of the one-byte fields of an interval.
 const PART_BIAS: i64 = 60;
-/// Of the years, days and nanoseconds of an interval.
+/// Bias of the years, days and nanoseconds of an interval.
 const WIDE_BIAS: u32 = 1 << 31;
 const MINUTE: i32 = 60;
 const HOUR: i32 = 60 * MINUTE;
@@ -20,7 +20,7 @@ pub(crate) fn date(time: DateTime) -> Vec<u8> {
     year.into_iter().chain(rest.map(i8::cast_unsigned)).collect()
 }
 
-/// A whole second is sent as a date.
+/// Encodes a TIMESTAMP. A value without a fraction is encoded as a DATE.
 pub(crate) fn timestamp(time: DateTime) -> Vec<u8> {
     if time.subsec_nanosecond() == 0 { date(time) } else { with_fraction(time) }
 }
@@ -29,7 +29,7 @@ fn with_fraction(time: DateTime) -> Vec<u8> {
     [&date(time)[..], &time.subsec_nanosecond().to_be_bytes()].concat()
 }
 
-/// The time in UTC, then the offset.
+/// Encodes a TIMESTAMP WITH TIME ZONE: the time in UTC, then the offset.
 pub(crate) fn zoned(local: DateTime, offset: Offset) -> Option<Vec<u8>> {
     let seconds = offset.seconds();
     let utc = local.checked_sub(SignedDuration::from_secs(seconds.into())).ok()?;

@@ -1,4 +1,4 @@
-//! Oracle's numbers of types.
+//! Oracle's data type codes.
 
 pub(crate) const VARCHAR: u8 = 1;
 pub(crate) const NUMBER: u8 = 2;

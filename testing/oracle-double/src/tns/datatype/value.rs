@@ -1,4 +1,4 @@
-//! Values, and their bytes in a column of each type.
+//! Values and their encoding for each column type.
 
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
@@ -10,13 +10,13 @@ use crate::tns::datatype::time;
 
 const SIGN: u8 = 0x80;
 
-/// What a column or a bind holds. The column's type decides how it is sent; a value that does not
-/// fit it fails the fetch with ORA-00600.
+/// The value of a column or bind. The column type determines the encoding. A value that does not
+/// match the type fails the fetch with ORA-00600.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// NULL, of any type. Empty text and empty bytes arrive as NULL, too.
     Null,
-    /// NUMBER, as decimal text. That of a bind has no exponent and no needless zero.
+    /// NUMBER, as decimal text. A bind value has no exponent and no redundant zeros.
     Number(String),
     /// VARCHAR2, NVARCHAR2, LONG, CLOB, NCLOB, or the 18 characters of a ROWID.
     Text(String),
@@ -24,7 +24,7 @@ pub enum Value {
     Raw(Vec<u8>),
     /// TIMESTAMP, or DATE, which drops the fraction.
     Time(DateTime),
-    /// TIMESTAMP WITH TIME ZONE: what the clock showed there, and its offset.
+    /// TIMESTAMP WITH TIME ZONE: the local time and its UTC offset.
     Zoned(DateTime, Offset),
     /// BINARY_FLOAT.
     Float(f32),
@@ -37,7 +37,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The bytes of the value, if it fits the type.
+    /// Encodes the value. Returns `None` if it does not match the type.
     pub(crate) fn encode(&self, kind: ColumnType) -> Option<Vec<u8>> {
         use ColumnType as Type;
         Some(match (self, kind) {
@@ -60,7 +60,7 @@ impl Value {
         })
     }
 
-    /// The value of these bytes, if they are one of the type.
+    /// Decodes a value. Returns `None` if the bytes are invalid for the type.
     pub(crate) fn decode(bytes: &[u8], kind: ColumnType) -> Option<Self> {
         use ColumnType as Type;
         Some(match kind {
@@ -90,7 +90,7 @@ fn read_utf16(bytes: &[u8]) -> Option<String> {
     char::decode_utf16(units.iter().copied().map(u16::from_be_bytes)).map(Result::ok).collect()
 }
 
-/// IEEE 754, changed so that the bytes sort as the numbers do.
+/// Transforms IEEE 754 bytes so that they sort in numeric order.
 fn sortable<const N: usize>(ieee: [u8; N]) -> Vec<u8> {
     flipped(ieee, ieee[0] & SIGN != 0).to_vec()
 }

@@ -1,4 +1,4 @@
-//! The listener's part: a client names a service, and is accepted, refused or sent on.
+//! The TNS listener: a client names a service and is accepted, refused or redirected.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,24 +9,24 @@ use crate::tns::wire::reader::{Reader, malformed, text};
 use crate::tns::wire::writer::Writer;
 use crate::tns::{Listening, Profile};
 
-/// The first version with lengths of four bytes, that of 12c.
+/// The oldest supported version: that of 12c, the first with four-byte packet lengths.
 const OLDEST_VERSION: u16 = 315;
 const SMALLEST_UNIT: u16 = 512;
-/// Keeps a redirect within one packet.
+/// Maximum length of a connect descriptor, which keeps a redirect within one packet.
 const LONGEST_DESCRIPTOR: u16 = 16 << 10;
 const UNKNOWN_SID: u32 = 12505;
 const UNKNOWN_SERVICE: u32 = 12514;
 
 const ACCEPT_LENGTH: u16 = 45;
-/// A one in the server's byte order.
+/// The value 1 in the server's byte order.
 const ONE: [u8; 2] = [1, 0];
-/// Without this Node's driver would negotiate native encryption.
+/// Without this flag, the Node.js driver would negotiate native encryption.
 const NO_NATIVE_SERVICES: u8 = 0x04;
 const NATIVE_SERVICES_REQUIRED: u8 = 0x10;
 const NONE_LINKED: u8 = 0x08;
 const FAST_LOGON: u32 = 0x1000_0000;
 const MARKS_ENDS: u32 = 0x0200_0000;
-/// Reasons of a refusal: the application's, not the system's.
+/// The two reason bytes of a refusal: the application reason is set and the system reason is zero.
 const REFUSED_BY_LISTENER: [u8; 2] = [0x22, 0];
 const WITH_DESCRIPTOR: u8 = 0x02;
 
@@ -42,7 +42,8 @@ impl Connect {
         let packet = link.receive()?;
         let mut body = &packet.body[..];
         let mut input = Reader::new(&mut body);
-        // Between them: the lowest version and options; another unit and three words of old.
+        // Skipped fields: the lowest version and options; then another unit size and three legacy
+        // words.
         let (version, _, unit) = (input.word()?, input.array::<4>()?, input.word()?);
         let (_, length, offset) = (input.array::<8>()?, input.word()?, input.word()?);
         if packet.kind != packet::CONNECT || version < OLDEST_VERSION || length > LONGEST_DESCRIPTOR
@@ -52,13 +53,13 @@ impl Connect {
         let inside = packet.body.get(usize::from(offset).saturating_sub(HEADER)..);
         let descriptor = match inside.and_then(|rest| rest.get(..length.into())) {
             Some(descriptor) => descriptor.to_vec(),
-            // A long one follows as data.
+            // A long descriptor follows in a data packet.
             None => Reader::new(link).raw(length.into())?,
         };
         Ok(Self { version, unit, descriptor: text(descriptor)? })
     }
 
-    /// The service that it names, or the number of the refusal.
+    /// Returns the requested service, or the error number with which to refuse the connection.
     pub(crate) fn service<'a>(&self, services: &'a [String]) -> Result<&'a String, u32> {
         let (name, refusal) = match self.parameter("SID") {
             Some(sid) => (sid, UNKNOWN_SID),
@@ -72,12 +73,12 @@ impl Connect {
         pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     }
 
-    /// The session data unit that both can do.
+    /// Returns the largest session data unit (SDU) that both sides support.
     pub(crate) fn unit(&self, listening: &Listening) -> u16 {
         self.unit.min(listening.largest_packet).max(SMALLEST_UNIT)
     }
 
-    /// Whether both know the fast logon and the mark at the end of an answer.
+    /// Returns true if both sides support fast logon and end-of-response marks.
     pub(crate) fn is_modern(&self, profile: Profile) -> bool {
         self.version.min(profile.packet_version()) >= Profile::V23.packet_version()
     }
@@ -88,10 +89,10 @@ impl Connect {
         let services = if required { NATIVE_SERVICES_REQUIRED } else { NO_NATIVE_SERVICES };
         let flags = if self.is_modern(profile) { FAST_LOGON | MARKS_ENDS } else { 0 };
         let mut out = Writer::default();
-        // No options, so no break out of band; no data behind the packet.
+        // No options, and therefore no out-of-band breaks. No data follows the packet.
         out.word(self.version.min(profile.packet_version())).word(0).word(unit).word(unit);
         out.raw(&ONE).word(0).word(ACCEPT_LENGTH).raw(&[services, NONE_LINKED]).zeros(8);
-        // The units again in four bytes each, and no compression.
+        // The unit sizes again as four-byte values, and no compression.
         out.word(0).word(unit).word(0).word(unit).zeros(1).raw(&flags.to_be_bytes());
         Framing::Connecting.packet(packet::ACCEPT, 0, &out.0)
     }

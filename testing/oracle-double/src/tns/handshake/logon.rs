@@ -1,4 +1,4 @@
-//! The two calls of a logon. Both are asked and answered in keys with values.
+//! The two logon calls. Their requests and responses are key-value pairs.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,11 +16,11 @@ use crate::tns::{Listening, Ora, Profile};
 
 const VERIFIER_11G: u32 = 0x1b25;
 const VERIFIER_12C: u32 = 0x4815;
-/// The key whose flags say which verifier the account has.
+/// The key whose flags identify the account's password verifier type.
 const SALT: &str = "AUTH_VFR_DATA";
 const INVALID_CREDENTIALS: u32 = 1017;
 
-/// What a client sends in either call.
+/// The user name and key-value pairs of either logon call.
 pub(crate) struct Credentials {
     user: String,
     values: HashMap<Vec<u8>, Vec<u8>>,
@@ -29,13 +29,13 @@ pub(crate) struct Credentials {
 impl Credentials {
     pub(crate) fn read(input: &mut Reader) -> io::Result<Self> {
         let (user_length, _mode, keys) = (input.pointer()?, input.integer()?, input.pointer()?);
-        // Where the answer is to go.
+        // Pointers for the response.
         input.skip(&[Byte, Byte])?;
         let user = text(input.announced(user_length)?)?;
         Ok(Self { user, values: input.list(keys, key_and_value)?.into_iter().collect() })
     }
 
-    /// The server's proof, if user and password are right.
+    /// Verifies the user and password and returns the server's proof.
     pub(crate) fn check(&self, verifier: &Verifier, account: &Listening) -> Result<Vec<u8>, Ora> {
         let sent = self.bytes("AUTH_SESSKEY").zip(self.bytes("AUTH_PASSWORD"));
         sent.and_then(|(key, password)| verifier.check(&key, &password, &account.password))
@@ -53,7 +53,7 @@ fn key_and_value(input: &mut Reader) -> io::Result<(Vec<u8>, Vec<u8>)> {
     input.skip(&[Integer]).map(|()| pair)
 }
 
-/// The answer to the first call; a user who does not exist gets it, too.
+/// Writes the response to the first call. An unknown user also gets a challenge.
 pub(crate) fn write_challenge(verifier: &Verifier, only_11g: bool, out: &mut Writer) {
     let mut values =
         vec![("AUTH_SESSKEY", hex(&verifier.challenge())), (SALT, hex(&verifier.salt))];
@@ -65,7 +65,7 @@ pub(crate) fn write_challenge(verifier: &Verifier, only_11g: bool, out: &mut Wri
     write_values(&values, if only_11g { VERIFIER_11G } else { VERIFIER_12C }, out);
 }
 
-/// The answer to the second call.
+/// Writes the response to the second call.
 pub(crate) fn write_welcome(proof: &[u8], profile: Profile, service: &str, out: &mut Writer) {
     let values = [
         ("AUTH_VERSION_NO", profile.release().to_string()),

@@ -1,4 +1,4 @@
-//! The two exchanges before the logon: character sets and what each side can do.
+//! The two exchanges before the logon, which negotiate character sets and capabilities.
 
 use std::io;
 
@@ -11,19 +11,19 @@ pub(crate) const AL32UTF8: u16 = 873;
 pub(crate) const AL16UTF16: u16 = 2000;
 const PROTOCOL_VERSION: u8 = 6;
 const BANNER: &[u8] = b"x86_64/Linux 2.4.xx\0";
-/// The block that tells how the server's machine lays out numbers; it ends with the national
-/// character set.
+/// Length of the block that describes the server's number representation. The block ends with the
+/// national character set.
 const LAYOUT_LENGTH: u16 = 11;
 
-/// Places among the capabilities that were compiled in.
+/// Indexes into the compile-time capabilities.
 const FIELD_VERSION: usize = 7;
 const FAILOVER: usize = 54;
 const TAKES_FAILOVER_KEYS: u8 = 0x04;
-/// A place among the capabilities at run time.
+/// An index into the runtime capabilities.
 const STRINGS: usize = 6;
 const STRINGS_OF_32K: u8 = 0x04;
 
-/// The client's versions and its name, each ended by a zero.
+/// Skips the client's protocol versions and its name, each terminated by a zero byte.
 pub(crate) fn skip_protocol(input: &mut Reader) -> io::Result<()> {
     while input.byte()? != 0 {}
     while input.byte()? != 0 {}
@@ -46,7 +46,7 @@ fn write_capabilities(profile: Profile, out: &mut Writer) {
     out.string(&compiled).string(&running);
 }
 
-/// Returns the highest version that the client has.
+/// Reads the data types message. Returns the client's highest field version.
 pub(crate) fn read_data_types(input: &mut Reader) -> io::Result<FieldVersion> {
     let _character_sets_and_flags = input.array::<5>()?;
     let (compiled, running) = (input.string()?, input.string()?);
@@ -56,14 +56,15 @@ pub(crate) fn read_data_types(input: &mut Reader) -> io::Result<FieldVersion> {
     Ok(FieldVersion(*version))
 }
 
-/// Node's driver sends its zone in a fast logon, before it can know that this server has none.
+/// Skips the time zone. The Node.js driver sends it in a fast logon, before it can know that this
+/// server has no time zone.
 fn skip_time_zone(running: &[u8], input: &mut Reader) -> io::Result<()> {
     const TIME_ZONE: usize = 1;
     const LENGTH: u64 = 11;
     input.raw(if running.get(TIME_ZONE) == Some(&1) { LENGTH } else { 0 }).map(drop)
 }
 
-/// Types, each with the one it is converted to, if any, and how that is represented.
+/// Skips the list of types, each with an optional conversion type and its representation.
 fn skip_conversions(input: &mut Reader) -> io::Result<()> {
     while input.word()? != 0 {
         if input.word()? != 0 {
@@ -73,7 +74,7 @@ fn skip_conversions(input: &mut Reader) -> io::Result<()> {
     Ok(())
 }
 
-/// No type needs converting.
+/// Writes an empty list of type conversions.
 pub(crate) fn write_data_types(out: &mut Writer) {
     out.byte(message::DATA_TYPES).word(0);
 }

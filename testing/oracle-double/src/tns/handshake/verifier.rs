@@ -1,4 +1,4 @@
-//! The cryptography of a logon with the verifier of 12c.
+//! The logon cryptography for the 12c password verifier.
 
 use aes::Aes256;
 use aes::cipher::block_padding::{NoPadding, Pkcs7};
@@ -6,7 +6,7 @@ use aes::cipher::{BlockModeDecrypt, BlockModeEncrypt, KeyIvInit};
 use pbkdf2::pbkdf2_hmac;
 use sha2::{Digest, Sha512};
 
-/// Oracle takes 4096 for the verifier; tests log on thousands of times.
+/// Number of PBKDF2 rounds. Oracle uses 4096 for the verifier, but tests log on thousands of times.
 pub(crate) const ROUNDS: u32 = 3;
 const BLOCK: usize = 16;
 const KEY: usize = 32;
@@ -42,7 +42,8 @@ impl Verifier {
         encrypt(&self.hash, &self.our_half)
     }
 
-    /// If the client sent this password: the proof that the server knows it, too.
+    /// Verifies the password that the client sent. On success, returns the proof that the server
+    /// also knows it.
     pub(crate) fn check(&self, their_half: &[u8], sent: &[u8], password: &str) -> Option<Vec<u8>> {
         let key = self.key(their_half)?;
         let mut sent = sent.to_vec();

@@ -1,4 +1,4 @@
-//! One connection, in the clear or under TLS: packets in and out, and the markers of a break.
+//! One plaintext or TLS connection: packet I/O and break markers.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
@@ -18,18 +18,18 @@ trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Ends a conversation on purpose.
+/// Returns the error that deliberately closes a connection.
 pub(crate) fn cut() -> io::Error {
     ErrorKind::ConnectionAborted.into()
 }
 
-/// Reading from it gives the payload of data packets, one after the other.
+/// A client connection. Reading from it returns the concatenated payloads of the data packets.
 pub(crate) struct Link {
     pub(crate) framing: Framing,
     socket: TcpStream,
     stream: BufReader<Box<dyn Stream>>,
     unread: VecDeque<u8>,
-    /// Disconnects when the double cuts the connection.
+    /// A channel that disconnects when the double closes the connection.
     alive: Receiver<()>,
 }
 
@@ -58,7 +58,7 @@ impl Link {
         self.stream.get_mut().flush()
     }
 
-    /// Waits for the client: true if a request begins, false if a marker came.
+    /// Waits for the next packet. Returns true if it starts a request and false if it is a marker.
     pub(crate) fn await_request(&mut self) -> io::Result<bool> {
         let packet = self.receive()?;
         if packet.kind != MARKER {
@@ -71,15 +71,18 @@ impl Link {
         !self.unread.is_empty()
     }
 
-    /// Breaks off the call, and drops what the client sends until both sides have reset.
+    /// Interrupts the call and discards the client's packets until both sides have sent a reset
+    /// marker.
     pub(crate) fn reset(&mut self) -> io::Result<()> {
-        // Python's driver sends its reset only after this, even if the break was its own.
+        // The Python driver sends its reset only after this marker, even if it sent the break
+        // itself.
         self.send(&self.framing.packet(MARKER, 0, &BREAK))?;
         while !self.receive().map(|packet| packet.kind == MARKER && packet.body == RESET)? {}
         self.send(&self.framing.packet(MARKER, 0, &RESET))
     }
 
-    /// Waits, unless the client does something; during a call that is to break it or to leave.
+    /// Returns true if the client sends data or disconnects within `wait`. During a call, data can
+    /// only be a break.
     pub(crate) fn stirs_within(&mut self, wait: Duration) -> io::Result<bool> {
         let (began, mut stirred) = (Instant::now(), false);
         while !stirred
@@ -91,9 +94,10 @@ impl Link {
         self.socket.set_read_timeout(None).map(|()| stirred)
     }
 
-    /// Waits, deaf to the client.
+    /// Sleeps for `wait` without reading from the client.
     pub(crate) fn freeze(&self, wait: Duration) {
-        // Nothing is ever sent: a cut ends the wait, and the next write fails.
+        // Nothing is ever sent on the channel. Closing the connection ends the wait, and the next
+        // write fails.
         let _ = self.alive.recv_timeout(wait);
     }
 }

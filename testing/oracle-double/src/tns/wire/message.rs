@@ -1,4 +1,4 @@
-//! The first byte of each message, and the versions at which messages gained fields.
+//! Message type codes, and the versions at which messages gained fields.
 
 pub(crate) const PROTOCOL: u8 = 1;
 pub(crate) const DATA_TYPES: u8 = 2;
@@ -14,10 +14,11 @@ pub(crate) const PIGGYBACK: u8 = 17;
 pub(crate) const CHANGED_COLUMNS: u8 = 21;
 pub(crate) const END_OF_RESPONSE: u8 = 29;
 pub(crate) const FAST_LOGON: u8 = 34;
-/// No message begins so.
+/// A type code that no message uses.
 pub(crate) const UNKNOWN: u8 = 238;
 
-/// Which fields messages have; both sides use the lower of their two versions.
+/// The TTC field version, which determines the fields of each message. Both sides use the lower of
+/// their two versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FieldVersion(pub(crate) u8);
 
@@ -31,7 +32,8 @@ impl FieldVersion {
     pub(crate) const ANNOTATIONS: Self = Self(20);
     pub(crate) const V23: Self = Self(24);
 
-    /// How many of these fields exist, each given with the version that brought it.
+    /// Returns how many of `fields` exist in this version. Each entry is the version that
+    /// introduced a field.
     pub(crate) fn count(self, fields: &[Self]) -> usize {
         fields.iter().filter(|since| self >= **since).count()
     }

@@ -1,4 +1,4 @@
-//! Packets: a header of eight bytes with length and kind, and a body.
+//! TNS packets: an eight-byte header with length and type, followed by a body.
 
 use std::io::{self, Read};
 
@@ -12,14 +12,14 @@ pub(crate) const DATA: u8 = 6;
 pub(crate) const MARKER: u8 = 12;
 
 pub(crate) const HEADER: usize = 8;
-/// Where a header has the kind.
+/// Offset of the packet type in the header.
 pub(crate) const KIND: usize = 4;
-/// A data packet has a word of flags before its payload.
+/// Header size of a data packet, including the flags word before its payload.
 pub(crate) const DATA_HEADER: usize = HEADER + size_of::<u16>();
 const END_OF_FILE: u16 = 0x0040;
 const END_OF_RESPONSE: u16 = 0x2000;
-/// The largest session data unit of any Oracle. The driver in Rust sends packets of the size that
-/// it asked for, whatever it was granted.
+/// The largest session data unit of any Oracle release. The Rust driver sends packets of the size
+/// that it requested, regardless of the size granted.
 const LONGEST: usize = 2 << 20;
 
 pub(crate) struct Packet {
@@ -28,7 +28,8 @@ pub(crate) struct Packet {
 }
 
 impl Packet {
-    /// What a data packet carries; an error for any other, and for the client's goodbye.
+    /// Returns the payload of a data packet. Fails for other packet types and for the client's
+    /// end-of-file packet.
     pub(crate) fn payload(&self) -> io::Result<&[u8]> {
         match self.body.split_first_chunk().filter(|_| self.kind == DATA) {
             Some((flags, payload)) if u16::from_be_bytes(*flags) & END_OF_FILE == 0 => Ok(payload),
@@ -38,12 +39,13 @@ impl Packet {
     }
 }
 
-/// How packets are made.
+/// The packet format, which changes after the accept packet.
 #[derive(Clone, Copy)]
 pub(crate) enum Framing {
-    /// Up to the accept a length has two bytes.
+    /// Up to and including the accept packet, the length field has two bytes.
     Connecting,
-    /// Then it has four, and is at most the session data unit.
+    /// After the accept packet, the length field has four bytes and is at most the session data
+    /// unit.
     Accepted { unit: u16 },
 }
 
@@ -69,7 +71,8 @@ impl Framing {
         [&length.to_be_bytes()[..], &[kind, flags, 0, 0], body].concat()
     }
 
-    /// As many data packets as it takes, cut at any byte; the last may be marked as that.
+    /// Splits a payload into data packets at arbitrary byte boundaries. If `marked`, the last
+    /// packet gets the end-of-response flag.
     pub(crate) fn data(self, payload: &[u8], marked: bool) -> Vec<u8> {
         let unit = if let Self::Accepted { unit } = self { unit } else { u16::MAX };
         let mut pieces = payload.chunks(usize::from(unit) - DATA_HEADER).peekable();

@@ -1,31 +1,31 @@
-//! Reads the fields that messages are made of. A request does not say how long it is: it ends
-//! where its last field does, in whatever packet that is.
+//! Reads message fields. A request has no length prefix: it ends with its last field, which may be
+//! in any packet.
 
 use std::io::{self, ErrorKind, Read, Take};
 
 use crate::tns::wire::writer::CHUNKED;
 
-/// The most bytes of one request.
+/// Maximum size of one request, in bytes.
 const LONGEST_REQUEST: u64 = 16 << 20;
-/// In place of a length: NULL.
+/// The length byte that means NULL.
 const NULL: u8 = 255;
 
-/// What a client must not have sent.
+/// Returns the error for an invalid request.
 pub(crate) fn malformed(what: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, what.into())
 }
 
-/// A field that is read only to get past it.
+/// The type of a field to skip.
 #[derive(Clone, Copy)]
 pub(crate) enum Field {
     Byte,
     Integer,
-    /// Whether something is given, and its length or number.
+    /// A presence byte followed by a length or count.
     Pointer,
     Counted,
 }
 
-/// One request being read.
+/// A reader for one request.
 pub(crate) struct Reader<'a>(Take<&'a mut dyn Read>);
 
 impl<'a> Reader<'a> {
@@ -61,7 +61,7 @@ impl<'a> Reader<'a> {
         self.0.read_exact(&mut bytes[unused..]).map(|()| u64::from_be_bytes(bytes))
     }
 
-    /// The length or number of what a pointer stands for.
+    /// Reads a pointer field and returns its length or count.
     pub(crate) fn pointer(&mut self) -> io::Result<u64> {
         self.byte()?;
         self.integer()
@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
-    /// The string whose length came earlier; one of no length is not sent.
+    /// Reads a string whose length was sent earlier. An empty string is not sent.
     pub(crate) fn announced(&mut self, length: u64) -> io::Result<Vec<u8>> {
         if length == 0 { Ok(Vec::new()) } else { self.string() }
     }
@@ -93,7 +93,8 @@ impl<'a> Reader<'a> {
         self.announced(length)
     }
 
-    /// As many items as a client says. Each takes a byte at least, which bounds them.
+    /// Reads `count` items. Each item takes at least one byte, so the request size limit bounds the
+    /// list.
     pub(crate) fn list<T>(
         &mut self,
         count: u64,
@@ -117,7 +118,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Text as clients send it.
+/// Decodes client text as UTF-8.
 pub(crate) fn text(bytes: Vec<u8>) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|_| malformed("text that is not UTF-8"))
 }

@@ -1,12 +1,12 @@
-//! Writes the fields that messages are made of.
+//! Writes message fields.
 
-/// The longest string whose length is one byte.
+/// Maximum length of a string with a one-byte length prefix.
 const LONGEST_SHORT: usize = 252;
-/// In place of a length: chunks follow.
+/// The length byte that means that chunks follow.
 pub(crate) const CHUNKED: u8 = 254;
 const CHUNK: usize = 32767;
 
-/// Messages being written.
+/// A buffer of encoded messages.
 #[derive(Default)]
 pub(crate) struct Writer(pub(crate) Vec<u8>);
 
@@ -20,7 +20,7 @@ impl Writer {
         self
     }
 
-    /// Empty fields: a byte, an integer and a string are all one zero then.
+    /// Writes empty fields. An empty byte, integer or string is encoded as one zero byte.
     pub(crate) fn zeros(&mut self, fields: usize) -> &mut Self {
         self.0.resize(self.0.len() + fields, 0);
         self
@@ -30,7 +30,7 @@ impl Writer {
         self.raw(&word.to_be_bytes())
     }
 
-    /// An integer of as many bytes as it needs, behind their number.
+    /// Writes a variable-length integer: a length byte, then the significant bytes.
     pub(crate) fn integer(&mut self, integer: impl Into<u64>) -> &mut Self {
         let bytes = integer.into().to_be_bytes();
         let needed = &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..];
@@ -41,7 +41,7 @@ impl Writer {
         self.integer(count as u64)
     }
 
-    /// Bytes behind their length. None at all stand for NULL.
+    /// Writes length-prefixed bytes. An empty string means NULL.
     pub(crate) fn string(&mut self, bytes: &[u8]) -> &mut Self {
         if bytes.len() <= LONGEST_SHORT {
             return self.byte(bytes.len() as u8).raw(bytes);
@@ -53,7 +53,7 @@ impl Writer {
         self.count(0)
     }
 
-    /// A length, and unless that is zero a string, which has its length again.
+    /// Writes a length and, unless it is zero, a string with its own length prefix.
     pub(crate) fn counted(&mut self, bytes: &[u8]) -> &mut Self {
         self.count(bytes.len());
         if bytes.is_empty() { self } else { self.string(bytes) }

@@ -1,4 +1,4 @@
-//! Quirks of transactions: their ids, beginnings and ends.
+//! Transaction quirks: XIDs and START, COMMIT and ROLLBACK rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,8 @@ fn rollbacks_have_partial_xids() {
     assert!(rows.iter().filter(|row| is_partial(row)).all(of_rollbacks));
 }
 
-/// Rows by address, from the logs as they are: online at first, archived later.
+/// Returns the rows that have a partial XID, read from the logs in their current state (online or
+/// archived).
 fn partial_rows(simulation: &Simulation) -> BTreeSet<String> {
     let rows = all_rows(simulation);
     let partial = rows.iter().filter(|row| row.transaction.xid.is_partial());
@@ -75,7 +76,7 @@ fn two_databases_have_the_same_xid_open() {
     assert!(!open_at_once(alone(None)));
 }
 
-/// Transactions that changed something, and those that have ended.
+/// Returns the transactions that changed something and the transactions that ended.
 fn ends(rows: &[RedoRow]) -> (BTreeSet<TransactionKey>, BTreeSet<TransactionKey>) {
     let keys = |is_kind: &dyn Fn(&RedoRow) -> bool| {
         rows.iter().filter(|row| is_kind(row)).map(|row| row.transaction).collect()

@@ -6,7 +6,7 @@ use highwater_oracle_sim::{Quirk, Simulation};
 use super::simulated::alone;
 use crate::miner::{self, everything, try_rows};
 
-/// Errors of reads between which the database goes on.
+/// Returns the ORA codes of failed reads. The simulation advances between reads.
 fn errors(quirk: Option<Quirk>, reads: u32) -> Vec<u32> {
     let simulation = Simulation::new(alone(quirk));
     let mut errors = Vec::new();
@@ -46,7 +46,7 @@ fn an_online_log_is_overwritten_while_it_is_read() {
     assert!(errors.iter().all(|error| *error == 310));
 }
 
-/// Whether logs are listed of which none is being written to.
+/// Returns true if the log list ever omits the current log.
 fn lags(quirk: Option<Quirk>) -> bool {
     let simulation = Simulation::new(alone(quirk));
     let mut session = simulation.session();

@@ -1,4 +1,4 @@
-//! Rows of large objects.
+//! Quirks of LOB rows.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use highwater_oracle_sim::{Quirk, Simulation, SimulationSettings};
 use super::simulated::{alone, shows};
 use crate::miner::all_rows;
 
-/// The rows of each transaction on the table with large objects, in words.
+/// Returns one string per transaction that lists its operations on the LOB table.
 fn patterns(settings: SimulationSettings) -> BTreeSet<String> {
     let rows = all_rows(&Simulation::at(settings, 4000));
     let keys: BTreeSet<TransactionKey> = rows.iter().map(|row| row.transaction).collect();

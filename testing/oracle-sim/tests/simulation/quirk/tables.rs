@@ -22,7 +22,7 @@ fn rows_of_an_index_organised_table_have_the_number_of_its_top_index() {
     assert!(named.all(|row| row.object.number == numbers[1] && row.row_id == "A".repeat(18)));
 }
 
-/// The objects of a table.
+/// Returns the object ids of a table.
 fn objects_of(simulation: &Simulation, table: &str) -> BTreeSet<ObjectId> {
     let all = simulation.session().table_objects().unwrap();
     all.into_iter().filter(|object| object.table.table == table).map(|object| object.id).collect()
@@ -89,7 +89,7 @@ fn rows_before_a_change_of_columns_come_without_names() {
     }
 }
 
-/// Rows of the logs from the newest dictionary in the redo on.
+/// Returns the rows of the logs, starting at the newest dictionary in the redo.
 fn rows_by_redo(simulation: &Simulation) -> Vec<RedoRow> {
     let mut session = simulation.session();
     let objects = miner::objects(&mut session);
