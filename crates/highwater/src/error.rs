@@ -1,4 +1,4 @@
-//! How a command fails: an exit code (rule U2) and the parts of an error (rule U3).
+//! The error of a command: an exit code (rule U2) and the standard error fields (rule U3).
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -11,20 +11,20 @@ use serde::Serialize;
 
 use crate::output::Output;
 
-/// Exit codes of rule U2; 2 (usage) is clap's own.
+/// Exit codes of rule U2. Code 2 (usage) is also the one that clap uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Exit {
-    /// It was tried and failed.
+    /// The operation was attempted and failed.
     Failed = 1,
     /// The command line or configuration is wrong.
     Usage = 2,
-    /// The server refused; nothing changed.
+    /// The server rejected the request, and nothing changed.
     Refused = 3,
-    /// Authentication or permission.
+    /// Authentication failed or permission was denied.
     Denied = 4,
-    /// Nobody answers there.
+    /// The server could not be reached or did not respond.
     Unreachable = 5,
-    /// What was named does not exist.
+    /// The named resource does not exist.
     NotFound = 6,
 }
 
@@ -75,13 +75,13 @@ impl CliError {
         Self::unchanged(Exit::Usage, "USAGE", what)
     }
 
-    /// Prints itself on standard error and gives the exit code.
+    /// Prints the error on standard error and returns its exit code.
     pub(crate) fn report(&self, output: Output) -> ExitCode {
         let text = match output {
             Output::Json => serde_json::json!({ "error": self }).to_string(),
             Output::Text => self.text(),
         };
-        // When nobody reads this either, the exit code still says it.
+        // If standard error is closed, the exit code still reports the failure.
         let _ = writeln!(std::io::stderr(), "{text}");
         ExitCode::from(self.exit as u8)
     }
@@ -98,7 +98,7 @@ impl CliError {
     }
 }
 
-/// Code of a failure to print because nobody reads any more.
+/// Error code for a write to an output whose reader has exited (broken pipe).
 pub(crate) const OUTPUT_CLOSED: &str = "OUTPUT_CLOSED";
 
 impl From<std::io::Error> for CliError {

@@ -12,7 +12,8 @@ pub(crate) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     PAGES.files().filter_map(|it| Some((it.path().file_stem()?.to_str()?, it.contents_utf8()?)))
 }
 
-/// Returns a code in its own spelling, and its page. No two codes differ only in case.
+/// Looks up a code case-insensitively, and returns its canonical spelling and its page. No two
+/// codes differ only in case.
 pub(crate) fn find(code: &str) -> Result<(&'static str, &'static str), CliError> {
     all().find(|(name, _)| name.eq_ignore_ascii_case(code)).ok_or_else(|| unknown(code))
 }

@@ -1,4 +1,5 @@
-//! A Kafka cluster as commands and the server's startup use it, and its errors (rule U3).
+//! Kafka cluster access for the commands and server startup, and the conversion of its errors (rule
+//! U3).
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,10 +11,10 @@ use highwater_kafka::{
 
 use crate::error::{CliError, Exit};
 
-/// How long a command tries to reach a cluster. A person waits.
+/// Timeout for reaching a cluster. It is short because a user is waiting.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Connections to one cluster; made when first used.
+/// The clients of one Kafka cluster. They connect on first use.
 pub(crate) struct Cluster {
     pub(crate) admin: Admin,
     pub(crate) reader: Reader,
@@ -38,10 +39,10 @@ impl Cluster {
         }
     }
 
-    /// The partitions of a topic.
+    /// Returns the partitions of a topic.
     ///
     /// # Errors
-    /// When there is no such topic.
+    /// Fails if the topic does not exist.
     pub(crate) async fn partitions(
         &self,
         topic: &str,
@@ -57,7 +58,7 @@ pub(crate) fn topic_missing(topic: &str, bootstrap: &Bootstrap) -> CliError {
         .remedy("highwater topic list --internal shows the existing topics")
 }
 
-/// A failed question to a cluster.
+/// Converts the error of a Kafka request that changed nothing.
 pub(crate) fn failure(error: &KafkaError) -> CliError {
     let (exit, code, remedy) = meaning(error);
     CliError::unchanged(exit, code, error.to_string()).remedy(remedy)
@@ -88,17 +89,17 @@ impl From<KafkaError> for CliError {
     }
 }
 
-/// The code of a failed question.
+/// Returns Highwater's error code for a Kafka error.
 pub(crate) fn code(error: &KafkaError) -> &'static str {
     meaning(error).1
 }
 
-/// Whether the cluster knows who asks, and does not allow it.
+/// Returns true for a topic, cluster or group authorization failure.
 pub(crate) fn is_denied(error: &KafkaError) -> bool {
     DENIED.into_iter().any(|denied| error.is(denied))
 }
 
-/// Exit code, code and remedy of a failed question.
+/// Returns the exit code, error code and remedy for a Kafka error.
 fn meaning(error: &KafkaError) -> (Exit, &'static str, &'static str) {
     match error {
         KafkaError::Unreachable { .. } => (
@@ -140,10 +141,10 @@ const DENIED: [ErrorCode; 3] = [
     ErrorCode::GROUP_AUTHORIZATION_FAILED,
 ];
 
-/// A list of brokers with the client settings of a file, where one is named.
+/// Parses a broker list and loads the client properties file, if one is given.
 ///
 /// # Errors
-/// When it is no list of addresses, or the file cannot be used.
+/// Fails if an address is not `HOST:PORT` or the file cannot be used.
 pub(crate) fn bootstrap(
     flag: &str,
     addresses: &str,
@@ -173,7 +174,7 @@ pub(crate) fn bootstrap(
     Ok(bootstrap.with(security))
 }
 
-/// Where it is, how it is spoken to, and as whom.
+/// Describes a Kafka connection: its brokers, TLS and SASL user.
 pub(crate) fn described(bootstrap: &Bootstrap) -> String {
     let security = &bootstrap.security;
     let over = if security.tls.is_some() { ", over TLS" } else { "" };
@@ -183,10 +184,10 @@ pub(crate) fn described(bootstrap: &Bootstrap) -> String {
     format!("Kafka at {bootstrap}{over}{user}")
 }
 
-/// Reads an offset spec as the flags take it.
+/// Parses the offset spec of a flag: `earliest`, `latest`, `max-timestamp` or a timestamp.
 ///
 /// # Errors
-/// When it is none.
+/// Returns a usage error for any other text.
 pub(crate) fn offset_spec(flag: &str, text: &str) -> Result<OffsetSpec, CliError> {
     match text {
         "earliest" => Ok(OffsetSpec::Earliest),
@@ -207,7 +208,7 @@ fn milliseconds(text: &str) -> Option<i64> {
     number().or_else(time).filter(|time| *time >= 0)
 }
 
-/// A record's or a broker's time as ISO 8601; the number where it has no such form.
+/// Formats Unix milliseconds as ISO 8601, or as a plain number if they are out of range.
 pub(crate) fn time_text(milliseconds: i64) -> String {
     match jiff::Timestamp::from_millisecond(milliseconds) {
         Ok(time) => time.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string(),

@@ -35,11 +35,11 @@ pub fn main(plugins: Plugins) -> ExitCode {
         Err(error) => return CliError::from(error).report(cli.output),
     };
     let done = runtime.block_on(cli::run(&cli, plugins));
-    // What did not stop within its bound must not keep the process from ending.
+    // Tasks that exceeded their shutdown timeout must not keep the process alive.
     runtime.shutdown_background();
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        // Such as `highwater stream tail shop | head`: whoever read has enough.
+        // The reader has all it wants, as in `highwater stream tail shop | head`.
         Err(failure) if failure.code == error::OUTPUT_CLOSED => ExitCode::SUCCESS,
         Err(failure) => failure.report(cli.output),
     }

@@ -1,4 +1,4 @@
-//! The command line of Highwater, with the connectors of this release.
+//! The `highwater` binary, with the built-in connectors.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Printing results: aligned columns for people, JSON for scripts.
+//! Output of command results: aligned text for people, and JSON for scripts.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use clap::ValueEnum;
 pub(crate) use highwater_connector::text::shell_word;
 use serde_json::Value;
 
-/// How results are printed.
+/// The output format of results.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Output {
     /// Aligned text.
@@ -16,12 +16,12 @@ pub(crate) enum Output {
     Json,
 }
 
-/// Prints one line on standard output; an error when nobody reads it any more.
+/// Prints one line on standard output. Fails if the pipe is closed.
 pub(crate) fn line(text: &str) -> std::io::Result<()> {
     writeln!(std::io::stdout().lock(), "{text}")
 }
 
-/// Prints one line, cut to the width of the terminal; whole where it goes elsewhere.
+/// Prints one line, truncated to the terminal's width if standard output is a terminal.
 pub(crate) fn elided(text: String) -> std::io::Result<()> {
     match width() {
         Some(width) => line(&cut(text, width)),
@@ -42,7 +42,8 @@ pub(crate) fn fit_to_terminal(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Columns of the terminal, if standard output is one.
+/// Returns the terminal's width in columns, or `None` if standard output is not a terminal or has
+/// fewer than 40.
 fn width() -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
     Some(usize::from(size.ws_col)).filter(|columns| *columns >= 40)
@@ -55,37 +56,37 @@ pub(crate) fn cut(text: String, width: usize) -> String {
     text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// Tells the person at the terminal something that is no result.
+/// Prints a message for the user on standard error.
 pub(crate) fn note(text: &str) {
-    // When nobody reads it, nothing is lost.
+    // A note is not essential, so write errors are ignored.
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
-/// One line on a terminal, rewritten as things go on; nothing elsewhere.
+/// A progress line on standard error that is updated in place. It is shown only on a terminal.
 pub(crate) struct Progress {
     shown: bool,
     since: Instant,
 }
 
 impl Progress {
-    /// What is done sooner needs no line.
+    /// Delay before the line appears, so that fast operations show none.
     const AFTER: Duration = Duration::from_secs(1);
 
     pub(crate) fn new() -> Self {
         Self { shown: false, since: Instant::now() }
     }
 
-    /// Says how far things are.
+    /// Updates the progress line.
     pub(crate) fn say(&mut self, text: &str) {
         let waited = self.since.elapsed();
         if waited >= Self::AFTER && std::io::stderr().is_terminal() {
-            // Back to the beginning of the line, which is cleared: ECMA-48, CR and EL.
+            // Return to the start of the line and clear it (ECMA-48, CR and EL).
             let _ = write!(std::io::stderr(), "\r\x1b[K{text} ({} s)", waited.as_secs());
             self.shown = true;
         }
     }
 
-    /// Takes the line away.
+    /// Erases the progress line.
     pub(crate) fn end(&mut self) {
         if std::mem::take(&mut self.shown) {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
@@ -120,7 +121,7 @@ impl Report {
     }
 }
 
-/// Prints a result in the form that was asked for.
+/// Prints a result in the requested format.
 pub(crate) fn result(output: Output, document: &Value, text: &str) -> std::io::Result<()> {
     match output {
         Output::Json => json(document),
@@ -128,7 +129,7 @@ pub(crate) fn result(output: Output, document: &Value, text: &str) -> std::io::R
     }
 }
 
-/// Rows under headings, each column as wide as its longest cell.
+/// Formats rows under headings, with each column as wide as its longest cell.
 pub(crate) fn columns(headings: &[&str], rows: &[Vec<String>]) -> String {
     let mut widths: Vec<usize> = headings.iter().map(|heading| heading.chars().count()).collect();
     for row in rows {
@@ -155,7 +156,7 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
     cells.join("  ").trim_end().to_owned()
 }
 
-/// `label  value` lines with the labels aligned.
+/// Formats `label  value` lines with the values aligned.
 pub(crate) fn facts(facts: &[(impl AsRef<str>, String)]) -> String {
     let width = facts.iter().map(|(label, _)| label.as_ref().chars().count()).max().unwrap_or(0);
     facts
@@ -184,12 +185,12 @@ pub(crate) fn remedy_lines(remedy: &str) -> impl Iterator<Item = (&'static str, 
     labels.zip(remedy.split("; or, ").map(str::to_owned))
 }
 
-/// The items of a JSON list; none of anything else.
+/// Returns the items of a JSON array, or an empty slice for any other value.
 pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// A JSON value as a person reads it: text without quotes.
+/// Formats a JSON value for display: strings without quotes, and null as `-`.
 pub(crate) fn plain(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),

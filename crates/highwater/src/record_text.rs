@@ -1,4 +1,4 @@
-//! A Kafka record as one line: readable, and harmless to a terminal whatever it holds.
+//! Formats a Kafka record as one readable line, with terminal control characters escaped.
 
 use std::fmt::Write as _;
 
@@ -9,10 +9,11 @@ use serde_json::{Map, Value, json};
 
 use crate::kafka::time_text;
 
-/// The record as text: where it stands, when it came, what it says of its source, key, value.
+/// Formats a record as text: its offset, timestamp, headers (including the source position), key
+/// and value.
 pub(crate) fn line(topic: &str, partition: i32, record: &ReadRecord) -> String {
     let mut line = format!("{topic}-{partition}@{}", record.offset);
-    // Writing into a text cannot fail.
+    // Writing to a `String` cannot fail.
     let _ = write!(line, "  {}", time_text(record.timestamp));
     for (name, value) in &record.headers {
         let words = (name == HW_HEADER).then(|| Hw::decode(value).ok()).flatten();
@@ -26,7 +27,7 @@ pub(crate) fn line(topic: &str, partition: i32, record: &ReadRecord) -> String {
     line
 }
 
-/// The record as JSON; 64-bit numbers are texts (rule U1).
+/// Formats a record as JSON. 64-bit numbers are strings (rule U1).
 pub(crate) fn object(topic: &str, partition: i32, record: &ReadRecord) -> Value {
     let mut object = json!({
         "topic": topic,
@@ -54,7 +55,8 @@ pub(crate) fn object(topic: &str, partition: i32, record: &ReadRecord) -> Value 
     object
 }
 
-/// Bytes under `name` as text, or under `name_hex` where they are none.
+/// Inserts bytes as a string under `name`, or in hexadecimal under `name_hex` if they are not
+/// UTF-8.
 fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     let text = bytes.map(std::str::from_utf8);
     match text {
@@ -64,7 +66,7 @@ fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     };
 }
 
-/// What the `hw` header says (rule P6), in words.
+/// Describes the source position in an `hw` header (rule P6).
 fn source(hw: &Hw) -> String {
     let mut words = Vec::new();
     match &hw.lane {
@@ -94,7 +96,7 @@ fn optional(bytes: Option<&[u8]>) -> String {
     bytes.map_or_else(|| "null".to_owned(), printable)
 }
 
-/// Text on one line, nothing in it a command to a terminal; other bytes in hexadecimal.
+/// Returns UTF-8 bytes as one line with control characters escaped, and other bytes in hexadecimal.
 pub(crate) fn printable(bytes: &[u8]) -> String {
     let Ok(text) = std::str::from_utf8(bytes) else { return format!("0x{}", hex(bytes)) };
     let mut safe = String::with_capacity(text.len());
@@ -116,7 +118,7 @@ pub(crate) fn is_hidden(c: char) -> bool {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        // Writing into a text cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, "{byte:02x}");
         text
     })

@@ -1,4 +1,4 @@
-//! The server's REST API, as the command line calls it.
+//! Client of the server's REST API, used by the commands.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -20,10 +20,10 @@ use crate::output;
 pub(crate) use crate::output::segment;
 use crate::security::origin_check;
 
-/// Code of an address where no server could be connected to.
+/// Error code for a failure to connect to the server.
 pub(crate) const UNREACHABLE: &str = "UNREACHABLE";
 
-/// Code of a server that was connected to and gave no answer.
+/// Error code for a server that accepted the connection but did not respond.
 const SERVER_SILENT: &str = "SERVER_SILENT";
 
 const UNKNOWN_OUTCOME: &str =
@@ -31,9 +31,9 @@ const UNKNOWN_OUTCOME: &str =
 const EARLIER_CHANGES: &str =
     "the changes that this command had already made; its remaining steps were not run";
 
-/// How long a command waits for a server that was just launched to open its port.
+/// Maximum wait for a newly launched server to open its port.
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a command waits for a server that reports that it is starting.
+/// Maximum wait for a server that reports that it is starting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    /// The server that a command line names, as who it says.
+    /// Returns a client for the command line's `--url` and login.
     pub(crate) fn of(cli: &Cli) -> Result<Self, CliError> {
         Self::at(cli, &cli.url)
     }
@@ -187,7 +187,7 @@ impl Api {
         }
         let error = refusal(status, &body, &text);
         Err(match status.is_server_error() {
-            // A proxy's timeout says nothing about the server after it.
+            // A proxy's timeout does not show whether the server behind it applied the change.
             true if is_change && error.kept.is_empty() => error.kept(UNKNOWN_OUTCOME),
             true if self.has_changed.load(Ordering::Relaxed)
                 && error.kept.contains("nothing was") =>
@@ -292,7 +292,7 @@ impl Api {
         )
     }
 
-    /// Returns what is kept when the failed request was no change.
+    /// Returns the error's `kept` text for a failed request that changed nothing.
     fn unchanged(&self) -> &'static str {
         if self.has_changed.load(Ordering::Relaxed) {
             EARLIER_CHANGES
@@ -301,7 +301,7 @@ impl Api {
         }
     }
 
-    /// Returns what is kept when a request could not be sent.
+    /// Returns the error's `kept` text for a request that could not be sent.
     fn unsent(&self) -> &'static str {
         match self.has_changed.load(Ordering::Relaxed) {
             true => EARLIER_CHANGES,
@@ -341,7 +341,7 @@ fn parts(url: &str) -> Result<(Authority, bool), CliError> {
     {
         return Ok((authority.clone(), scheme == "https"));
     }
-    // It is not quoted where a password may stand in it.
+    // Do not echo a URL that may contain a password.
     let shown = if url.contains('@') { "value" } else { url };
     let failure = CliError::usage(format!("--url {shown} is not a valid server URL"));
     let with_scheme = format!("http://{shown}");
@@ -356,7 +356,7 @@ fn host(authority: &Authority) -> &str {
     authority.host().trim_matches(['[', ']'])
 }
 
-/// The failure behind an answer that is no success.
+/// Converts an unsuccessful HTTP response into a command error.
 pub(crate) fn refusal(status: StatusCode, body: &Value, text: &str) -> CliError {
     let part = |key: &str| body.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     let what = [part("what"), part("message"), text.trim().to_owned()]

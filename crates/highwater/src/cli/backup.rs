@@ -1,4 +1,5 @@
-//! `highwater backup`, `restore` and `topic restore`: by a running server, or on a folder that none holds.
+//! `highwater backup`, `restore` and `topic restore`. They run on a server, or directly on a data
+//! folder that no server is using.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use crate::error::{CliError, blocking};
 use crate::output::{self, Progress, Report};
 use crate::server::{backed_up, exit_of, failed, restored};
 
-/// How often it is asked how far a copy is.
+/// Interval at which the progress of a copy is polled.
 const ASK: Duration = Duration::from_millis(300);
 
-/// `highwater backup`.
+/// Runs `highwater backup`.
 pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report, CliError> {
     let result = match &asked.data_dir {
         None => by_server(cli, "backup", &json!({ "dir": asked.dir })).await?,
@@ -44,7 +45,7 @@ pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report,
     Ok(Report::new(result, text))
 }
 
-/// `highwater restore`.
+/// Runs `highwater restore`.
 pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CliError> {
     let (dir, data_dir) = (asked.dir.clone(), asked.data_dir.clone());
     let result = here(move |progress| {
@@ -60,7 +61,7 @@ pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CliError
     Ok(Report::new(result, text))
 }
 
-/// `highwater topic restore`.
+/// Runs `highwater topic restore`.
 pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Report, CliError> {
     let TopicRestore { dir, topic, name, data_dir } = asked;
     let result = match data_dir {
@@ -88,7 +89,8 @@ pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Rep
     Ok(Report::new(result, text))
 }
 
-/// Opens a folder that no server holds, as a start does.
+/// Opens the log in an existing data folder that no server is using, with the same recovery as at
+/// startup.
 fn open(data_dir: &Path) -> Result<Log, CopyError> {
     let fs = Arc::new(RealFileSystem);
     if look(fs.as_ref(), data_dir)? == Occupancy::Missing {
@@ -98,7 +100,7 @@ fn open(data_dir: &Path) -> Result<Log, CopyError> {
     Ok(Log::open(fs, data_dir, config)?)
 }
 
-/// Does it in this process, saying how far it is.
+/// Runs a copy in this process and prints its progress.
 async fn here(
     work: impl FnOnce(&CopyProgress) -> Result<Value, CopyError> + Send + 'static,
 ) -> Result<Value, CliError> {
@@ -117,7 +119,7 @@ async fn here(
     }
 }
 
-/// Has the server do it, and waits.
+/// Starts a backup or restore job on the server and waits for its result.
 async fn by_server(cli: &Cli, what: &str, body: &Value) -> Result<Value, CliError> {
     let (api, path) = (Api::of(cli)?, format!("/highwater/v1/{what}"));
     api.call(Method::POST, &path, Some(body)).await?;

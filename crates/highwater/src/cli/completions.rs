@@ -8,7 +8,7 @@ use crate::error::CliError;
 use crate::output;
 
 pub(crate) fn run(shell: Shell) -> Result<(), CliError> {
-    // Into memory first: the generator panics when its output is closed.
+    // Generate into memory first, because the generator panics when its output is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "highwater", &mut script);
     Ok(output::line(String::from_utf8_lossy(&script).trim_end())?)

@@ -1,4 +1,4 @@
-//! `highwater doctor`: asks the server, or looks around where none answers.
+//! `highwater doctor`: queries the server, or runs local checks if the server is unreachable.
 
 use highwater_broker::BrokerError;
 use highwater_connector::{Finding, Severity};
@@ -23,7 +23,7 @@ pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CliError> 
     print(cli.output, &report)
 }
 
-/// Prints a report, and fails where it has errors.
+/// Prints a report. Returns an error if the report contains errors.
 pub(crate) fn print(output: Output, report: &Value) -> Result<(), CliError> {
     output::result(output, report, &text(report))?;
     let errors = report["errors"].as_u64().unwrap_or(0);
@@ -39,7 +39,7 @@ pub(crate) fn print(output: Output, report: &Value) -> Result<(), CliError> {
         .remedy("follow the \"do\" line of each error, then run highwater doctor again"))
 }
 
-/// What can be told without a server.
+/// Runs the checks that need no server.
 fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
     let flags = ServerFlags {
         config: flags.config.clone(),
@@ -87,12 +87,12 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
             .about(format!("data folder {}", settings.data_dir.display())),
         ),
     }
-    // As a server does: it takes as many as the system allows.
+    // Raise the open-file limit to the system's maximum first, as the server does.
     findings.extend(OpenFiles::claim().few());
     findings
 }
 
-/// What a start would say of the addresses.
+/// Returns the findings that server startup would report for the listen addresses.
 fn addresses(settings: &Settings) -> Vec<Finding> {
     let (kafka, http) = (settings.kafka_listen, settings.http_listen);
     let of_kafka = |error| BrokerError::listening(kafka, error).code();
@@ -128,7 +128,7 @@ fn unreachable(url: &str, settings: &Settings, in_use: bool) -> Finding {
     Finding::new(Severity::Error, UNREACHABLE, what, reason, remedy).about("server")
 }
 
-/// The report for people.
+/// Formats the report as text.
 fn text(report: &Value) -> String {
     let findings = output::items(&report["findings"]);
     let mut parts: Vec<String> = findings.iter().map(paragraph).collect();

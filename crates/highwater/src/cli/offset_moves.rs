@@ -107,7 +107,7 @@ impl Move<'_> {
     }
 }
 
-/// Returns one line for each sentence, with the label on the first.
+/// Returns one line for each sentence, with the label on the first line.
 fn lines(label: &'static str, sentences: &Value) -> impl Iterator<Item = (&'static str, String)> {
     let labels = std::iter::once(label).chain(std::iter::repeat(""));
     labels.zip(items(sentences).iter().map(plain))

@@ -1,4 +1,4 @@
-//! `highwater offsets …`
+//! The `highwater offsets` commands.
 
 use axum::http::Method;
 use serde_json::{Map, Value, json};
@@ -83,7 +83,7 @@ async fn change(
     body: Option<&Value>,
 ) -> Result<Report, CliError> {
     let path = format!("/connectors/{}/offsets{query}", segment(name));
-    // Without an offset nothing reads what the source still keeps.
+    // Once the offset is deleted, nothing reads what the source still retains, so report it.
     let removed = method == Method::DELETE;
     let answer = api.call(method, &path, body).await?;
     let mut text = output::plain(&answer["message"]);
@@ -97,7 +97,7 @@ pub(super) fn query(allow_skip: bool, reason: &str) -> String {
     format!("?allowSkip={allow_skip}&reason={}", segment(reason))
 }
 
-/// The stored entries of a connector, each `{partition, offset}`.
+/// Returns a connector's stored offsets, each as `{partition, offset}`.
 pub(super) async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CliError> {
     let mut answer = api.get(&format!("/connectors/{}/offsets", segment(name))).await?;
     match answer["offsets"].take() {
@@ -106,8 +106,8 @@ pub(super) async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CliError
     }
 }
 
-/// The one entry whose partition has these fields. Where none has them they are all of it: an entry
-/// that is to be made.
+/// Returns the only entry whose partition has the given fields. If no entry matches, returns a new
+/// entry with these fields as its whole partition.
 fn chosen(
     name: &str,
     entries: Vec<Value>,
@@ -142,7 +142,7 @@ fn chosen(
     }
 }
 
-/// Fields that are given as FIELD=VALUE.
+/// Parses FIELD=VALUE arguments, converting each value with `read`.
 fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>, CliError> {
     let pair = |text: &String| {
         let (key, value) = text
@@ -153,7 +153,7 @@ fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>
     given.iter().map(pair).collect()
 }
 
-/// The entry with its fields set and removed.
+/// Returns the entry with the offset fields in `remove` removed and those in `fields` set.
 fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Value, CliError> {
     let offset = entry["offset"]
         .as_object_mut()
@@ -167,7 +167,7 @@ fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Valu
     Ok(entry)
 }
 
-/// A number or flag when it reads as one, else text.
+/// Parses a value as a number or boolean if possible, otherwise as a string.
 fn primitive(text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(value @ (Value::Number(_) | Value::Bool(_))) => value,

@@ -1,4 +1,5 @@
-//! `highwater servicenow`: translates a configuration of Confluent's, and compares topics with a table.
+//! `highwater servicenow`: translates a Confluent connector configuration, and compares topics with
+//! a table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -20,7 +21,7 @@ use super::translation;
 use crate::error::{CliError, Exit, listed};
 use crate::output::{self, Output, Progress};
 
-/// Ids that the text names of each kind; JSON has all.
+/// Number of ids of each kind shown in text output. JSON output has all of them.
 const NAMED: usize = 3;
 
 pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), CliError> {
@@ -32,18 +33,19 @@ pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(
     }
 }
 
-/// Whoever runs a command may read what the system lets them.
+/// Allows every path, because a command's user may read any file that the operating system permits.
 fn anywhere() -> AllowedPaths {
     AllowedPaths::new("the file system", [PathBuf::from("/")])
 }
 
-/// The files and variables of whoever runs a command.
+/// Returns secret providers that can read all files and environment variables of the command's
+/// user.
 pub(crate) fn local_secrets() -> SecretProviders {
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     SecretProviders::new(anywhere(), "the environment", variables)
 }
 
-/// The connector's own part of a configuration.
+/// Parses the connector's own keys (`snow.*` and `reporter.*`) and ignores the rest.
 fn own(
     definition: &ConfigDef,
     mut given: BTreeMap<String, String>,
@@ -62,7 +64,7 @@ fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), Cl
     translation::complete("SNOW_TRANSLATION_INCOMPLETE", &new, problems(new.config.clone()))
 }
 
-/// What the new connector would refuse.
+/// Returns the problems that the new connector would report for the translated configuration.
 fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
     let instances = Instances::new(anywhere());
     let (source, sink) = (ServiceNowSource::new(instances.clone()), ServiceNowSink::new(instances));

@@ -15,7 +15,7 @@ use super::offsets;
 use crate::error::{CliError, Exit, listed};
 use crate::output::{items, plain, shell_word};
 
-/// How long the connector's tasks may take to stop.
+/// Maximum wait for the connector's tasks to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Source<'a> {
@@ -25,7 +25,8 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Returns `None` for another kind of connector. After an error, the snapshots API decides.
+    /// Returns the ServiceNow source of this name, or `None` for another kind of connector. Also
+    /// returns `None` on an error, which the snapshots API then reports.
     pub(super) async fn find(api: &'a Api, name: &'a str) -> Option<Self> {
         let config = api.get(&format!("/connectors/{}/config", segment(name))).await.ok()?;
         let properties = serde_json::from_value(config).ok().filter(Snapshots::apply_to)?;
@@ -108,7 +109,7 @@ impl<'a> Source<'a> {
             .remedy("repeat the command"))
     }
 
-    /// Returns whether the status became as wanted in time.
+    /// Waits until the status satisfies `is_wanted`. Returns false on a timeout.
     async fn await_state(&self, is_wanted: impl Fn(&Value) -> bool) -> Result<bool, CliError> {
         let began = Instant::now();
         while !is_wanted(&self.api.get(&self.path("status")).await?) {

@@ -13,7 +13,7 @@ use crate::output::{self, Output, items, plain, shell_word};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long `--wait` tolerates a task that is restarting, or a table that is not reported.
+/// Time for which `--wait` tolerates a restarting task or an unreported table.
 const GRACE: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliError> {

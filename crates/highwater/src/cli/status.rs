@@ -36,7 +36,8 @@ pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CliError> {
         .remedy("follow the \"do\" line of each problem, then run highwater status again"))
 }
 
-/// Prints the overview until the user interrupts it. It outlasts a restart of the server.
+/// Prints the overview repeatedly until the user interrupts the command. Continues across a restart
+/// of the server.
 async fn follow(api: &Api, format: Output, first: Value) -> Result<(), CliError> {
     let mut answer: Result<Value, CliError> = Ok(first);
     loop {
@@ -88,7 +89,7 @@ fn text(url: &str, overview: &Value) -> String {
     sections.join("\n\n")
 }
 
-/// Returns a value on one line, without commands for the terminal.
+/// Returns a value on one line, with control characters escaped.
 fn safe(value: &Value) -> String {
     printable(plain(value).as_bytes())
 }
@@ -111,7 +112,8 @@ fn disk(log: &Value) -> String {
     format!("the log uses {used}{limit}{}", volume.unwrap_or_default())
 }
 
-/// Returns the error, the pressing hold and the warnings of a part, if it has any.
+/// Formats the error, urgent source retention and warnings of a connector, stream or the log.
+/// Returns `None` if there are none.
 fn problem(subject: &str, part: &Value) -> Option<String> {
     let (error, hold) = (&part["error"], &part["hold"]);
     let mut lines = Vec::new();

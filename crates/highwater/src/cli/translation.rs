@@ -1,5 +1,6 @@
-//! What the commands share that translate another product's configuration: the result on standard output, what
-//! became of the old one on standard error, and the exit code that says whether a person is needed.
+//! Shared output of the commands that translate another product's configuration. The result goes to
+//! standard output and the per-property report to standard error. The exit code says whether manual
+//! work remains.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +10,16 @@ use serde_json::json;
 use crate::error::{CliError, Exit, listed};
 use crate::output::{self, Output};
 
-/// Parts of names whose values may be secrets, beside those that the worker suspects.
+/// Substrings of property names whose values may be secrets, in addition to those that the worker
+/// recognizes.
 const SUSPECT: [&str; 6] = ["license", "api.key", "ssl", "sasl", "wallet", "properties"];
 
-/// Prints the new configuration as a file of a connector has it.
+/// Prints the new configuration in the format of a connector file.
 pub(crate) fn print(name: &str, new: &Translation) -> std::io::Result<()> {
     output::json(&json!({ "name": name, "config": new.config }))
 }
 
-/// Tells of each old property, those for a person last.
+/// Prints the outcome for each old property. Properties that need manual translation come last.
 pub(crate) fn report(output: Output, old: &BTreeMap<String, String>, new: &Translation) {
     let mut lines: Vec<&Translated> = new.report.iter().collect();
     lines.sort_by_key(|line| (line.fate, &line.key));
@@ -35,7 +37,8 @@ pub(crate) fn report(output: Output, old: &BTreeMap<String, String>, new: &Trans
     });
 }
 
-/// A report is passed around. A URL may have a login in it, and any text a password.
+/// Masks a value that may be a secret, because reports get shared. A URL may contain credentials,
+/// and any value may contain a password.
 fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     let is_secret = highwater_worker::is_suspect(key)
         || SUSPECT.iter().any(|part| key.to_lowercase().contains(part))
@@ -44,8 +47,9 @@ fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     if is_secret { "********" } else { value }
 }
 
-/// Fails with this code where keys are left to a person, or the new connector would refuse the result. What is
-/// given by reference cannot be judged here.
+/// Fails with `code` if properties need manual translation or the new connector would reject the
+/// result. Problems with values given by reference are ignored, because references cannot be
+/// resolved here.
 pub(crate) fn complete(
     code: &str,
     new: &Translation,
@@ -64,7 +68,8 @@ pub(crate) fn complete(
         .remedy("complete the configuration manually, then run highwater connector validate --file FILE"))
 }
 
-/// `${provider:key}`; a variable of a template has no colon.
+/// Returns true if the value contains a `${provider:key}` reference. A template variable has no
+/// colon.
 fn is_reference(value: &str) -> bool {
     value.split("${").skip(1).any(|rest| rest.split('}').next().is_some_and(|it| it.contains(':')))
 }

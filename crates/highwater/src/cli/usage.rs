@@ -1,4 +1,4 @@
-//! A command line that cannot be read, in the parts and the form of every other failure.
+//! Reports command-line parsing errors in the same format as all other errors.
 
 use std::process::ExitCode;
 
@@ -8,20 +8,21 @@ use highwater_connector::nearest;
 use crate::error::CliError;
 use crate::output::Output;
 
-/// Prints what clap has to say: help and version as they are, an error as ours.
+/// Prints clap's output: help and version unchanged, and a parsing error in Highwater's error
+/// format.
 pub(crate) fn report(error: &clap::Error) -> ExitCode {
     let arguments: Vec<String> = std::env::args().collect();
     let output = output(&arguments);
     let shows_help = error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
     if !error.use_stderr() || (shows_help && output == Output::Text) {
-        // When nobody reads it, nothing is lost.
+        // A closed output can be ignored here.
         let _ = error.print();
         return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
     }
     failure(&error.render().to_string(), &arguments).report(output)
 }
 
-/// The form that was asked for, as far as it can be told.
+/// Detects the requested output format from the raw arguments, which clap could not parse.
 fn output(arguments: &[String]) -> Output {
     let pairs = arguments.iter().zip(arguments.iter().skip(1));
     let json = arguments.iter().any(|argument| argument == "--output=json")
@@ -29,8 +30,9 @@ fn output(arguments: &[String]) -> Output {
     if json { Output::Json } else { Output::Text }
 }
 
-/// Takes clap's text apart: what is wrong with its hints, then how the command is used; where it
-/// does not say that, the command is the words that were given.
+/// Converts clap's error text into a usage error. The message is clap's problem and hints. The
+/// remedy is `--help` for the command in clap's usage line, or else for the command in the
+/// arguments.
 fn failure(text: &str, arguments: &[String]) -> CliError {
     let words = arguments.iter().skip(1).map(String::as_str);
     let given = [&["highwater"][..], &words.collect::<Vec<_>>()].concat().join(" ");
@@ -55,7 +57,7 @@ fn is_misleading(line: &str, message: &str) -> bool {
     is_tip && !is_abbreviation && nearest(typed, quoted(line)).is_none()
 }
 
-/// Lines as one sentence; what a line announces follows its colon.
+/// Joins lines with semicolons, or with a space after a line that ends in a colon.
 fn joined(lines: &[&str]) -> String {
     let mut text = String::new();
     for line in lines {

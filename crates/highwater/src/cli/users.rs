@@ -1,4 +1,5 @@
-//! `highwater user …`: the users file, changed where it lies. A server that runs reads it again.
+//! The `highwater user` commands, which edit the users file directly. A running server reloads the
+//! file.
 
 use std::io::{IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, Output};
 use crate::settings;
 
-/// The longest input that is taken for a password.
+/// Maximum size of a password input, in bytes.
 const LONGEST_INPUT: u64 = 64 << 10;
 
 pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), CliError> {
@@ -33,7 +34,7 @@ pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), CliError> 
     Ok(output::result(cli.output, &document, &done)?)
 }
 
-/// The file that is named, else that of the server's configuration.
+/// Returns the path given with `--users-file`, or else the one in the server's configuration file.
 fn path(arguments: &UserArguments) -> Result<PathBuf, CliError> {
     if let Some(path) = &arguments.users_file {
         return Ok(path.clone());
@@ -104,7 +105,8 @@ fn change(file: &UsersFile, asked: &UserChange) -> Result<String, CliError> {
     let (given, taken) = (grants(&asked.grants)?, grants(&asked.revoke)?);
     edit(file, &asked.name, |user| {
         user.grants.retain(|grant| !taken.contains(grant));
-        // What it has stays in its place: by that the position of a stream tells that grants were only added.
+        // Keep existing grants in order. A stream position relies on that order to detect that
+        // grants were only added.
         for grant in given {
             if !user.grants.contains(&grant) {
                 user.grants.push(grant);
@@ -129,7 +131,8 @@ fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<
     file.change(edited).map_err(CliError::from)
 }
 
-/// Makes a token. It is told before it counts: one that counts and is not told would be lost.
+/// Creates a token. With `--to-file`, the file is written before the token is activated, so a
+/// failed write leaves no active token that nobody has.
 fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CliError> {
     let UserToken { name, label, to_file, .. } = asked;
     let (token, new) = Token::mint(label)?;
@@ -155,7 +158,7 @@ fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CliE
     Ok(output::result(output, &document, &text)?)
 }
 
-/// Writes a secret into a file of its own, which nobody else may read.
+/// Writes a secret to a new file that only its owner can read.
 fn keep(path: &Path, secret: &str) -> Result<(), CliError> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
@@ -207,7 +210,7 @@ const fn role(name: RoleName) -> Role {
     }
 }
 
-/// What is kept of the password, for every mechanism.
+/// Reads the password and returns its SCRAM verifier for every supported hash.
 fn verifiers(source: &PasswordSource) -> Result<Vec<Verifier>, CliError> {
     let password = password(source)?;
     if let Some(why) = password.weakness() {
@@ -216,7 +219,8 @@ fn verifiers(source: &PasswordSource) -> Result<Vec<Verifier>, CliError> {
     Ok(Hash::ALL.map(|hash| Verifier::new(hash, &password)).to_vec())
 }
 
-/// Never from the command line's words: every user of the machine sees those.
+/// Reads the password from a file, an environment variable or standard input. It is never an
+/// argument, because every user of the machine can see arguments.
 fn password(source: &PasswordSource) -> Result<Password, CliError> {
     let bytes = match (&source.password_file, &source.password_env) {
         (Some(path), _) => of_file(path)?,
@@ -244,7 +248,7 @@ fn all(input: impl std::io::Read) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Asks a person, twice, without showing what is typed.
+/// Prompts for the password twice, with echo disabled.
 fn asked_for() -> Result<Vec<u8>, CliError> {
     let first = typed("Password: ")?;
     if typed("Repeat password: ")? != first {

@@ -1,4 +1,4 @@
-//! The dashboard for Grafana names what the metrics reference names, and nothing else.
+//! Checks that the Grafana dashboard uses only metrics and labels from the metrics reference.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use super::metrics_reference::Metric;
 /// Labels that a scrape adds.
 const OF_THE_SCRAPE: [&str; 2] = ["job", "instance"];
 
-/// What a histogram's series add to its name.
+/// Suffixes of a histogram's series names.
 const PARTS: [&str; 3] = ["_bucket", "_sum", "_count"];
 
 fn dashboard() -> Value {
@@ -19,14 +19,15 @@ fn dashboard() -> Value {
     serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 
-/// What an expression or a legend names.
+/// The metrics and labels that an expression or legend uses.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Named {
     metrics: BTreeSet<String>,
     labels: BTreeSet<String>,
 }
 
-/// The words of an expression outside of its texts, each with what stands before and behind it.
+/// Splits an expression into the words outside string literals, each with the text before and after
+/// it.
 fn words(expression: &str) -> Vec<(String, String, String)> {
     let outside: String =
         expression.split('"').step_by(2).collect::<Vec<_>>().join("\u{1}").replace("[$", "[");
@@ -65,7 +66,7 @@ fn named(expression: &str) -> Named {
     named
 }
 
-/// The labels in `{{label}}` of a legend.
+/// Returns the labels that a legend uses as `{{label}}`.
 fn in_legend(legend: &str) -> BTreeSet<String> {
     let pieces = legend.split("{{").skip(1).filter_map(|piece| piece.split_once("}}"));
     pieces.map(|(label, _)| label.trim().to_owned()).collect()
@@ -79,7 +80,7 @@ fn metric<'a>(all: &'a [Metric], name: &str) -> Option<&'a Metric> {
     })
 }
 
-/// What is wrong with the names of one target.
+/// Returns the unknown metrics and labels of one panel target.
 fn problems(all: &[Metric], expression: &str, legend: &str) -> Vec<String> {
     let Named { metrics, mut labels } = named(expression);
     labels.extend(in_legend(legend));
@@ -143,7 +144,7 @@ fn the_dashboard_names_only_what_the_reference_names() {
     }
 }
 
-/// What Grafana needs to take a dashboard.
+/// Checks the fields that Grafana needs to import a dashboard.
 #[test]
 fn the_dashboard_has_the_form_of_one() {
     let board = dashboard();

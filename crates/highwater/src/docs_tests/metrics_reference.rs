@@ -1,4 +1,4 @@
-//! The metrics reference: its table is written from what the parts tell the recorder.
+//! Generates the table of the metrics reference from the descriptions that the components register.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, Share
 use super::reference::{holds, with_section};
 use crate::server::telemetry::gauges;
 
-/// Keeps the descriptions: kind and meaning, by name.
+/// A recorder that collects each metric's type and description, by name.
 #[derive(Default)]
 struct Described(Mutex<BTreeMap<String, (&'static str, String)>>);
 
@@ -47,14 +47,14 @@ impl Recorder for Described {
     }
 }
 
-/// A metric as the reference has it.
+/// One row of the metrics reference.
 pub(crate) struct Metric {
     pub(crate) name: String,
     pub(crate) kind: &'static str,
     pub(crate) meaning: String,
 }
 
-/// All of them, in the order of their names.
+/// Returns all described metrics, sorted by name.
 pub(crate) fn described() -> Vec<Metric> {
     let described = Described::default();
     metrics::with_local_recorder(&described, gauges::describe);

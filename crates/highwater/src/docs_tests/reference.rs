@@ -1,7 +1,8 @@
-//! The configuration reference: its tables of connector keys are written from the definitions.
+//! Generates the configuration reference's key tables from the key definitions.
 //!
 //! `HIGHWATER_WRITE_DOCS=1 cargo test -p highwater reference` writes them into
-//! `docs/reference/configuration.md`; without the variable the test holds the page against the code.
+//! `docs/reference/configuration.md`. Without the variable, the tests compare the page with the
+//! code.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,7 @@ fn page() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md")
 }
 
-/// Puts `table` between the two marks of `name`.
+/// Replaces the text between the begin and end markers of `name` with `table`.
 pub(crate) fn with_section(page: &str, name: &str, table: &str) -> String {
     let (begin, end) = (format!("<!-- begin {name} -->\n"), format!("<!-- end {name} -->"));
     let (before, rest) = page.split_once(&begin).expect("the page has the mark");
@@ -24,7 +25,7 @@ pub(crate) fn with_section(page: &str, name: &str, table: &str) -> String {
     format!("{before}{begin}\n{table}\n{end}{after}")
 }
 
-/// Writes a file that is made from the code, or holds the one that is there against it.
+/// Asserts that a generated file is up to date, or rewrites it if `HIGHWATER_WRITE_DOCS` is set.
 pub(crate) fn holds(path: &Path, fresh: &str) {
     if std::env::var_os("HIGHWATER_WRITE_DOCS").is_some() {
         std::fs::write(path, fresh).expect("the reference can be written");
@@ -38,7 +39,7 @@ pub(crate) fn holds(path: &Path, fresh: &str) {
     );
 }
 
-/// What a topic may be given.
+/// Returns the table of topic settings.
 fn topic_table() -> String {
     let row = |setting: &TopicSetting| {
         let default = match setting.default {
@@ -52,7 +53,7 @@ fn topic_table() -> String {
     format!("| key | default | what it does |\n|---|---|---|\n{rows}")
 }
 
-/// Overrides that are keys of the worker.
+/// Returns the table of client overrides that the worker honours.
 fn honoured_table() -> String {
     let keys = [highwater_worker::worker_keys(), highwater_worker::sink_keys()].concat();
     let is_honoured = |key: &&ConfigKey| {
@@ -62,13 +63,13 @@ fn honoured_table() -> String {
     defaults_table(&keys.iter().filter(is_honoured).cloned().collect::<Vec<_>>())
 }
 
-/// Whether a setting is in the tables of those that change nothing or are refused.
+/// Returns true if a client setting is listed as having no effect or as rejected.
 fn is_sorted(client: &str, setting: &str) -> bool {
     let of = |group: &&ClientSettings| group.clients.iter().any(|each| each.name() == client);
     CLIENT_SETTINGS.iter().filter(of).any(|group| group.names.contains(&setting))
 }
 
-/// Settings of Kafka's clients that change nothing, or that are refused.
+/// Returns the table of Kafka client settings that have no effect, or of those that are rejected.
 fn client_table(fate: Fate) -> String {
     let coded = |texts: &[&str]| {
         let code =
@@ -103,7 +104,7 @@ fn the_reference_of_client_overrides_says_what_the_code_says() {
     holds(&page, &fresh);
 }
 
-/// The keys of Debezium's PostgreSQL connector that are restricted, and those that are ignored.
+/// Returns the restricted keys and the ignored keys of Debezium's PostgreSQL connector.
 fn debezium_classes() -> (Vec<Restricted>, Vec<Ignored>) {
     let (restricted, ignored) = highwater_postgres::UNIMPLEMENTED_KEYS;
     ([restricted, RESTRICTED].concat(), [ignored, IGNORED].concat())

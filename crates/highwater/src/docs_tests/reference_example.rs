@@ -1,4 +1,4 @@
-//! The example of a configuration file: every key of the server with its default.
+//! Generates the example configuration file, which lists every server key with its default.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ const HEAD: &str = "\
 # Flags override this file. Validate it with `highwater server --config FILE --check`.
 ";
 
-/// The default as TOML.
+/// Formats a key's default as a TOML value.
 fn value(key: &ConfigKey) -> String {
     let default = key.default.unwrap_or_default();
     match key.key_type {
@@ -27,7 +27,7 @@ fn value(key: &ConfigKey) -> String {
     }
 }
 
-/// The words of a key's documentation, as a comment.
+/// Wraps a key's documentation into a TOML comment.
 fn comment(text: &str) -> String {
     let mut lines = vec!["#".to_owned()];
     for word in text.split_whitespace() {
@@ -59,7 +59,7 @@ fn example(keys: &[ConfigKey]) -> String {
     text
 }
 
-/// Whoever takes a # away has a key that the server knows.
+/// Uncommenting any key must yield a key that the server accepts.
 #[test]
 fn every_key_of_the_example_is_one() {
     let definition = crate::settings::definition();

@@ -1,4 +1,4 @@
-//! The machine under a data folder: space, syncs, addresses. Reading it, and what is wrong with it.
+//! Host checks for the doctor: free disk space, fsync latency and listen addresses.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 
 use highwater_connector::{Finding, Severity};
 
-/// A volume, in bytes.
+/// The free and total space of a volume, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Space {
     pub(crate) free: u64,
     pub(crate) total: u64,
 }
 
-/// The volume that a folder is on.
+/// Returns the space of the volume that contains `dir`.
 pub(crate) fn space(dir: &Path) -> io::Result<Space> {
     let volume = rustix::fs::statvfs(dir)?;
     Ok(Space { free: volume.f_bavail * volume.f_frsize, total: volume.f_blocks * volume.f_frsize })
 }
 
-/// How long a small write to a folder takes to be safe: the middle of five.
+/// Measures the fsync latency of a small write in `dir`. Returns the median of five samples.
 pub(crate) fn sync_time(dir: &Path) -> io::Result<Duration> {
     const TIMES: usize = 5;
-    // Without a name as soon as it is open: whatever fails below, nothing is left behind.
+    // Unlink the file at once, so that a failure below leaves nothing behind.
     let path = dir.join(format!(".doctor-{}.tmp", std::process::id()));
     let mut file = File::create(&path)?;
     std::fs::remove_file(&path)?;
@@ -39,7 +39,7 @@ pub(crate) fn sync_time(dir: &Path) -> io::Result<Duration> {
     Ok(times[TIMES / 2])
 }
 
-/// All that can be told of a data folder and the volume under it.
+/// Checks that a data folder is writable, has enough free space and syncs fast enough.
 pub(crate) fn of_folder(dir: &Path) -> Vec<Finding> {
     let unusable = |error: io::Error| {
         Finding::new(
@@ -54,7 +54,7 @@ pub(crate) fn of_folder(dir: &Path) -> Vec<Finding> {
         )
     };
     let findings = match (space(dir), sync_time(dir)) {
-        // Permissions are not the problem of a full volume.
+        // On a full volume, report the lack of space instead of advising on permissions.
         (Ok(space), Err(error)) if error.kind() == io::ErrorKind::StorageFull => {
             vec![of_space(dir, space).unwrap_or_else(|| unusable(error))]
         }
@@ -84,7 +84,7 @@ fn of_space(dir: &Path, Space { free, total }: Space) -> Option<Finding> {
     ))
 }
 
-/// A sync that takes longer than this is no disk for a log.
+/// Fsync latency above which the disk is reported as too slow for the log.
 const SLOW_SYNC: Duration = Duration::from_millis(50);
 
 fn of_sync(time: Duration) -> Option<Finding> {
@@ -100,7 +100,8 @@ fn of_sync(time: Duration) -> Option<Finding> {
     })
 }
 
-/// An address that cannot be listened on; `code` is what a start says then.
+/// Returns a finding if `address` cannot be bound. `code` maps the error to the code that server
+/// startup would report.
 pub(crate) fn of_address(
     flag: &str,
     address: SocketAddr,

@@ -1,4 +1,4 @@
-//! How much of the disk the log may take: bytes, or a share of the volume.
+//! The log's disk quota, in bytes or as a percentage of the volume.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,19 +8,19 @@ use highwater_log::Log;
 
 use super::checks;
 
-/// How often the size of the volume is looked at.
+/// Interval at which the volume's size is checked.
 const LOOK: Duration = Duration::from_secs(10);
 
-/// Less than this holds not even the server's own topics.
+/// Minimum quota in bytes. Less would not hold even the server's internal topics.
 const LEAST: u64 = 1 << 20;
 
-/// `log.total_max_bytes`.
+/// The value of `log.total_max_bytes`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DiskQuota {
     Bytes(u64),
-    /// Of the volume on which the data folder lies.
+    /// A percentage of the volume that contains the data folder.
     Percent(u64),
-    /// As much as fits.
+    /// No limit.
     None,
 }
 
@@ -38,19 +38,19 @@ impl DiskQuota {
         }
     }
 
-    /// The limit in bytes, for a data folder that is there.
+    /// Returns the limit in bytes, or `None` for no limit. The data folder must exist.
     pub(crate) fn bytes(self, data_dir: &Path) -> io::Result<Option<u64>> {
         Ok(match self {
             Self::Bytes(bytes) => Some(bytes),
             Self::None => None,
-            // A file system without a size, such as some network ones, has no share either.
+            // Some network file systems report no size. A percentage then means no limit.
             Self::Percent(share) => {
                 Some(checks::space(data_dir)?.total / 100 * share).filter(|bytes| *bytes > 0)
             }
         })
     }
 
-    /// Keeps the log to its share of a volume that may grow or shrink, for as long as it is polled.
+    /// Updates the log's limit whenever the volume grows or shrinks. Never returns.
     pub(crate) async fn follow(self, log: Log, data_dir: PathBuf) {
         let mut looks = tokio::time::interval(LOOK);
         loop {

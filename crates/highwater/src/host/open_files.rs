@@ -1,19 +1,18 @@
-//! How many files the system lets this process have open, how many connections that makes, and
-//! whether it is enough.
+//! The process's open-file limit, and the connection limits derived from it.
 
 use highwater_connector::{Finding, Severity};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Open files that a server with many clients needs.
+/// Recommended open-file limit for a server with many clients.
 const WANTED: u64 = 20_000;
 
-/// The limit of open files.
+/// The process's limit on open file descriptors.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenFiles(u64);
 
 impl OpenFiles {
-    /// Takes as many as the system allows: a partition keeps three a segment open, a connection
-    /// one, and many systems give a process 1,024 unless it asks.
+    /// Raises the soft limit to the hard limit. Each log segment needs three descriptors and each
+    /// connection one, and many systems default to 1,024.
     pub(crate) fn claim() -> Self {
         let limit = getrlimit(Resource::Nofile);
         let most = Rlimit { current: limit.maximum, maximum: limit.maximum };
@@ -23,18 +22,18 @@ impl OpenFiles {
         Self::granted()
     }
 
-    /// As many as this process may have open now.
+    /// Returns the current soft limit.
     pub(crate) fn granted() -> Self {
         Self(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
     }
 
-    /// The number; the largest there is where there is no limit.
+    /// Returns the limit, or `u64::MAX` if there is none.
     pub(crate) const fn limit(self) -> u64 {
         self.0
     }
 
-    /// At most `wanted` connections, and not more than one part in `parts` of the files, so that
-    /// strangers cannot take what the log needs. `key` is the setting that was wanted.
+    /// Returns `wanted`, capped at 1/`parts` of the open-file limit, so that clients cannot use up
+    /// the descriptors that the log needs. `key` names the setting in the warning.
     pub(crate) fn connections(self, key: &str, wanted: usize, parts: u64) -> usize {
         let most = usize::try_from(self.0 / parts).unwrap_or(usize::MAX).max(1);
         if most < wanted {
@@ -49,7 +48,7 @@ impl OpenFiles {
         wanted.min(most)
     }
 
-    /// Too few of them.
+    /// Returns a warning if the limit is below the recommended value.
     pub(crate) fn few(self) -> Option<Finding> {
         let few = self.0 < WANTED;
         few.then(|| {

@@ -1,5 +1,5 @@
-//! Tells the service manager that started the server how far it is (systemd's sd_notify protocol: one
-//! datagram to the socket that `NOTIFY_SOCKET` names).
+//! Reports the server's state to the service manager, using systemd's sd_notify protocol: one
+//! datagram to the socket named by `NOTIFY_SOCKET`.
 
 use std::ffi::OsString;
 use std::io;
@@ -7,13 +7,13 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// The server is up.
+/// Notification that the server has started.
 pub(crate) const READY: &str = "READY=1";
 
-/// The server was asked to stop.
+/// Notification that the server is shutting down.
 pub(crate) const STOPPING: &str = "STOPPING=1";
 
-/// Says it, if somebody wants to hear it.
+/// Sends a notification. Does nothing if `NOTIFY_SOCKET` is not set.
 pub(crate) fn notify(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&socket, state) {

@@ -1,4 +1,4 @@
-//! Who a request over HTTP comes from, and whether it may: the one check (rule A1) in front of all
+//! Authentication and authorization of HTTP requests: the single check (rule A1) in front of all
 //! handlers.
 
 use std::net::SocketAddr;
@@ -20,22 +20,22 @@ use super::roles::{self, Asked, Target};
 use super::tickets::Tickets;
 use crate::error::http_error;
 
-/// How long the answer to a failed login waits, as with the Kafka listener's default.
+/// Delay before the response to a failed login. Matches the Kafka listener's default.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
-/// Passwords that are hashed at once: each takes milliseconds of a core.
+/// Maximum number of concurrent password hashes. Each takes milliseconds of CPU time.
 const HASHED_AT_ONCE: usize = 2;
 
 const LOGINS: &str = "highwater_http_logins_total";
 
-/// Tells the recorder what the numbers mean.
+/// Registers the description and the initial values of the login counter.
 pub(crate) fn describe_metrics() {
     describe_counter!(
         LOGINS,
         "HTTP requests with credentials, by scheme (basic, bearer, certificate, ticket) and outcome: done, \
          failed, or throttled after too many failures from the same address"
     );
-    // There from the start, so that the first of them is an increase.
+    // Start every series at zero, so that the first login shows as an increase.
     for scheme in ["basic", "bearer", "certificate", "ticket"] {
         for outcome in ["done", "failed", "throttled"] {
             counter!(LOGINS, "scheme" => scheme, "outcome" => outcome).absolute(0);
@@ -43,27 +43,29 @@ pub(crate) fn describe_metrics() {
     }
 }
 
-/// Who a request that is let through comes from.
+/// The identity of an admitted request.
 pub(crate) struct Admitted {
     pub(crate) pass: Pass,
-    /// Where no header of its own says so.
+    /// The user to name when the request is forwarded. Set only if the request has no
+    /// `Authorization` header.
     pub(crate) caller: Option<Caller>,
 }
 
-/// Why a request is not let through.
+/// The reason why a request is rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Denial {
-    /// It does not say who it comes from.
+    /// The request has no credentials.
     NoLogin,
-    /// What it says is wrong. What of it, it is not told.
+    /// The credentials are invalid. The client is not told which part is wrong.
     Failed,
     /// The ticket is unknown, used, expired or for another stream.
     TicketInvalid,
-    /// Too many of its address were wrong.
+    /// Too many logins from the client's address have failed.
     Throttled,
-    /// It says that it comes for somebody else, and its connection is not that of a server.
+    /// The request claims to be forwarded for another user, but its sender is not authenticated as
+    /// a server.
     MaySpeakForNobody,
-    /// Who it is may not do that.
+    /// The authenticated user lacks the permission.
     NotAllowed(String),
 }
 
@@ -147,7 +149,7 @@ impl IntoResponse for Denial {
     }
 }
 
-/// What is looked at of a request.
+/// The parts of a request that the access check uses.
 pub(crate) struct Asking {
     method: Method,
     path: String,
@@ -155,10 +157,10 @@ pub(crate) struct Asking {
     pub(crate) authorization: Option<HeaderValue>,
     /// The visitor for whom the console calls. A client cannot set a request's extensions.
     visitor: Option<Pass>,
-    /// For whom it comes, where it is another server's.
+    /// The header that names the user for whom another server forwards the request.
     behalf: Option<HeaderValue>,
     peer: SocketAddr,
-    /// That of its connection, which TLS has checked.
+    /// The connection's client certificate, already verified by TLS.
     certificate: Option<Certificate>,
     /// The `ticket` parameter of a stream's URL.
     pub(crate) ticket: Option<String>,
@@ -184,7 +186,7 @@ impl Asking {
             authorization: only(request.headers(), &header::AUTHORIZATION),
             visitor: request.extensions().get().cloned(),
             behalf: only(request.headers(), &ON_BEHALF_OF),
-            // None where no socket is: a test.
+            // Only tests have no peer address.
             peer: peer.map_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)), |peer| peer.0),
             certificate: request.extensions().get().cloned(),
             ticket: None,
@@ -195,9 +197,9 @@ impl Asking {
 /// Authenticates and authorizes HTTP requests.
 pub(crate) struct HttpAccess {
     access: Arc<Access>,
-    /// Whom a client certificate stands for.
+    /// Rules that map a client certificate's subject to a user.
     subjects: SubjectRules,
-    /// Users that are servers, which speak for others.
+    /// The users that may forward requests on behalf of others (`worker.forward_users`).
     servers: Vec<String>,
     hashing: Semaphore,
     pub(crate) tickets: Arc<Tickets>,
@@ -209,7 +211,8 @@ impl HttpAccess {
         Self { access, subjects, servers, hashing, tickets: Arc::default() }
     }
 
-    /// Lets a request through, or says why not; with who it comes from where that was asked.
+    /// Authenticates and authorizes a request. Returns its identity, or `None` for a route that
+    /// needs no login.
     pub(crate) async fn admit(&self, request: Asking) -> Result<Option<Admitted>, Denial> {
         if request.asked == Asked::Nothing {
             return Ok(None);
@@ -232,8 +235,8 @@ impl HttpAccess {
         Ok(Some(Admitted { pass, caller: caller(who, &request) }))
     }
 
-    /// Who it comes from. What the header says counts before the connection's certificate: a worker
-    /// hands on the requests of others.
+    /// Authenticates a request. Headers take precedence over the connection's certificate, because
+    /// a worker forwards other users' requests.
     pub(crate) async fn who(&self, request: &Asking) -> Result<Pass, Denial> {
         if let Some((ticket, stream)) = request.ticket.as_deref().zip(request.stream()) {
             let pass = self.tickets.redeem(ticket, stream, Instant::now());
@@ -251,7 +254,8 @@ impl HttpAccess {
         }
     }
 
-    /// For whom another server speaks. Who is a server its certificate says, and nothing else.
+    /// Authenticates a request that another server forwards for the user `name`. Only a client
+    /// certificate can identify the sender as a server.
     fn spoken_for(
         &self,
         name: &HeaderValue,
@@ -303,7 +307,8 @@ impl HttpAccess {
     async fn logged_in(&self, header: &[u8], peer: SocketAddr) -> Result<Pass, Denial> {
         let said = Authorization::parse(header);
         let scheme = said.as_ref().map_or("basic", Authorization::scheme);
-        // Looked at within the turn: who sends many at once has them counted one by one.
+        // Check the throttle while holding the permit, so that concurrent attempts cannot bypass
+        // it.
         let turn = self.hashing.acquire().await;
         let attempts = self.access.attempts();
         if !attempts.may_try(peer.ip(), Instant::now()) {
@@ -332,8 +337,8 @@ impl HttpAccess {
     }
 }
 
-/// Who a request comes from where its connection has said so: whoever brings the request to another
-/// server cannot pass that on.
+/// Returns the user of a request that has no `Authorization` header. A forwarding worker cannot
+/// pass on the connection's identity, so it needs the name.
 fn caller(who: Principal, request: &Asking) -> Option<Caller> {
     match who {
         Principal::User(name) if request.authorization.is_none() => Some(Caller(name.to_string())),
@@ -341,7 +346,8 @@ fn caller(who: Principal, request: &Asking) -> Option<Caller> {
     }
 }
 
-/// The header, where there is one; of several none counts, since each may name another.
+/// Returns a header's value. A repeated header yields an empty, invalid value, because each copy
+/// could name a different user.
 fn only(headers: &HeaderMap, name: &HeaderName) -> Option<HeaderValue> {
     let mut all = headers.get_all(name).iter();
     let first = all.next()?;

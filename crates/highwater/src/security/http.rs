@@ -1,4 +1,4 @@
-//! How the HTTP listener is guarded: its settings, and what is looked at again while the server runs.
+//! Security of the HTTP listener: its settings, and the reloading of its users and TLS files.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use super::listener_tls::{self, Listener, ListenerTls};
 use super::user_store::UserStore;
 use crate::error::CliError;
 
-/// How often the files are looked at.
+/// Interval at which the users file and TLS files are checked for changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) const FORWARD_USERS: &str = "worker.forward_users";
 
 const LOGIN: &str = "Whether HTTP requests must authenticate. users: authentication is required when access.users_file is set. none: no authentication; anyone who can reach the listener has full access. Clients authenticate with a password (Basic), a token (Bearer, from highwater user token) or a client certificate.";
 
-/// The keys of the configuration file.
+/// Returns the configuration keys for the HTTP listener's security.
 pub(crate) fn keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
     let key = ConfigKey::new;
@@ -71,7 +71,8 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// The users that are servers are known by their certificates.
+/// Returns `worker.forward_users`. These users authenticate by certificate, so
+/// `http.tls.client_auth` is required.
 fn servers(config: &Config) -> Result<Vec<String>, Problem> {
     let servers: Vec<String> = config.list(FORWARD_USERS).into_iter().map(str::to_owned).collect();
     if !servers.is_empty() && config.text("http.tls.client_auth") == "none" {
@@ -80,20 +81,20 @@ fn servers(config: &Config) -> Result<Vec<String>, Problem> {
     Ok(servers)
 }
 
-/// How the HTTP listener is guarded.
+/// The security settings of the HTTP listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct HttpSecurity {
     tls: Option<TlsFiles>,
     rules: String,
-    /// Users that are other servers, which bring requests.
+    /// The users as which other servers forward requests.
     servers: Vec<String>,
-    /// Whether requests say who they come from.
+    /// Whether requests must authenticate.
     login: bool,
     pub(crate) has_console: bool,
 }
 
 impl HttpSecurity {
-    /// Reads the settings; else the key that is wrong, and what is.
+    /// Parses the settings. An error names the invalid key.
     pub(crate) fn of(config: &Config, has_users: bool) -> Result<Self, Problem> {
         let login = has_users && config.text("http.login") == "users";
         let tls = listener_tls::files(Listener::Http, config, login)?;
@@ -102,22 +103,23 @@ impl HttpSecurity {
         Ok(Self { tls, rules, servers: servers(config)?, login, has_console })
     }
 
-    /// Whether nobody comes in from another machine without TLS and a login (rule A2).
+    /// Returns true if both TLS and authentication are enabled, as access from other machines
+    /// requires (rule A2).
     pub(crate) const fn is_whole(&self) -> bool {
         self.tls.is_some() && self.login
     }
 
-    /// Whether it has TLS.
+    /// Returns true if TLS is enabled.
     pub(crate) const fn is_secure(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Whether requests have to say who they come from.
+    /// Returns true if requests must authenticate.
     pub(crate) const fn asks(&self) -> bool {
         self.login
     }
 
-    /// What `highwater server --check` says.
+    /// Returns the summary that `highwater server --check` prints.
     pub(crate) fn text(&self) -> String {
         let login = if self.login { "authentication required" } else { "no authentication" };
         match &self.tls {
@@ -126,7 +128,7 @@ impl HttpSecurity {
         }
     }
 
-    /// Reads the files.
+    /// Loads the TLS files.
     pub(crate) fn open(&self, users: &UserStore) -> Result<OpenHttpSecurity, CliError> {
         let load = |files| ListenerTls::load(Listener::Http, files);
         Ok(OpenHttpSecurity {
@@ -137,7 +139,7 @@ impl HttpSecurity {
     }
 }
 
-/// A guard whose files were read.
+/// The HTTP listener's security settings with their files loaded.
 #[derive(Clone)]
 pub(crate) struct OpenHttpSecurity {
     settings: HttpSecurity,
@@ -146,32 +148,32 @@ pub(crate) struct OpenHttpSecurity {
 }
 
 impl OpenHttpSecurity {
-    /// What stands in front of the handlers.
+    /// Returns the access check that runs before every handler.
     pub(crate) fn access(&self) -> HttpAccess {
         let access =
             if self.settings.login { self.users.access() } else { Arc::new(Access::open()) };
-        // The settings parsed them.
+        // The rules were validated when the settings were parsed.
         let rules = SubjectRules::parse(&self.settings.rules).unwrap_or_default();
         HttpAccess::new(access, rules, self.settings.servers.clone())
     }
 
-    /// What stands in front of the connections.
+    /// Returns the TLS configuration for new connections, or `None` without TLS.
     pub(crate) fn tls(&self) -> Option<Arc<ServerTls>> {
         self.tls.as_ref().map(ListenerTls::tls)
     }
 
-    /// Whether a listener with it may be reached from other machines.
+    /// Returns true if the listener may be exposed to other machines.
     pub(crate) const fn is_whole(&self) -> bool {
         self.settings.is_whole()
     }
 
-    /// Looks at the files again and again.
+    /// Reloads the users file and the TLS files whenever they change. Never returns.
     pub(crate) async fn follow(self) {
         let this = Arc::new(self);
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             let guard = Arc::clone(&this);
-            // Files may lie on a disk that takes its time.
+            // The files may be on a slow disk.
             let _ = tokio::task::spawn_blocking(move || guard.look()).await;
         }
     }
@@ -183,7 +185,7 @@ impl OpenHttpSecurity {
         }
     }
 
-    /// What is wrong with the users and the certificate, or will be.
+    /// Returns the doctor's findings about the users file and the certificate.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let tls = self.tls.iter().flat_map(ListenerTls::findings);
         self.users.finding().into_iter().chain(tls).collect()

@@ -1,5 +1,4 @@
-//! How the Kafka listener is guarded: its settings, and the files that are looked at again while
-//! the server runs.
+//! Security of the Kafka listener: its settings, and the reloading of its TLS files.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,10 +12,10 @@ use super::listener_tls::{self, Listener, ListenerTls};
 use super::user_store::UserStore;
 use crate::error::CliError;
 
-/// How often the files are looked at.
+/// Interval at which the TLS files are checked for changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The keys of the configuration file.
+/// Returns the configuration keys for the Kafka listener's security.
 pub(crate) fn keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
     let key = ConfigKey::new;
@@ -103,7 +102,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// How the Kafka listener is guarded.
+/// The security settings of the Kafka listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct KafkaSecurity {
     pub(crate) users_file: Option<PathBuf>,
@@ -117,7 +116,7 @@ pub(crate) struct KafkaSecurity {
 }
 
 impl KafkaSecurity {
-    /// Reads the settings; else the key that is wrong, and what is.
+    /// Parses the settings. An error names the invalid key.
     pub(crate) fn of(config: &Config) -> Result<Self, Problem> {
         let users_file = config.text("access.users_file").trim();
         let users_file = (!users_file.is_empty()).then(|| PathBuf::from(users_file));
@@ -146,12 +145,13 @@ impl KafkaSecurity {
         })
     }
 
-    /// Whether nobody comes in from another machine without TLS and a login (rule A2).
+    /// Returns true if both TLS and authentication are enabled, as access from other machines
+    /// requires (rule A2).
     pub(crate) const fn is_whole(&self) -> bool {
         self.tls.is_some() && self.users_file.is_some()
     }
 
-    /// What `highwater server --check` says.
+    /// Returns the summary that `highwater server --check` prints.
     pub(crate) fn text(&self) -> String {
         let login = match &self.users_file {
             Some(file) => format!("users from {}", file.display()),
@@ -164,7 +164,7 @@ impl KafkaSecurity {
         format!("{tls}, {login}")
     }
 
-    /// Reads the files.
+    /// Loads the TLS files.
     pub(crate) fn open(&self, users: &UserStore) -> Result<OpenKafkaSecurity, CliError> {
         let load = |files| ListenerTls::load(Listener::Kafka, files);
         Ok(OpenKafkaSecurity {
@@ -175,7 +175,7 @@ impl KafkaSecurity {
     }
 }
 
-/// A guard whose files were read.
+/// The Kafka listener's security settings with their files loaded.
 #[derive(Clone)]
 pub(crate) struct OpenKafkaSecurity {
     settings: KafkaSecurity,
@@ -184,12 +184,12 @@ pub(crate) struct OpenKafkaSecurity {
 }
 
 impl OpenKafkaSecurity {
-    /// Guards a listener.
+    /// Applies the users, TLS, SASL and per-address connection limit to a broker's configuration.
     pub(crate) fn put_before(&self, config: &mut BrokerConfig) {
         let settings = &self.settings;
         config.access = self.users.access();
         config.tls = self.tls.as_ref().map(ListenerTls::tls);
-        // The settings parsed them.
+        // The rules were validated when the settings were parsed.
         config.subjects = SubjectRules::parse(&settings.rules).unwrap_or_default();
         config.limits.connections_per_address = settings.connections_per_address;
         config.sasl = SaslSettings {
@@ -200,23 +200,24 @@ impl OpenKafkaSecurity {
         };
     }
 
-    /// Whether a listener with it may be reached from other machines.
+    /// Returns true if the listener may be exposed to other machines.
     pub(crate) const fn is_whole(&self) -> bool {
         self.settings.is_whole()
     }
 
-    /// Looks at the certificate again and again; the users are looked at for all listeners.
+    /// Reloads the TLS files whenever they change. The HTTP listener's task reloads the users file
+    /// for both listeners.
     pub(crate) async fn follow(self) {
         let Some(tls) = self.tls else { return };
         loop {
             let tls = tls.clone();
-            // Files may lie on a disk that takes its time.
+            // The files may be on a slow disk.
             let _ = tokio::task::spawn_blocking(move || tls.look()).await;
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    /// What is wrong with the certificate, or will be.
+    /// Returns the doctor's findings about the certificate.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         self.tls.iter().flat_map(ListenerTls::findings).collect()
     }

@@ -1,4 +1,4 @@
-//! TLS of a listener: its settings, and the certificate that is looked at again while the server runs.
+//! TLS settings of a listener, and the reloading of its certificate.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use metrics::{Unit, describe_gauge, gauge};
 
 use crate::error::CliError;
 
-/// How long before a certificate ends somebody is told.
+/// Time before a certificate expires at which the doctor starts to warn, in seconds.
 const SOON: i64 = 21 * 24 * 60 * 60;
 
-/// A listener that may have TLS: its keys, and what its certificate is called elsewhere.
+/// A listener that can use TLS. Determines the names of its keys, flags and metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Listener {
     Kafka,
@@ -21,7 +21,8 @@ pub(crate) enum Listener {
 }
 
 impl Listener {
-    /// The keys of certificate, key, `client_auth` and `client_ca`.
+    /// Returns the configuration keys for the certificate, private key, `client_auth` and
+    /// `client_ca`.
     const fn keys(self) -> [&'static str; 4] {
         match self {
             Self::Kafka => {
@@ -40,7 +41,7 @@ impl Listener {
         }
     }
 
-    /// Whether its files could not be taken, and when its certificate ends.
+    /// Returns the names of the gauges for a failed reload and for the certificate's expiry time.
     const fn gauges(self) -> [&'static str; 2] {
         match self {
             Self::Kafka => [
@@ -62,7 +63,7 @@ impl Listener {
     }
 }
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the TLS metrics.
 pub(crate) fn describe_metrics() {
     for listener in [Listener::Kafka, Listener::Http] {
         let ([failed, ends], name) = (listener.gauges(), listener.name());
@@ -81,7 +82,7 @@ pub(crate) fn describe_metrics() {
     }
 }
 
-/// The files that the settings name; else the key that is wrong, and what is.
+/// Returns the configured TLS files, or `None` without TLS. An error names the invalid key.
 pub(crate) fn files(
     listener: Listener,
     config: &Config,
@@ -101,7 +102,8 @@ pub(crate) fn files(
     let clients = match (auth, path(ca_key)) {
         ("none", _) => ClientCertificates::Ignored,
         (_, None) => return needs(auth_key, ca_key),
-        // Without users nobody has a right, and with none asked for everybody would have all.
+        // Without a users file, a certificate maps to no user, and every client would have full
+        // access.
         _ if !has_users => return needs(auth_key, "access.users_file"),
         ("optional", Some(ca)) => ClientCertificates::Optional(ca),
         (_, Some(ca)) => ClientCertificates::Required(ca),
@@ -115,7 +117,7 @@ pub(crate) fn principal_rules(config: &Config, key: &str) -> Result<String, Prob
     Ok(config.text(key).to_owned())
 }
 
-/// TLS of a listener, whose files were read.
+/// The loaded TLS configuration of a listener.
 #[derive(Clone)]
 pub(crate) struct ListenerTls {
     listener: Listener,
@@ -123,7 +125,7 @@ pub(crate) struct ListenerTls {
 }
 
 impl ListenerTls {
-    /// Reads the files.
+    /// Loads the certificate, the key and the client CA.
     pub(crate) fn load(listener: Listener, files: TlsFiles) -> Result<Self, CliError> {
         let refused = |error: TlsError| {
             let [cert, key, _, ca] = listener.keys();
@@ -137,7 +139,7 @@ impl ListenerTls {
         Arc::clone(&self.tls)
     }
 
-    /// Looks at the files.
+    /// Reloads the files if they have changed, and updates the gauges.
     pub(crate) fn look(&self) {
         let name = self.listener.name();
         match self.tls.refresh() {
@@ -160,7 +162,7 @@ impl ListenerTls {
         gauge!(ends).set(self.tls.ends() as f64);
     }
 
-    /// What is wrong with it, or will be.
+    /// Returns findings for a failed reload and for an expired or expiring certificate.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let flag = self.listener.flag();
         let fault = self.tls.fault().map(|error| {
@@ -176,7 +178,7 @@ impl ListenerTls {
     }
 }
 
-/// A certificate that ends soon, or has.
+/// Returns a finding if the certificate has expired or expires soon. Times are Unix seconds.
 fn ending(flag: &'static str, ends: i64, now: i64) -> Option<Finding> {
     let left = ends - now;
     let day = jiff::Timestamp::from_second(ends).map(|at| at.to_string()).unwrap_or_default();

@@ -1,28 +1,28 @@
-//! Who may talk to the HTTP listener (rule A3): pure decisions on request headers.
+//! Host and origin checks of the HTTP listener (rule A3), as pure functions of the request headers.
 //!
-//! A browser sends a page's requests to loopback as readily as anywhere else. The `Host` check
-//! defeats DNS rebinding; the `Origin` and `Sec-Fetch-Site` checks defeat cross-site requests and
+//! A browser sends a page's requests to loopback like to any other address. The `Host` check
+//! defeats DNS rebinding. The `Origin` and `Sec-Fetch-Site` checks defeat cross-site requests and
 //! cross-site WebSockets, which no preflight protects.
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, Request, StatusCode, header};
 
-/// Why a request is refused.
+/// The reason why a request is rejected because of its headers or body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
     /// `Host` is neither loopback nor configured.
     Host,
     /// The request comes from another site's page.
     Origin,
-    /// The body is of a type that no endpoint takes.
+    /// No endpoint accepts the body's content type.
     ContentType,
-    /// The body is larger than any endpoint takes.
+    /// The body exceeds the size limit.
     BodyTooLarge,
-    /// The body did not come in time.
+    /// The body was not received within the timeout.
     BodySlow,
-    /// The body ended before its end, or its chunks are no chunks.
+    /// The body is truncated, or its chunked encoding is invalid.
     BodyCut,
-    /// Large bodies of others take all the memory there is for them.
+    /// Other large requests are using all the memory reserved for bodies.
     Busy,
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn origin(text: &str) -> Option<String> {
     is_exact.then(|| format!("{scheme}://{authority}"))
 }
 
-/// Decides on a request.
+/// Checks a request's `Host`, `Origin` and `Content-Type` headers.
 pub(crate) fn check<B>(
     request: &Request<B>,
     opens_stream: bool,
@@ -133,7 +133,7 @@ fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
-/// The host of `HOST[:PORT]`, in lower case and without the brackets of an IPv6 address.
+/// Returns the host of `HOST[:PORT]`, in lower case and without the brackets of an IPv6 address.
 pub(crate) fn host_name(authority: &str) -> Option<String> {
     let authority: Authority = authority.parse().ok()?;
     Some(authority.host().trim_matches(['[', ']']).to_ascii_lowercase())
@@ -159,7 +159,8 @@ fn is_foreign(headers: &HeaderMap, allowed: &[String]) -> bool {
     }
 }
 
-/// An origin is ours when it is exactly the host and port that the request itself names.
+/// Returns true if the origin has exactly the host and port of the request's `Host` header, and
+/// that host is allowed.
 fn is_our_origin(origin: &str, headers: &HeaderMap, allowed: &[String]) -> bool {
     let Some((_, authority)) = origin.split_once("://") else { return false };
     let same = text(headers, header::HOST).is_some_and(|host| host.eq_ignore_ascii_case(authority));

@@ -1,23 +1,23 @@
-//! What each request over HTTP asks of whoever sends it: pure decisions on method and path.
+//! Maps each HTTP method and path to the permission that it requires. No I/O.
 //!
-//! What is not in the table can be looked at by who may see the server, and is for administrators
-//! otherwise, so that a route that is new is closed and not open.
+//! For an unlisted route, reading requires permission to describe the server, and anything else
+//! requires an administrator. A new route is therefore closed by default.
 
 use axum::http::Method;
 use highwater_access::{Operation, Pass, Resource};
 
-/// What a request asks.
+/// The access that a request requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Asked {
-    /// Nothing: whoever reaches the listener is answered.
+    /// No authentication is required.
     Nothing,
     /// A login. The handler checks the grants, because the path does not name the resource.
     Login,
-    /// To be allowed this.
+    /// Permission for this operation on this resource.
     Right(Operation, Target),
 }
 
-/// What it is done to.
+/// The resource that a request acts on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Target {
     Server,
@@ -36,7 +36,7 @@ impl Target {
         }
     }
 
-    /// For people.
+    /// Returns the resource's name for messages.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Server => "the server".to_owned(),
@@ -53,7 +53,8 @@ pub(crate) fn sees_row_data(pass: &Pass) -> bool {
     pass.sight().is_none()
 }
 
-/// What a name stands for that only the body says: a grant for all of them is needed.
+/// Placeholder for a resource name that only the body contains. Such a request needs a grant on all
+/// resources of its kind.
 pub(super) const ANY: &str = "*";
 
 /// Splits a path into its decoded segments. A final slash is ignored.
@@ -62,7 +63,7 @@ pub(super) fn segments(path: &str) -> Vec<String> {
     path.split('/').skip(1).map(decoded).collect()
 }
 
-/// Decides on a request. `upgrade`: it wants a WebSocket.
+/// Returns the access that a request requires. `upgrade` is true for a WebSocket handshake.
 pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
     let segments = segments(path);
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
@@ -72,7 +73,7 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
             return Asked::Nothing;
         }
         ["services", "v2", "stream", name] => stream(method, name, upgrade),
-        // Records come over a WebSocket: nobody gets one elsewhere.
+        // WebSockets carry records, so an upgrade on any other route requires an administrator.
         _ if upgrade => (Operation::ClusterAction, Target::Server),
         // The console identifies its visitor itself, and its REST calls are checked here.
         ["console", ..] if path.starts_with("/console") => return Asked::Nothing,
@@ -116,7 +117,8 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
 
 fn stream(method: &Method, name: &str, upgrade: bool) -> (Operation, Target) {
     let operation = match *method {
-        // The router goes by the method, whatever else a request says.
+        // The router dispatches by method, so an `Upgrade` header must not turn a change into a
+        // read.
         Method::GET if upgrade => Operation::Read,
         Method::GET | Method::HEAD | Method::OPTIONS => Operation::DescribeConfigs,
         Method::POST => Operation::Create,
@@ -126,8 +128,9 @@ fn stream(method: &Method, name: &str, upgrade: bool) -> (Operation, Target) {
     (operation, Target::Stream(name.to_owned()))
 }
 
-/// What is below a connector. To steer it is Alter; its configuration and its position say what is
-/// read, from where, with whose password and what is left out: they are for administrators.
+/// Returns the operation for a route below `/connectors/NAME`. Pausing, resuming, stopping and
+/// restarting need `Alter`. Changing the configuration or offsets is for administrators, because
+/// these decide what is read, from where, with which password, and what is skipped.
 fn connector(method: &Method, rest: &[&str], looks: bool) -> Operation {
     match rest {
         ["config"] if looks => Operation::DescribeConfigs,
@@ -141,7 +144,7 @@ fn connector(method: &Method, rest: &[&str], looks: bool) -> Operation {
     }
 }
 
-/// A segment of a path without its escapes; as it is where they are none.
+/// Percent-decodes a path segment. Returns it unchanged if the escapes are invalid.
 pub(crate) fn decoded(segment: &str) -> String {
     let mut bytes = Vec::with_capacity(segment.len());
     let mut rest = segment.bytes();
@@ -166,7 +169,7 @@ mod tests {
 
     use super::*;
 
-    /// Who may: everybody, view, operate, admin.
+    /// The lowest role that may use a route.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     enum Least {
         Everybody,
@@ -176,7 +179,7 @@ mod tests {
     }
     use Least::{Admin, Everybody, Operate, View};
 
-    /// Every route, and who may at least.
+    /// Every route, with the lowest role that may use it.
     const TABLE: &[(&str, &str, Least)] = &[
         ("GET", "/", View),
         ("GET", "/health", View),
@@ -246,7 +249,7 @@ mod tests {
         ("GET", "/connectors/c/topics", View),
         ("PUT", "/connectors/c/topics/reset", Operate),
         ("OPTIONS", "/connectors/c/offsets", View),
-        // What is unknown, in all its shapes.
+        // Unknown routes, methods and malformed paths.
         ("GET", "/nothing", View),
         ("POST", "/nothing", Admin),
         ("BREW", "/nothing", Admin),

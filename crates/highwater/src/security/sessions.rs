@@ -8,10 +8,11 @@ use highwater_access::{Pass, Token};
 use parking_lot::Mutex;
 use ring::hmac;
 
-/// An open page refreshes itself, so a session is never idle and needs a fixed end.
+/// Fixed lifetime of a session. An open page refreshes itself, so an idle timeout would never
+/// expire.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
-/// A further login ends the user's oldest session.
+/// Maximum number of sessions per user. A further login ends the user's oldest session.
 const MAX_PER_USER: usize = 20;
 
 /// The sessions of this server. They hold no password, and a restart ends them.

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 use highwater_access::{Pass, Token};
 use parking_lot::Mutex;
 
-/// How long a ticket is valid. It appears in a URL, and so in the logs of proxies.
+/// Lifetime of a ticket. It is short because a ticket appears in a URL, and so in proxy logs.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
 
-/// Unused tickets of one user. The limit is per user, so that no user can lock out another.
+/// Maximum number of unused tickets per user. The limit is per user, so that no user can lock out
+/// another.
 pub(crate) const MAX_PER_USER: usize = 10_000;
 
 struct Ticket {

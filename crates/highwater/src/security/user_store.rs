@@ -1,5 +1,4 @@
-//! The one store of users (rule A1), as all listeners of the server have it, and its file, which is
-//! looked at again while the server runs.
+//! The user store that all listeners share (rule A1), and the reloading of the users file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use crate::error::CliError;
 
 const RELOAD_FAILED: &str = "highwater_users_reload_failed";
 
-/// Tells the recorder what the numbers mean.
+/// Registers the description of the reload metric.
 pub(crate) fn describe_metrics() {
     describe_gauge!(
         RELOAD_FAILED,
@@ -21,16 +20,16 @@ pub(crate) fn describe_metrics() {
     );
 }
 
-/// See the module's text. Clones are the same store.
+/// A handle to the server's users. Clones share the same store.
 #[derive(Clone)]
 pub(crate) struct UserStore {
     access: Arc<Access>,
-    /// Why the users are not those of the file as it is now.
+    /// The code and message of the last failed reload. `None` if the loaded users match the file.
     fault: watch::Sender<Option<(&'static str, String)>>,
 }
 
 impl UserStore {
-    /// Reads the file; without one nobody logs in.
+    /// Loads the users file. Without a file, authentication is disabled.
     pub(crate) fn open(file: Option<&Path>) -> Result<Self, CliError> {
         let access = match file {
             None => Access::open(),
@@ -43,7 +42,7 @@ impl UserStore {
         Arc::clone(&self.access)
     }
 
-    /// Looks at the file.
+    /// Reloads the users file if it has changed, and updates the gauge.
     pub(crate) fn look(&self) {
         match self.access.refresh() {
             Ok(false) => {}
@@ -60,7 +59,7 @@ impl UserStore {
         gauge!(RELOAD_FAILED).set(f64::from(u8::from(self.fault.borrow().is_some())));
     }
 
-    /// What is wrong with it.
+    /// Returns a finding if the last reload failed.
     pub(crate) fn finding(&self) -> Option<Finding> {
         let (code, what) = self.fault.borrow().clone()?;
         let remedy = "check the file with highwater user list --users-file FILE";

@@ -1,8 +1,9 @@
-//! `/highwater/v1/backup` and `/highwater/v1/restore`: copies of the log, made by the server one at a time.
+//! `/highwater/v1/backup` and `/highwater/v1/restore`: backup and restore jobs, which the server
+//! runs one at a time.
 //!
-//! The server writes and reads there with its own rights, whoever asks; so it does only below `backup.dir`
-//! (rule A4), and restores from `archive.dir` as well. HTTP knows no login yet: copies are made for who asks
-//! from this machine, wherever the listener lies.
+//! The server accesses files with its own privileges, whoever the caller is. It therefore uses only
+//! paths inside `backup.dir` (rule A4), and for a restore also `archive.dir`. Requests are accepted
+//! only over loopback, whatever the listener's address.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Component, Path, PathBuf};
@@ -22,13 +23,13 @@ use tokio::sync::Mutex;
 use crate::error::{CliError, Exit, http_error};
 use crate::kafka::time_text;
 
-/// Code of what the server may not do for who asks.
+/// Error code for a backup or restore request with a forbidden path or client address.
 const NOT_ALLOWED: &str = "BACKUP_NOT_ALLOWED";
 
-/// What makes copies, and the last one of each kind.
+/// The runner of backup and restore jobs. Remembers the latest job of each kind.
 pub(crate) struct BackupJobs {
     log: Log,
-    /// Below which backups lie.
+    /// The root folder of backups (`backup.dir`).
     backups: Option<PathBuf>,
     archive: Option<PathBuf>,
     jobs: Mutex<Jobs>,
@@ -40,7 +41,7 @@ struct Jobs {
     restore: Option<Job>,
 }
 
-/// A copy that is made or was made.
+/// A running or finished backup or restore.
 #[derive(Clone)]
 struct Job {
     dir: PathBuf,
@@ -48,7 +49,7 @@ struct Job {
     ended: Arc<Ended>,
 }
 
-/// How a job ended, once it has.
+/// A job's result, set when the job ends.
 type Ended = OnceLock<Result<Value, CopyError>>;
 
 /// The body of `POST /highwater/v1/backup`.
@@ -73,7 +74,7 @@ impl BackupJobs {
         Arc::new(Self { log, backups, archive, jobs: Mutex::default() })
     }
 
-    /// The routes.
+    /// Returns the backup and restore routes.
     pub(crate) fn router(self: &Arc<Self>) -> Router {
         Router::new()
             .route("/highwater/v1/backup", get(last_backup).post(backup))
@@ -82,7 +83,7 @@ impl BackupJobs {
             .with_state(Arc::clone(self))
     }
 
-    /// Ends what is under way; what was there before stands.
+    /// Cancels the running job. Data that existed before the job is kept.
     pub(crate) async fn stop(&self) {
         let jobs = self.jobs.lock().await;
         for job in jobs.backup.iter().chain(&jobs.restore) {
@@ -90,7 +91,8 @@ impl BackupJobs {
         }
     }
 
-    /// A folder that the server may use: below one of `roots`, relative to the first.
+    /// Resolves `dir` relative to the first configured root. Rejects a path that is not inside one
+    /// of `roots`.
     fn resolve(&self, dir: &Path, roots: &[Option<&PathBuf>]) -> Result<PathBuf, Box<Response>> {
         let first = roots.iter().copied().flatten().next();
         let Some(first) = first else {
@@ -106,7 +108,7 @@ impl BackupJobs {
         Err(Box::new(not_allowed(&what)))
     }
 
-    /// Begins a job, unless one is under way.
+    /// Starts a job, unless another one is running.
     async fn begin(
         self: &Arc<Self>,
         dir: PathBuf,
@@ -129,7 +131,7 @@ impl BackupJobs {
             if let Err(error) = &ended {
                 tracing::error!(dir = %job.dir.display(), code = error.code(), %error, "backup or restore failed");
             }
-            // It ends once.
+            // Only this task sets the result, so this cannot fail.
             let _ = job.ended.set(ended);
         });
         answer.into_response()
@@ -154,7 +156,7 @@ impl Job {
     }
 }
 
-/// Lets pass what comes from this machine.
+/// Rejects requests that do not arrive over loopback.
 async fn only_from_here(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     request: Request,
@@ -169,7 +171,7 @@ async fn only_from_here(
     http_error(StatusCode::FORBIDDEN, NOT_ALLOWED, &what, remedy)
 }
 
-/// Also where a listener of IPv6 takes IPv4.
+/// Returns true for a loopback address, including an IPv4-mapped one on an IPv6 listener.
 fn is_here(peer: IpAddr) -> bool {
     peer.to_canonical().is_loopback()
 }
@@ -214,7 +216,7 @@ fn last(job: Option<&Job>) -> Response {
     }
 }
 
-/// What a backup has done, in our own JSON.
+/// Formats the result of a backup as JSON.
 pub(crate) fn backed_up(dir: &Path, done: &BackupSummary) -> Value {
     json!({
         "dir": dir,
@@ -226,7 +228,7 @@ pub(crate) fn backed_up(dir: &Path, done: &BackupSummary) -> Value {
     })
 }
 
-/// What was restored, in our own JSON.
+/// Formats the result of a restore as JSON.
 pub(crate) fn restored(done: &Restored) -> Value {
     json!({
         "topics": done.topics,
@@ -235,7 +237,7 @@ pub(crate) fn restored(done: &Restored) -> Value {
     })
 }
 
-/// A copy that failed, in the parts of rule U3.
+/// Converts a backup or restore error into a command error (rule U3).
 pub(crate) fn failed(error: &CopyError) -> CliError {
     let code = error.code();
     CliError::new(exit_of(code), code, error.to_string()).kept(kept(error)).remedy(remedy(error))
@@ -297,7 +299,8 @@ fn remedy(error: &CopyError) -> String {
     }
 }
 
-/// Whether a folder that may not be there yet lies below another, wherever links lead.
+/// Returns true if `dir`, which may not exist yet, is inside `root` after symbolic links are
+/// resolved.
 fn is_below(dir: &Path, root: &Path) -> bool {
     let Ok(root) = root.canonicalize() else { return dir.starts_with(root) && dir != root };
     let there = dir.ancestors().find_map(|part| Some((part, part.canonicalize().ok()?)));

@@ -1,4 +1,4 @@
-//! What a server says once it is up: where everything is, how the log was found, what to try.
+//! The startup banner: the server's addresses, the log's recovery status and commands to try.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -7,17 +7,17 @@ use highwater_log::Opening;
 
 use crate::output;
 
-/// Where the commands look for a server when nobody says otherwise.
+/// The address that commands use without `--url`.
 const DEFAULT_HTTP: &str = "127.0.0.1:8083";
 
-/// Where a server can be reached.
+/// The addresses and listener settings that the banner shows.
 pub(crate) struct Places {
     pub(crate) log: LogPlace,
-    /// HOST:PORT of HTTP.
+    /// The HTTP address, as HOST:PORT.
     pub(crate) http: String,
     /// Whether HTTP has TLS.
     pub(crate) secure: bool,
-    /// Whether requests over HTTP have to say who they come from.
+    /// Whether HTTP requests must authenticate.
     pub(crate) login: bool,
     pub(crate) console: bool,
 }
@@ -28,15 +28,15 @@ impl Places {
     }
 }
 
-/// Where the log is.
+/// The location of the log.
 pub(crate) enum LogPlace {
-    /// In this process.
+    /// The embedded log. `found` describes its state at startup.
     Embedded { data_dir: PathBuf, kafka: SocketAddr, found: String },
-    /// In a cluster, described in words.
+    /// An external Kafka cluster, with its description.
     Cluster(String),
 }
 
-/// The text, for a terminal and for a file alike.
+/// Returns the banner as plain text, suitable for a terminal or a file.
 pub(crate) fn text(Places { log, http, secure, login, console }: &Places) -> String {
     let scheme = if *secure { "https" } else { "http" };
     let mut facts = match log {
@@ -62,12 +62,12 @@ pub(crate) fn text(Places { log, http, secure, login, console }: &Places) -> Str
     )
 }
 
-/// The folder as one can find it from anywhere.
+/// Returns the absolute path of the data folder.
 fn whole(data_dir: &Path) -> String {
     data_dir.canonicalize().unwrap_or_else(|_| data_dir.to_owned()).display().to_string()
 }
 
-/// How the log was found.
+/// Describes the log's state at startup: new, closed cleanly or recovered.
 pub(crate) fn found(opening: &Opening) -> String {
     let left = match (opening.partitions(), opening.unclean()) {
         (0, _) => return "new".to_owned(),
@@ -82,7 +82,7 @@ pub(crate) fn found(opening: &Opening) -> String {
     }
 }
 
-/// Whether all is there, where somebody may ask: after a stop that was not clean, or a damage.
+/// Says whether all records survived. Returns `None` after a clean shutdown without damage.
 fn whole_log(unclean: usize, cut: usize, offline: usize) -> Option<String> {
     match (unclean, cut, offline) {
         (0, 0, 0) => None,
@@ -98,7 +98,7 @@ fn whole_log(unclean: usize, cut: usize, offline: usize) -> Option<String> {
     }
 }
 
-/// Commands that work when pasted.
+/// Returns example commands that can be pasted as they are.
 fn commands(scheme: &str, http: &str) -> String {
     let usual = scheme == "http" && http == DEFAULT_HTTP;
     let at = if usual { String::new() } else { format!(" --url {scheme}://{http}") };
@@ -112,7 +112,7 @@ fn commands(scheme: &str, http: &str) -> String {
     lines.map(|(command, what)| format!("  {command:<width$}   {what}")).join("\n")
 }
 
-/// What the commands need beside.
+/// Returns a hint about the TLS and login flags that the example commands need, if any.
 fn with(secure: bool, login: bool) -> String {
     let trust =
         secure.then_some("--ca-file FILE if this machine does not trust the server's certificate");

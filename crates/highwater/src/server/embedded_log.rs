@@ -21,13 +21,14 @@ use crate::host::OpenFiles;
 use crate::security::{OpenKafkaSecurity, UserStore};
 use crate::settings::Settings;
 
-/// What the log has to close, where the other parts took all the time there was.
+/// Minimum time allowed for closing the log, even if the other components used up the shutdown
+/// timeout.
 const LOG_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Bytes that are set aside for deleting topics and for retention on a full disk.
+/// Disk space reserved so that topic deletion and retention work on a full disk, in bytes.
 const DISK_RESERVE: u64 = 8 << 20;
 
-/// Kafka connections take at most one half of the open files.
+/// Divisor of the open-file limit: Kafka connections get at most half of it.
 const KAFKA_FILES: u64 = 2;
 
 pub(crate) struct EmbeddedLog {
@@ -35,9 +36,10 @@ pub(crate) struct EmbeddedLog {
     pub(crate) guard: OpenKafkaSecurity,
     coordinator: Coordinator,
     broker: Broker,
-    /// Where the server's own parts reach the log, whatever clients are told (rule L9).
+    /// The listener for the server's own components, independent of the advertised address (rule
+    /// L9).
     private: Broker,
-    /// Who we are there: of this start alone.
+    /// Credentials for the private listener, generated at each start.
     own: Security,
 }
 
@@ -55,14 +57,15 @@ impl EmbeddedLog {
         let coordinator = Coordinator::start(&log, settings.coordinators.clone());
         let listening = Self::listen(settings, files, users, &log, &coordinator).await;
         if listening.is_err() {
-            // Else the next start would read everything to its end, and speak of a crash.
+            // Close the log cleanly. Otherwise the next start would run a full recovery and report
+            // a crash.
             coordinator.shutdown().await;
             let _ = blocking(move || log.close()).await;
         }
         listening
     }
 
-    /// The listeners in front of the log.
+    /// Starts the public and private Kafka listeners.
     async fn listen(
         settings: &Settings,
         files: OpenFiles,
@@ -91,17 +94,17 @@ impl EmbeddedLog {
         Ok(Self { log, guard, coordinator, broker, private, own })
     }
 
-    /// Where Kafka clients connect.
+    /// Returns the address of the public Kafka listener.
     pub(crate) fn address(&self) -> SocketAddr {
         self.broker.local_addr()
     }
 
-    /// Where the server's own parts do.
+    /// Returns the private listener's address and credentials, for the server's own components.
     pub(crate) fn bootstrap(&self) -> Bootstrap {
         Bootstrap::new(self.private.local_addr().to_string()).with(self.own.clone())
     }
 
-    /// Its backups and restores.
+    /// Returns a runner of backup and restore jobs for this log.
     pub(crate) fn backups(&self, settings: &Settings) -> Arc<BackupJobs> {
         let archive = settings.archive.as_ref().map(|archive| archive.dir.clone());
         BackupJobs::new(self.log.clone(), settings.backup_dir.clone(), archive)
@@ -127,7 +130,7 @@ impl EmbeddedLog {
 
 async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CliError> {
     let dir = settings.data_dir.clone();
-    // Connector configurations, with their passwords, are in the log: a new folder is ours alone.
+    // The log contains connector passwords, so only the owner may access a new folder.
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir);
     made.map_err(|error| {
         CliError::not_started("DATA_DIR", format!("{}: {error}", dir.display()))
@@ -165,7 +168,8 @@ fn broker_config(settings: &Settings, guard: &OpenKafkaSecurity, files: OpenFile
     }
     config.default_partitions = settings.kafka_default_partitions;
     config.advertise = settings.kafka_advertise.clone().map(|(host, port)| Endpoint { host, port });
-    // The settings refused what was not asked for in so many words (rule A2).
+    // The settings have already rejected a non-loopback address that was not explicitly allowed
+    // (rule A2).
     config.reach = Reach::Anywhere;
     config
 }

@@ -1,4 +1,4 @@
-//! A Kafka cluster that keeps the log in place of the embedded one: reached, described, looked at.
+//! Startup and health checks of an external Kafka cluster that replaces the embedded log.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use super::readiness::Readiness;
 use crate::error::CliError;
 use crate::kafka;
 
-/// Between attempts.
+/// Delay between connection attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Waits until the cluster answers, for as long as it takes. What waiting does not mend ends the
-/// start: a broker that is too old, or does not let us in.
+/// Waits indefinitely until the cluster responds. Fails on an error that retrying cannot fix, such
+/// as an outdated broker or a rejected login.
 pub(crate) async fn reach(bootstrap: &Bootstrap, readiness: &Readiness) -> Result<(), CliError> {
     loop {
         match ask(bootstrap).await {
@@ -28,7 +28,7 @@ pub(crate) async fn reach(bootstrap: &Bootstrap, readiness: &Readiness) -> Resul
     }
 }
 
-/// Whether it is worth waiting.
+/// Returns true if the error may be transient.
 fn passes(error: &KafkaError) -> bool {
     let wrong = matches!(
         error,
@@ -43,7 +43,7 @@ async fn ask(bootstrap: &Bootstrap) -> Result<(), KafkaError> {
     kafka::Cluster::new(bootstrap).admin.check_release().await
 }
 
-/// What an operator should know of it.
+/// Returns an error finding if the cluster is unavailable.
 pub(crate) async fn examine(bootstrap: &Bootstrap) -> Option<Finding> {
     let error = ask(bootstrap).await.err()?;
     let failure = kafka::failure(&error);

@@ -9,7 +9,8 @@ use jiff::Timestamp;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// A failed attempt to create a partition or a segment can leave some inodes free.
+/// Free-inode count below which the volume counts as out of inodes. A failed attempt to create a
+/// partition or a segment can leave some inodes free.
 const FEW_INODES: u64 = 8;
 
 const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS` (it frees whole segments, so MS may have to be small), delete \

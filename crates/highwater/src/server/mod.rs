@@ -47,15 +47,15 @@ use shutdown::{StopSignals, Stopping};
 use telemetry::log_levels::LogLevels;
 use telemetry::{gauges, logging};
 
-/// How long HTTP connections may take to end once the streams on them were closed.
+/// Time allowed for HTTP connections to finish at shutdown, after their streams have been closed.
 const HTTP_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Code of an HTTP address that cannot be listened on.
+/// Error code for an HTTP address that cannot be bound.
 pub(crate) const HTTP_ADDRESS: &str = "HTTP_ADDRESS";
 
-/// HTTP connections take at most a tenth of the open files.
+/// Divisor of the open-file limit: HTTP connections get at most a tenth of it.
 const HTTP_FILES: u64 = 10;
-/// Those of streams a quarter.
+/// Divisor of the open-file limit: stream connections get at most a quarter of it.
 const STREAM_FILES: u64 = 4;
 
 pub(crate) async fn run(flags: &ServerFlags, plugins: Plugins) -> Result<(), CliError> {
@@ -97,7 +97,7 @@ async fn serve(
 ) -> Result<(), CliError> {
     let log_levels = logging::start(settings)?;
     let files = OpenFiles::claim();
-    // Before anyone is told that the server is up, and may ask it to stop.
+    // Install the handlers before announcing readiness, because a stop signal may follow at once.
     let mut asked = StopSignals::catch()?;
     let server = tokio::select! {
         server = Server::start(settings, plugins, log_levels, files) => server?,
@@ -125,11 +125,11 @@ async fn serve(
 
 /// A running server.
 struct Server {
-    /// The log, where a cluster does not keep it.
+    /// The embedded log. `None` with an external Kafka cluster.
     embedded: Option<EmbeddedLog>,
     worker: Worker,
     streams: Streams,
-    /// Backups, of an embedded log.
+    /// The backup jobs. `None` with an external Kafka cluster.
     backups: Option<Arc<BackupJobs>>,
     gate: Arc<Gate>,
     http_address: SocketAddr,
@@ -150,7 +150,7 @@ impl Server {
         let guard = settings.http_security.open(&users)?;
         let listener = listen_http(settings.http_listen).await?;
         let http_address = listener.local_addr()?;
-        // HTTP comes first, so that whoever asks meanwhile is told how far the start has come.
+        // Start HTTP first, so that requests during startup receive a progress report.
         let gate = Arc::new(Gate::new());
         let allowed = settings.allowed.clone();
         let router =
@@ -257,7 +257,7 @@ fn console(settings: &Settings) -> Option<ConsoleSetup> {
     Some(ConsoleSetup { sessions, is_secure: settings.http_security.is_secure() })
 }
 
-/// Tells commands where Kafka clients connect.
+/// Returns the route that tells commands the Kafka bootstrap address.
 fn kafka_route(settings: &Settings, embedded: Option<&EmbeddedLog>) -> axum::Router {
     let advertised =
         settings.kafka_advertise.as_ref().map(|(host, port)| match host.contains(':') {
@@ -305,7 +305,8 @@ async fn start_worker(
     })
 }
 
-/// Two kinds of workers would run the same connectors.
+/// Returns the error for a group that Kafka Connect workers already use. Both kinds of worker would
+/// run the same connectors.
 fn group_taken(group: &str, error: &WorkerError) -> CliError {
     CliError::new(Exit::Refused, "WORKER_GROUP_TAKEN", error.to_string())
         .kept("everything: no connector was started and none was changed")
@@ -315,7 +316,8 @@ fn group_taken(group: &str, error: &WorkerError) -> CliError {
         ))
 }
 
-/// A log that does not let us in, or does not allow it, says so under a code of its own.
+/// Converts a Kafka authentication or authorization failure into an error with its own code.
+/// Returns `None` for other errors.
 fn lasting(error: &KafkaError) -> Option<CliError> {
     let denied = matches!(error, KafkaError::Authentication { .. }) || kafka::is_denied(error);
     denied.then(|| kafka::failure(error))

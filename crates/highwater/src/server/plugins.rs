@@ -16,10 +16,10 @@ use highwater_worker::Plugin;
 
 use crate::settings::Settings;
 
-/// The connectors of a server, given where files may lie.
+/// A function that returns a server's connectors, given the folders that they may access.
 pub type Plugins = fn(AllowedPaths) -> Vec<Plugin>;
 
-/// The connectors of this release: one line a system and direction.
+/// Returns the built-in connectors, one entry for each system and direction.
 pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
     let instances = Instances::new(allowed.clone());
     vec![

@@ -1,4 +1,4 @@
-//! Whether the server is ready, part by part, and if not why (rule U4).
+//! Readiness of the server and of each component, with the reason if one is not ready (rule U4).
 
 use std::sync::Arc;
 
@@ -10,45 +10,45 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-/// How far a server has come, in the order in which it starts.
+/// The lifecycle phases of a server, in order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
     /// The log is being opened.
     Log,
     /// The Kafka listeners are being opened.
     Kafka,
-    /// The worker reads its topics.
+    /// The worker is reading its state topics.
     Worker,
-    /// The streams read theirs.
+    /// The streams are reading their definitions topic.
     Streams,
-    /// Everything runs.
+    /// All components are running.
     Ready,
     /// The server was asked to stop.
     Stopping,
 }
 
-/// What is known of the phase that a server is in. Clones share it.
+/// The server's current phase and its progress. Clones share the state.
 #[derive(Clone, Debug)]
 pub(crate) struct Readiness {
     phase: watch::Sender<Phase>,
     opening: Arc<Opening>,
-    /// What keeps a cluster that holds the log from being used; none with the embedded log.
+    /// The latest reason for waiting on the external Kafka cluster. `None` with the embedded log.
     cluster: Arc<Mutex<Option<String>>>,
 }
 
 impl Readiness {
-    /// Of a server that has just begun to start.
+    /// Returns the state of a server in the first startup phase.
     pub(crate) fn new() -> Self {
         let phase = watch::Sender::new(Phase::Log);
         Self { phase, opening: Arc::default(), cluster: Arc::default() }
     }
 
-    /// Counts how far the log has come.
+    /// Returns the progress counters that opening the log updates.
     pub(crate) fn opening(&self) -> Arc<Opening> {
         Arc::clone(&self.opening)
     }
 
-    /// The log is kept by a cluster, which is waited for: `why`.
+    /// Records that startup is waiting for the external Kafka cluster, for the reason `why`.
     pub(crate) fn wait_for(&self, why: String) {
         *self.cluster.lock() = Some(why);
         self.enter(Phase::Kafka);
@@ -62,7 +62,7 @@ impl Readiness {
         *self.phase.borrow()
     }
 
-    /// One sentence about the whole.
+    /// Returns one sentence about the server's state.
     pub(crate) fn what(&self) -> String {
         match self.phase() {
             Phase::Ready => "the server is ready".to_owned(),
@@ -98,8 +98,8 @@ impl Readiness {
         self.refusal()
     }
 
-    /// Answers whatever is asked of a server that is not ready. The members are those of Kafka
-    /// Connect's health check (KIP-1017), of its errors, and of rule U3.
+    /// Returns the 503 response of a server that is not ready. It has the fields of Kafka Connect's
+    /// health check (KIP-1017), of Connect's errors and of rule U3.
     pub(crate) fn refusal(&self) -> Response {
         let stopping = self.phase() == Phase::Stopping;
         let (status, code, remedy) = if stopping {
@@ -124,7 +124,7 @@ impl Readiness {
     }
 }
 
-/// One part of the server.
+/// The readiness of one server component.
 #[derive(PartialEq, Eq, Debug)]
 struct Part {
     name: &'static str,
@@ -138,7 +138,7 @@ impl Part {
     }
 }
 
-/// How far the embedded log is.
+/// Describes the progress of opening the embedded log.
 fn log_text(phase: Phase, opened: usize, partitions: usize) -> String {
     match (phase, partitions) {
         (Phase::Log, 0) => "reading the data folder".to_owned(),
@@ -147,7 +147,7 @@ fn log_text(phase: Phase, opened: usize, partitions: usize) -> String {
     }
 }
 
-/// All parts, in the order in which they start.
+/// Returns the readiness of all components, in startup order.
 fn parts(phase: Phase, log: &str, reaching: &str, reached: &str) -> [Part; 4] {
     let part = |name, own: Phase, waits: &str, at_it: &str, done: &str| {
         let what = match phase {

@@ -1,4 +1,4 @@
-//! Stopping within a bound: each part has until the same moment, and one that hangs is named.
+//! Shutdown with a timeout. All components share one deadline, and any that miss it are reported.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::{CliError, Exit};
 
-/// What asks a server to stop: SIGTERM, SIGINT.
+/// Handlers for the signals that stop a server: SIGTERM and SIGINT.
 pub(crate) struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl StopSignals {
-    /// From here on the signals no longer end the process by themselves.
+    /// Installs the handlers. From then on, these signals no longer terminate the process.
     pub(crate) fn catch() -> std::io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -22,7 +22,7 @@ impl StopSignals {
         })
     }
 
-    /// Waits for the next one.
+    /// Waits for the next SIGTERM or SIGINT.
     pub(crate) async fn next(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
@@ -31,10 +31,10 @@ impl StopSignals {
     }
 }
 
-/// What each part has, also where those before it took all the time there was.
+/// Minimum time that each component gets, even if earlier ones used up the timeout.
 const LEAST: Duration = Duration::from_secs(1);
 
-/// A stop that is under way.
+/// A shutdown in progress.
 pub(crate) struct Stopping {
     bound: Duration,
     until: Instant,
@@ -42,14 +42,14 @@ pub(crate) struct Stopping {
 }
 
 impl Stopping {
-    /// Every part has until `bound` from now.
+    /// Begins a shutdown whose deadline is `bound` from now.
     pub(crate) fn within(bound: Duration) -> Self {
         Self { bound, until: Instant::now() + bound, late: Vec::new() }
     }
 
-    /// Waits for a part to end.
+    /// Waits for a component to stop, and records its name if it misses the deadline.
     pub(crate) async fn part(&mut self, name: &'static str, ended: impl Future<Output = ()>) {
-        // One that hangs must not make the ones behind it look as if they did.
+        // A component that hangs must not cause later ones to be reported as late.
         let until = self.until.max(Instant::now() + LEAST);
         if timeout_at(until, ended).await.is_err() {
             tracing::warn!(part = name, bound = ?self.bound, "a component did not stop before the timeout; \
@@ -58,15 +58,15 @@ impl Stopping {
         }
     }
 
-    /// Gives what comes next `grace` more where the others took it all.
+    /// Moves the deadline to at least `grace` from now.
     pub(crate) fn extend(&mut self, grace: Duration) {
         self.until = self.until.max(Instant::now() + grace);
     }
 
-    /// How it went.
+    /// Returns the result of the shutdown.
     ///
     /// # Errors
-    /// Names the parts that did not end.
+    /// Fails if any component did not stop in time, and names those components.
     pub(crate) fn done(self) -> Result<(), CliError> {
         if self.late.is_empty() {
             return Ok(());
@@ -84,7 +84,7 @@ impl Stopping {
     }
 }
 
-/// Somebody asked twice.
+/// Returns the error for a shutdown that a second signal interrupted.
 pub(crate) fn at_once() -> CliError {
     CliError::new(Exit::Failed, "SHUTDOWN_AT_ONCE", "a second signal interrupted the shutdown")
         .kept("all acknowledged records are on disk")

@@ -27,18 +27,19 @@ use crate::record_text;
 const DEFAULT_RECORDS: usize = 50;
 const MAX_RECORDS: usize = 500;
 
-/// The keys, values and headers of one answer share this many bytes. Longer ones are truncated.
+/// Byte budget for the keys, values and headers of one response. Longer ones are truncated.
 const MAX_BYTES: usize = 1 << 20;
 
-/// The JSON around one header, so that empty headers count too.
+/// Bytes charged for the JSON around one header, so that empty headers count too.
 const HEADER_OVERHEAD: usize = 24;
 
 const FETCH_BYTES: u32 = 1 << 20;
 
-/// A request reads for this long, and then reports where to continue.
+/// Time limit for reading in one request. The response then reports the offset at which to
+/// continue.
 const READ_BUDGET: Duration = Duration::from_secs(3);
 
-/// Searches take turns, so that they cannot occupy every core.
+/// Maximum number of concurrent searches, so that they cannot occupy every core.
 const SEARCHES_AT_ONCE: usize = 1;
 
 struct Topics {
@@ -90,7 +91,7 @@ async fn list(
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Selection {
-    /// The default is the first partition that has records.
+    /// The partition to read. The default is the first partition that has records.
     partition: Option<i32>,
     /// The first offset. The default is the start for a search, and otherwise near the end.
     from: Option<i64>,

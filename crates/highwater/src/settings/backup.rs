@@ -9,7 +9,7 @@ const ARCHIVE_DIR: &str = "Folder to which closed segments of topics with highwa
 const ARCHIVE_BY_DEFAULT: &str = "Whether topics that do not set highwater.archive are archived. Compacted topics are never archived.";
 const BACKUP_DIR: &str = "Folder in which the server writes backups and from which it restores topics, on HTTP requests from this machine only. Must be separate from the data folder. Empty: disabled; the data folder of a stopped server can still be backed up.";
 
-/// Their keys.
+/// Returns the configuration keys for the archive and backups.
 pub(crate) fn keys() -> Vec<ConfigKey> {
     use Importance::{Low, Medium};
     let key = ConfigKey::new;
@@ -37,12 +37,12 @@ pub(crate) fn folder(config: &Config, key: &str) -> Result<Option<PathBuf>, Prob
     Ok(Some(absolute(text)))
 }
 
-/// Refuses a folder that lies in the data folder, or the other way round.
+/// Rejects a folder that is inside the data folder or contains it.
 pub(crate) fn apart(key: &str, text: &str, config: &Config) -> Result<(), Problem> {
     apart_from(key, text, config.text("data_dir"), "the data folder")
 }
 
-/// Refuses a folder that lies in another, or the other way round.
+/// Rejects a folder that is inside `other` or contains it. `name` describes `other` in the error.
 pub(crate) fn apart_from(key: &str, text: &str, other: &str, name: &str) -> Result<(), Problem> {
     let (dir, other) = (absolute(text), absolute(other));
     if !dir.starts_with(&other) && !other.starts_with(&dir) {

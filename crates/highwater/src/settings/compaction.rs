@@ -37,7 +37,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 pub(crate) fn config(config: &Config) -> CompactionConfig {
     CompactionConfig {
         interval: config.millis(INTERVAL),
-        // The definition bounds it.
+        // The key's definition limits the range.
         buffer_bytes: usize::try_from(config.int(BUFFER)).unwrap_or(usize::MAX),
         bytes_per_second: u64::try_from(config.int(RATE)).ok().filter(|rate| *rate > 0),
     }

@@ -1,4 +1,4 @@
-//! The settings of groups, their offsets and transactions: those that operators of Kafka set.
+//! Settings of the group and transaction coordinators, equivalent to Kafka's broker settings.
 
 use highwater_broker::CoordinatorConfig;
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
@@ -12,13 +12,13 @@ const METADATA: &str = "kafka.offsets.metadata_max_bytes";
 const LONGEST_TRANSACTION: &str = "kafka.transactions.max_timeout_ms";
 const ID_EXPIRATION: &str = "kafka.transactions.id_expiration_ms";
 
-/// The longest time that Kafka's protocol can say.
+/// The largest duration that the Kafka protocol can express.
 const MOST: i64 = i32::MAX as i64;
 
-/// A text in the coordinators' topics has at most so many bytes.
+/// Maximum length of a string in the coordinators' topics, in bytes.
 const LONGEST_TEXT: i64 = i16::MAX as i64;
 
-/// Their keys.
+/// Returns the configuration keys for groups, offsets and transactions.
 pub(crate) fn keys() -> Vec<ConfigKey> {
     let key = |name, min, max, default, what| {
         ConfigKey::new(name, KeyType::Int { min, max }, Some(default), Importance::Low, what)
@@ -83,9 +83,9 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// No session fits between bounds that have changed places.
+/// Builds the coordinators' configuration. Rejects a minimum session timeout above the maximum.
 pub(crate) fn config(config: &Config) -> Result<CoordinatorConfig, Problem> {
-    // The definition bounds the numbers.
+    // The keys' definitions limit the ranges.
     let number = |key| i32::try_from(config.int(key)).unwrap_or(i32::MAX);
     let count = |key| usize::try_from(config.int(key)).unwrap_or(usize::MAX);
     let mut coordinators = CoordinatorConfig::default();

@@ -1,4 +1,4 @@
-//! The settings of a server that shares its connectors with others of one Kafka cluster.
+//! Settings of a server that shares connectors with other servers on the same Kafka cluster.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -44,7 +44,7 @@ const STATUS_TEXT: &str =
 const BOOTSTRAP: &str = "Brokers of an Apache Kafka cluster that stores the log, as HOST:PORT, separated by commas. Empty: the embedded log. When set, these keys are rejected unless they have their default value: data_dir, log.*, access.* except access.users_file (for HTTP), archive.*, backup.*, and the other kafka.* keys except kafka.config. Flag --kafka.";
 const CONFIG: &str = "File of client settings for kafka.bootstrap, with the property names of Kafka's Java clients or of librdkafka: security.protocol, sasl.*, ssl.*. Flag --kafka-config.";
 
-/// The keys of the configuration file.
+/// Returns the configuration keys for a group of servers.
 pub(crate) fn keys() -> Vec<ConfigKey> {
     use Importance::{Low, Medium};
     let key = |name, key_type, default, importance, text| {
@@ -76,18 +76,18 @@ pub(crate) fn cluster_keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// Whether a key is for servers on a cluster alone.
+/// Returns true if a key applies only to servers on an external Kafka cluster.
 pub(crate) fn is_of_cluster(key: &str) -> bool {
     KEYS.contains(&key)
 }
 
-/// What is set of it.
+/// The parsed settings for a group of servers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DistributedSettings {
     url: Option<String>,
     /// The scheme of this server's HTTP listener.
     scheme: &'static str,
-    /// How the others are called.
+    /// TLS settings for requests to the other servers.
     tls: ClientTls,
     session_timeout: Duration,
     heartbeat_interval: Duration,
@@ -98,10 +98,10 @@ pub(crate) struct DistributedSettings {
 }
 
 impl DistributedSettings {
-    /// Reads a checked configuration.
+    /// Reads the settings from a parsed configuration.
     ///
     /// # Errors
-    /// The first thing that does not fit.
+    /// Returns the first invalid setting.
     pub(crate) fn of(config: &Config) -> Result<Self, Problem> {
         let topic = |key| config.text(key).trim().to_owned();
         let settings = Self {
@@ -131,27 +131,28 @@ impl DistributedSettings {
         Ok(settings)
     }
 
-    /// The topics of configurations, offsets and statuses.
+    /// Returns the configs, offsets and status topics.
     pub(crate) fn topics(&self) -> [&str; 3] {
         [&self.configs_topic, &self.offsets_topic, &self.status_topic].map(String::as_str)
     }
 
-    /// The host under which other servers reach this one.
+    /// Returns the host at which the other servers reach this one, if it is configured.
     pub(crate) fn host(&self) -> Option<String> {
         origin_check::host_name(authority(self.url.as_deref()?))
     }
 
-    /// Tries the files with which the others are called.
+    /// Checks that the TLS files for forwarding requests can be loaded.
     pub(crate) fn check_files(&self) -> Result<(), CliError> {
         let refused = |why| {
             CliError::not_started("WORKER_TLS_FILE", why)
                 .remedy(format!("correct {CA}, {CERT} or {KEY}"))
         };
-        // What the system trusts is no file of these.
+        // The default uses the system's trust store, so there is no file to check.
         if self.tls == ClientTls::default() { Ok(()) } else { self.tls.check().map_err(refused) }
     }
 
-    /// Tells the worker of a cluster, which listens at `http`.
+    /// Applies the settings to the worker's configuration. `http` is the listener address, used if
+    /// no URL is advertised.
     pub(crate) fn apply(&self, config: &mut WorkerConfig, http: SocketAddr) {
         let url = self.url.clone().unwrap_or_else(|| format!("{}://{http}", self.scheme));
         authority(&url).clone_into(&mut config.worker_id);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-/// Flags of `highwater server`; each wins over the configuration file.
+/// Flags of `highwater server`. Each overrides the configuration file.
 #[derive(Debug, Args, Default)]
 pub(crate) struct ServerFlags {
     /// Configuration file (TOML); docs/reference/configuration.md lists the keys.
@@ -86,7 +86,7 @@ pub(crate) fn socket_address(text: &str) -> Result<SocketAddr, String> {
     addresses.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| expected.to_owned())
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum LogFormat {
     /// Human-readable text.
@@ -96,7 +96,7 @@ pub(crate) enum LogFormat {
 }
 
 impl ServerFlags {
-    /// The flags that were given, as the keys of the configuration file that they stand for.
+    /// Returns the given flags as keys and values of the configuration file.
     pub(crate) fn values(&self) -> Vec<(String, String)> {
         let text = |value: &Option<SocketAddr>| value.map(|value| value.to_string());
         let path =

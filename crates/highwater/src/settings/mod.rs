@@ -33,11 +33,11 @@ use crate::{kafka, output};
 use distributed::DistributedSettings;
 use worker::WorkerSettings;
 
-/// What the server runs with.
+/// The validated settings of a server.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
-    /// The cluster that keeps the log; none where the embedded log does.
+    /// The external Kafka cluster that stores the log. `None` with the embedded log.
     pub(crate) apache: Option<Bootstrap>,
     pub(crate) kafka_listen: SocketAddr,
     pub(crate) kafka_advertise: Option<(String, u16)>,
@@ -48,20 +48,20 @@ pub(crate) struct Settings {
     pub(crate) http_security: HttpSecurity,
     pub(crate) http_listen: SocketAddr,
     pub(crate) http_max_connections: usize,
-    /// HOST[:PORT] under which HTTP is reached, where it is not the listener.
+    /// The advertised HTTP address, as `HOST[:PORT]`. `None` means the listener's address.
     pub(crate) http_advertise: Option<String>,
     pub(crate) allowed: Allowed,
     pub(crate) disk_quota: DiskQuota,
     pub(crate) producer_id_expiration: Duration,
     pub(crate) retention_interval: Duration,
-    /// Where closed segments are kept before they are removed.
+    /// The archive to which closed segments are copied before deletion.
     pub(crate) archive: Option<ArchiveConfig>,
-    /// Below which the server writes backups.
+    /// The folder inside which the server writes backups.
     pub(crate) backup_dir: Option<PathBuf>,
     pub(crate) compaction: CompactionConfig,
     pub(crate) coordinators: CoordinatorConfig,
     pub(crate) offset_flush_interval: Duration,
-    /// Folders below which connectors may open files.
+    /// Folders inside which connectors may open files.
     pub(crate) allowed_paths: Vec<PathBuf>,
     pub(crate) allowed_urls: AllowedUrls,
     pub(crate) exactly_once: ExactlyOnceSupport,
@@ -79,18 +79,19 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The users, for all listeners.
+    /// Opens the user store that all listeners share.
     pub(crate) fn users(&self) -> Result<UserStore, CliError> {
         UserStore::open(self.kafka_security.users_file.as_deref())
     }
 
-    /// Where connectors may open files.
+    /// Returns the folders in which connectors may open files.
     pub(crate) fn allowed_paths(&self) -> AllowedPaths {
         AllowedPaths::new(ALLOWED_PATHS, self.allowed_paths.clone())
     }
 
-    /// HOST:PORT under which clients reach HTTP that listens at `address`. What a listener on loopback
-    /// without TLS advertises is the address of who stands before it.
+    /// Returns the HOST:PORT at which clients reach the HTTP listener bound to `address`. Ignores
+    /// `http.advertise` for a loopback listener without TLS, because it then names a proxy in front
+    /// of the server.
     pub(crate) fn reached_at(&self, address: SocketAddr) -> String {
         let is_before = !address.ip().is_loopback() || self.http_security.is_secure();
         match self.http_advertise.as_ref().filter(|_| is_before) {
@@ -100,7 +101,7 @@ impl Settings {
         }
     }
 
-    /// What `highwater server --check` says.
+    /// Returns the summary that `highwater server --check` prints.
     pub(crate) fn text(&self) -> String {
         let advertised = |host: &Option<(String, u16)>| match host {
             Some((host, port)) => format!(", advertised as {host}:{port}"),
@@ -154,7 +155,7 @@ fn listed(names: &[String]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
-/// Whether HOST[:PORT] has a port; the colons of an IPv6 address stand in brackets.
+/// Returns true if `HOST[:PORT]` has a port. The colons of an IPv6 address are inside brackets.
 fn has_port(host: &str) -> bool {
     host.rsplit(']').next().is_some_and(|end| end.contains(':'))
 }
@@ -163,7 +164,7 @@ fn folder(dir: Option<&PathBuf>) -> String {
     dir.map_or_else(|| "none".to_owned(), |dir| dir.display().to_string())
 }
 
-/// Keys of the file with a table in front, such as `kafka.listen`, and their values.
+/// The configuration file's values by dotted key, such as `kafka.listen`.
 type Values = BTreeMap<String, String>;
 
 const DATA_DIR: &str = "Data folder of the log. Created if missing. Only one server can use it at a time. Flag --data-dir.";
@@ -174,7 +175,7 @@ const HTTP_CONNECTIONS: &str = "Maximum number of HTTP connections, excluding We
 const STREAM_CONNECTIONS: &str =
     "Maximum number of data stream connections, capped at a quarter of the open file limit.";
 const PRODUCER_EXPIRATION: &str = "How long a partition retains the state of an idle producer to deduplicate its retries, in milliseconds. A producer with an open transaction never expires. Kafka's producer.id.expiration.ms.";
-/// Key of the folders below which connectors may open files (rule A4).
+/// Key that lists the folders inside which connectors may open files (rule A4).
 pub(crate) const ALLOWED_PATHS: &str = "worker.allowed_paths";
 const ALLOWED_PATHS_TEXT: &str = "Folders that file connectors may read and write, and that references such as ${file:PATH:KEY} may point into, after symbolic links are resolved. Anyone who can create connectors gets the server user's access to these folders, so never list a folder that contains the server's data, configuration or keys. Empty: connectors cannot open any file.";
 const ALLOWED_URLS_TEXT: &str = "URLs that HTTP sinks may post to, such as https://app.example.com/hooks. An entry allows the URLs with its scheme, host and port whose path begins with its path segments. Anyone who can create connectors can send requests to them from this server. Empty: none.";
@@ -182,7 +183,7 @@ const MILLIS: KeyType = KeyType::Int { min: 1, max: i64::MAX };
 const CONNECTIONS: KeyType = KeyType::Int { min: 1, max: 1_000_000 };
 const PARTITIONS: KeyType = KeyType::Int { min: 1, max: highwater_log::MAX_PARTITIONS as i64 };
 
-/// The keys of the configuration file, in the order of the reference.
+/// Returns the definition of all server keys, in the order of the reference page.
 pub(crate) fn definition() -> ConfigDef {
     let mut keys = keys();
     keys.extend(keys_of_parts());
@@ -340,7 +341,8 @@ fn keys_of_parts() -> Vec<ConfigKey> {
     ]
 }
 
-/// A connector that may write into the data folder could rewrite the log.
+/// Reads the allowed paths. Rejects any that overlap the data folder, because a connector could
+/// then rewrite the log.
 fn allowed_paths(config: &Config) -> Result<Vec<PathBuf>, Problem> {
     let paths: Vec<PathBuf> =
         config.list(ALLOWED_PATHS).into_iter().map(files::expand_home).collect();
@@ -350,7 +352,7 @@ fn allowed_paths(config: &Config) -> Result<Vec<PathBuf>, Problem> {
     Ok(paths)
 }
 
-/// Reads the file, if one is named, and lays the flags over it.
+/// Reads the configuration file, if one is given, and applies the flags on top of it.
 pub(crate) fn load(flags: &ServerFlags) -> Result<Settings, CliError> {
     let Some(path) = &flags.config else { return settings(flags, Values::new(), "the flags") };
     let text = std::fs::File::open(files::expand_home(path)).and_then(files::read_text);
@@ -462,7 +464,7 @@ fn is_default(definition: &ConfigDef, name: &str, value: &str) -> bool {
     definition.keys().iter().any(|key| key.name == name && key.default == Some(value))
 }
 
-/// A name that transactional ids can begin with.
+/// Reads `worker.group_id`, which must be usable as a prefix of transactional ids.
 fn worker_group(config: &Config) -> Result<String, Problem> {
     const KEY: &str = "worker.group_id";
     let name = config.text(KEY);
@@ -473,7 +475,8 @@ fn worker_group(config: &Config) -> Result<String, Problem> {
     Ok(name.to_owned())
 }
 
-/// The cluster that keeps the log. What only the embedded log has is refused by name beside it.
+/// Returns the external Kafka cluster, if one is configured. Rejects embedded-log keys with a
+/// cluster, and cluster keys without one.
 fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CliError> {
     let given = |key: &str| values.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
     let Some(addresses) = given("kafka.bootstrap") else {
@@ -506,14 +509,14 @@ fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CliError> {
         .map_err(|failure| failure.kept("nothing was started"))
 }
 
-/// Whether a key is for the embedded log alone.
+/// Returns true if a key applies only to the embedded log.
 fn is_embedded(key: &str) -> bool {
     const TABLES: [&str; 3] = ["log.", "archive.", "backup."];
     let of_kafka = key.starts_with("kafka.") && key != "kafka.bootstrap" && key != "kafka.config";
     key == "data_dir" || of_kafka || TABLES.iter().any(|table| key.starts_with(table))
 }
 
-/// The definition bounds the number.
+/// Reads a connection limit. The key's definition limits the range.
 fn connections(config: &Config, key: &str) -> usize {
     usize::try_from(config.int(key)).unwrap_or(usize::MAX)
 }
@@ -523,8 +526,8 @@ fn address(config: &Config, key: &str) -> Result<SocketAddr, Problem> {
     socket_address(text).map_err(|cause| Problem::new(key, format!("is {text:?}: {cause}")))
 }
 
-/// A level, or levels by part of the program. A bare word that is no level would be taken for the
-/// name of a part, and everything else be silent.
+/// Reads and validates `logging.level`. Rejects a bare word that is not a level, because the filter
+/// would treat it as a module name and silence everything else.
 fn log_level(config: &Config) -> Result<String, Problem> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     let level = config.text("logging.level");
@@ -549,7 +552,7 @@ fn disk_quota(config: &Config) -> Result<DiskQuota, Problem> {
     })
 }
 
-/// Two listeners cannot share an address.
+/// Rejects the same address for both listeners.
 fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), CliError> {
     if kafka.port() != 0 && kafka == http {
         return Err(invalid(&format!("--kafka-listen and --http-listen are both {kafka}"))
@@ -568,7 +571,8 @@ fn invalid(what: &str) -> CliError {
         .remedy("correct the setting (docs/reference/configuration.md lists every key), then validate it with `highwater server --check`")
 }
 
-/// Rules A2 and L9: what lies beyond loopback must be asked for in so many words.
+/// Rejects a non-loopback listener unless it is `allowed`, and a wildcard address without an
+/// advertised one (rules A2 and L9).
 fn check_listener(
     flag: &str,
     address: SocketAddr,
@@ -605,7 +609,7 @@ fn guard_it(flag: &str) -> &'static str {
     }
 }
 
-/// What connectors are checked against and run with.
+/// Builds the worker configuration with which connectors are validated and run.
 pub(crate) fn worker_config(
     settings: &Settings,
     bootstrap: &Bootstrap,
@@ -622,7 +626,7 @@ pub(crate) fn worker_config(
     config
 }
 
-/// The users file that a configuration file names.
+/// Returns the users file that a configuration file names.
 pub(crate) fn users_file(config: &Path) -> Result<Option<PathBuf>, CliError> {
     let flags = ServerFlags { config: Some(config.to_owned()), ..ServerFlags::default() };
     Ok(load(&flags)?.kafka_security.users_file)
@@ -852,7 +856,7 @@ mod tests {
         assert!(what.contains("--kafka-listen and --http-listen"), "{what}");
     }
 
-    /// Rule T5: whatever stands in the file, it is settings or an error.
+    /// Rule T5: any file content yields either settings or an error.
     #[test]
     fn any_file_is_settings_or_an_error() {
         use highwater_fuzz::trial::{Memory, Trial};

@@ -12,7 +12,8 @@ pub(super) fn read(text: &str) -> Result<Values, String> {
     Ok(values)
 }
 
-/// TOML accepts only `true` and `false`, but `True` and `FALSE` cannot mean anything else.
+/// Lowercases a boolean value in a line. TOML accepts only `true` and `false`, but `True` and
+/// `FALSE` cannot mean anything else.
 fn with_lower_case_boolean(line: &str) -> String {
     let Some((key, rest)) = line.split_once('=') else { return line.to_owned() };
     let value = rest.split('#').next().unwrap_or_default().trim().to_ascii_lowercase();

@@ -1,4 +1,4 @@
-//! The settings of the worker's REST API, and of what converts records.
+//! Settings of the worker: its REST API, connector files, topic handling and default converters.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,8 +21,7 @@ const CONNECTORS_INTERVAL: &str = "How often worker.connectors_dir is scanned, i
 const TRACKING: &str = "Whether the topics that each connector uses are tracked, for GET /connectors/NAME/topics. Kafka Connect's topic.tracking.enable.";
 const RESET: &str = "Whether a connector's tracked topics may be reset with PUT /connectors/NAME/topics/reset. Kafka Connect's topic.tracking.allow.reset.";
 
-/// A place in a record: its role, the key of its converter, that of the converter's options, and the
-/// default.
+/// The configuration keys of one default converter: for record keys, values or headers.
 struct Place {
     role: Role,
     class: &'static str,
@@ -96,7 +95,7 @@ fn converters(config: &Config) -> Result<DefaultConverters, Vec<Problem>> {
     Ok(DefaultConverters { key, value, header: HEADER.read(config)? })
 }
 
-/// The keys of the configuration file.
+/// Returns the worker's configuration keys.
 pub(crate) fn keys() -> Vec<ConfigKey> {
     let millis = KeyType::Int { min: 100, max: 3_600_000 };
     let key = |name, key_type, default, text| {
@@ -117,7 +116,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     keys
 }
 
-/// What is set of it.
+/// The parsed settings of the worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WorkerSettings {
     request_timeout: Duration,
@@ -134,15 +133,16 @@ pub(crate) struct WorkerSettings {
 }
 
 impl WorkerSettings {
-    /// The folder whose files are connectors.
+    /// Returns the folder of connector files, if one is configured.
     pub(crate) const fn connectors_dir(&self) -> Option<&PathBuf> {
         self.connectors_dir.as_ref()
     }
 
-    /// Reads a checked configuration.
+    /// Reads the settings from a parsed configuration.
     ///
     /// # Errors
-    /// What is wrong with a converter, and a folder of connector files where connectors may write.
+    /// Fails if a converter is invalid, or if the connectors folder overlaps the data folder or an
+    /// allowed path.
     pub(crate) fn of(config: &Config) -> Result<Self, Vec<Problem>> {
         let enabled = config.flag("worker.topic_tracking_enable");
         let topic_tracking = match (enabled, config.flag("worker.topic_tracking_allow_reset")) {
@@ -164,7 +164,8 @@ impl WorkerSettings {
         })
     }
 
-    /// Tells the worker, whose connectors may open files below `paths`.
+    /// Applies the settings to the worker's configuration. Secret references may read files inside
+    /// `paths`.
     pub(crate) fn apply(&self, paths: AllowedPaths, config: &mut WorkerConfig) {
         config.secrets = SecretProviders::new(paths, ALLOWED_ENV, self.allowed_env.clone());
         config.connectors_dir.clone_from(&self.connectors_dir);
@@ -178,8 +179,9 @@ impl WorkerSettings {
     }
 }
 
-/// Files of connectors may hold passwords, which a file source would read; and what a file sink writes
-/// must not become a connector.
+/// Reads the connectors folder, which must not overlap the data folder or an allowed path.
+/// Otherwise a file source could read the passwords in connector files, and a file sink could
+/// create a connector.
 fn connectors_dir(config: &Config) -> Result<Option<PathBuf>, Problem> {
     let text = config.text(CONNECTORS_DIR).trim();
     if text.is_empty() {

@@ -1,4 +1,4 @@
-//! The real binary on Apache Kafka: how it starts, what it is refused, what it says.
+//! Tests of the real binary on Apache Kafka: startup, rejected logins and settings, and the doctor.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -21,7 +21,7 @@ fn serve(kafka: impl ToString, config: Option<&str>) -> Command {
     command
 }
 
-/// What a server says that ends by itself.
+/// Runs a server that is expected to exit, and returns its exit code and standard error.
 fn refused(mut command: Command) -> (Option<i32>, String) {
     let Output { status, stderr, .. } = command.output().unwrap();
     (status.code(), String::from_utf8_lossy(&stderr).into_owned())

@@ -1,5 +1,5 @@
-//! The real binary: back up, wipe, restore, and a stream goes on from its checkpoint; what is damaged, half done
-//! or not allowed is refused by name.
+//! Backup and restore with the real binary. A stream resumes from its checkpoint after a restore.
+//! Damaged, unfinished and forbidden backups are rejected with specific codes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,7 +17,7 @@ use crate::process::{Server, highwater};
 
 const TRAIL: &str = "shop";
 
-/// A folder with the settings of a server, its data, its backups and its archive.
+/// A temporary folder with a server's settings, data, backups and archive.
 struct Place(TempDir);
 
 impl Place {
@@ -63,7 +63,7 @@ impl Server {
         writer.commit().await.unwrap();
     }
 
-    /// Follows the stream; the ids, and the last position.
+    /// Tails the stream, and returns the row ids and the last position.
     fn tail(&self, begin: &str, count: usize, checkpoint: Option<&str>) -> (Vec<u64>, String) {
         let count = count.to_string();
         let mut arguments = vec!["stream", "tail", "orders", "--begin", begin, "--count", &count];
@@ -84,7 +84,7 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Sees that a command was refused with this exit code and by this name.
+/// Asserts that a command failed with this exit code and error code.
 fn refused(output: &Output, exit: i32, code: &str) {
     let said = stderr(output);
     assert_eq!(output.status.code(), Some(exit), "{said}");
@@ -127,7 +127,7 @@ const LEAN: [&str; 4] = [
     "encoding.json.includeJSONSchemaRecord=false",
 ];
 
-/// A server with a trail of thirty rows and a stream over it.
+/// Starts a server with a trail of thirty rows and a stream on that trail.
 async fn filled(place: &Place) -> Server {
     let server = place.serve();
     server.make_trail().await;
@@ -149,7 +149,7 @@ async fn a_checkpoint_goes_on_after_backup_wipe_and_restore_without_gap_or_doubl
     let made: Value = serde_json::from_slice(&made.stdout).unwrap();
     assert_eq!(made["dir"], json!(place.path("backups/nightly")));
     is_private(&place.path("backups/nightly"));
-    // What comes behind the backup is lost with the folder, and somebody has seen it.
+    // Records written after the backup are lost with the folder, although a consumer has read them.
     server.write(31..=40).await;
     let (ids, beyond) = server.tail("earliest", 40, None);
     assert_eq!(ids.len(), 40);
@@ -165,7 +165,7 @@ async fn a_checkpoint_goes_on_after_backup_wipe_and_restore_without_gap_or_doubl
     assert_eq!(ids, Vec::from_iter(21..=30));
     let changed = server.run(&["stream", "tail", "orders", "--begin", &beyond, "--count", "1"]);
     refused(&changed, 3, "history_changed");
-    // The log goes on, and so does the stream, also from there on.
+    // The log accepts new records, and the stream continues with them.
     server.write(41..=45).await;
     let (ids, _) = server.tail("earliest", 5, Some(&checkpoint));
     assert_eq!(ids, Vec::from_iter(41..=45));
@@ -185,8 +185,9 @@ async fn a_deleted_topic_comes_back_into_the_running_server_and_a_checkpoint_wit
     refused(&server.run(&["topic", "restore", "nightly", TRAIL]), 3, "LOG_TOPIC_EXISTS");
     assert!(server.run(&["topic", "delete", TRAIL, "--yes"]).status.success());
     refused(&server.run(&["topic", "restore", "nightly", "no-such"]), 6, "BACKUP_TOPIC_NOT_FOUND");
-    // Under another name everybody could read the passwords of connectors, or write where the server stands.
-    // Under its own a server that runs would not look at it.
+    // Restoring an internal topic under another name would expose connector passwords, and
+    // restoring to an internal name would write into the server's state. A running server would not
+    // reread an internal topic restored under its own name.
     let own = "highwater.configs";
     for (topic, name) in [(own, "mine"), (TRAIL, "highwater.mine"), (own, own)] {
         let said = server.run(&["topic", "restore", "nightly", topic, "--as", name]);
@@ -238,13 +239,13 @@ async fn what_is_damaged_half_done_or_not_allowed_is_refused_by_name() {
     assert!(restore("new").status.success());
 }
 
-/// Passwords of connectors are in it.
+/// Asserts that only the owner can access the folder, because it contains connector passwords.
 fn is_private(dir: &Path) {
     let mode = fs::metadata(dir).unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0, "{}: {mode:o}", dir.display());
 }
 
-/// The largest segment of a backup.
+/// Returns the largest segment file of a backup.
 fn segment(dir: &Path) -> PathBuf {
     let mut found = Vec::new();
     let mut folders = vec![dir.to_owned()];

@@ -1,5 +1,5 @@
-//! The real binary when the power goes and when the disk is full (rules L1, L2, L4): what was acknowledged
-//! and what was read is there, whatever happens.
+//! Power-loss and full-disk tests of the real binary (rules L1, L2, L4). Every record that was
+//! acknowledged or read must survive.
 //!
 //! `HW_CASES` is the number of power losses, at most 500.
 
@@ -24,10 +24,10 @@ use crate::process::{highwater, text};
 const TOPICS: [&str; 3] = ["one", "two", "three"];
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Topic and offset, and the record's value.
+/// Record values by topic and offset.
 type Records = BTreeMap<(&'static str, i64), Bytes>;
 
-/// A server whose disk is under our hands; killed when dropped.
+/// A server on a simulated disk that the test controls. Killed when dropped.
 struct Server {
     child: Child,
     kafka: String,
@@ -59,7 +59,7 @@ impl Server {
         }
     }
 
-    /// As kill -9.
+    /// Sends SIGKILL and waits for the process.
     fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -96,7 +96,7 @@ async fn make_topics(kafka: &str) {
     }
 }
 
-/// Writes records with values of their own, and knows which were acknowledged.
+/// A producer of unique values that tracks which ones were acknowledged.
 struct Producer {
     writer: Box<dyn Writer>,
     topic: &'static str,
@@ -133,7 +133,7 @@ impl Producer {
         }
     }
 
-    /// Writes for so long, then stops in the middle.
+    /// Writes for the given time, then stops without flushing. Returns the acknowledged records.
     async fn work(mut self, life: u64, time: Duration) -> Records {
         let end = Instant::now() + time;
         while Instant::now() < end || self.acknowledged.is_empty() {
@@ -144,7 +144,7 @@ impl Producer {
     }
 }
 
-/// Reads along what is shown.
+/// Reads a topic for the given time, and returns the records that were visible.
 async fn follow(reader: Reader, topic: &'static str, time: Duration) -> Records {
     let mut seen = Records::new();
     let (end, mut offset) = (Instant::now() + time, 0);
@@ -157,7 +157,7 @@ async fn follow(reader: Reader, topic: &'static str, time: Duration) -> Records 
     seen
 }
 
-/// Everything in the log, and the topics that cannot be read.
+/// Returns all records in the log, and the errors of topics that cannot be read.
 async fn read(kafka: &str) -> (Records, Vec<String>) {
     let (mut found, mut unread) = (Records::new(), Vec::new());
     for topic in TOPICS {
@@ -171,7 +171,8 @@ async fn read(kafka: &str) -> (Records, Vec<String>) {
     (found, unread)
 }
 
-/// One life under load, ended by the power: what was acknowledged or read in it.
+/// Runs a server under load until a simulated power loss. Returns the records that were
+/// acknowledged or read.
 async fn life(disk: &Disk, number: u64, ignored: &str) -> Records {
     let server = Server::start(disk, ignored).expect("a server that starts");
     make_topics(&server.kafka).await;
@@ -190,7 +191,7 @@ async fn life(disk: &Disk, number: u64, ignored: &str) -> Records {
     known
 }
 
-/// What of the known is not there, after a start.
+/// Restarts the server, and returns the known records that are missing.
 async fn lost(disk: &Disk, known: &Records, ignored: &str) -> Vec<String> {
     let Some(server) = Server::start(disk, ignored) else { return vec!["no start".to_owned()] };
     let (found, mut lost) = read(&server.kafka).await;
@@ -224,8 +225,9 @@ async fn what_was_acknowledged_or_read_survives_power_losses() {
     }
     assert!(lost(&disk, &known, "").await.is_empty());
 
-    // The library saw every sync: after a clean stop it holds what the folder holds. A lock holds nothing,
-    // and a recovery point is a lower bound, which is never synced itself.
+    // Check that the simulation saw every fsync: after a clean stop, the synced files must equal
+    // the live ones. The lock file has no data, and a recovery point is only a lower bound that is
+    // never synced itself.
     Server::start(&disk, "").unwrap().terminate();
     let contents = |mut files: BTreeMap<PathBuf, Option<Vec<u8>>>| {
         assert!(files.remove(Path::new("data/.lock")).is_some());
@@ -250,7 +252,7 @@ async fn a_disk_that_forgets_what_was_synced_is_noticed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_refuses_reads_on_and_takes_records_again() {
-    // The space set aside, a batch or an index half way, and a new segment.
+    // Fail preallocation, a partly written batch or index, and the creation of a segment.
     for call in ["allocate", "allocate write", "create"] {
         let disk = Disk::new();
         let server = Server::start(&disk, "").unwrap();
@@ -278,7 +280,7 @@ async fn a_full_disk_refuses_reads_on_and_takes_records_again() {
         let (found, _) = read(&server.kafka).await;
         let values: Vec<Bytes> = found.into_values().collect();
         assert!(values == producer.sent, "{call}: {} for {}", values.len(), producer.sent.len());
-        // And on disk as well.
+        // The records must also survive a power loss.
         server.kill();
         disk.lose_power();
         let known = producer.sent.iter().enumerate();

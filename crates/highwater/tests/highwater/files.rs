@@ -1,4 +1,4 @@
-//! The real binary with file connectors, killed in the middle.
+//! Tests of the file connectors in the real binary, including kills during a copy.
 
 mod commands;
 mod folder;
@@ -17,7 +17,7 @@ use crate::process::waiting::{PATIENCE, until};
 use crate::process::{Server, highwater};
 
 impl Server {
-    /// Starts on free ports, with a data folder and a folder for files.
+    /// Starts a server on free ports, with a data folder and a folder for connector files.
     fn with_files(dir: &Path) -> Self {
         let settings = format!(
             "data_dir = {:?}\nkafka.listen = '127.0.0.1:0'\nhttp.listen = '127.0.0.1:0'\n\
@@ -39,7 +39,8 @@ impl Server {
         self.run(&["connector", "create", "--file", file.to_str().unwrap()])
     }
 
-    /// The lines of a topic's partitions so far, none while it is not there.
+    /// Returns the line numbers in a topic's partitions so far. Returns none if the topic does not
+    /// exist yet.
     fn topic(&self, topic: &str) -> Vec<usize> {
         let mut lines = Vec::new();
         let mut each = |record: ReadRecord| {
@@ -49,13 +50,13 @@ impl Server {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let reader = runtime.block_on(async { Reader::new(&self.kafka) });
         for partition in 0..2 {
-            // The topic may not be there yet, and may have one partition.
+            // The topic may not exist yet, or may have only one partition.
             let _ = runtime.block_on(reader.read_all(topic, partition, &mut each));
         }
         lines
     }
 
-    /// Asks it to end, and waits; the exit code.
+    /// Sends SIGTERM, waits for the process and returns its exit code.
     fn end(mut self) -> Option<i32> {
         let child = self.child.id().to_string();
         assert!(Command::new("kill").args(["-TERM", &child]).status().unwrap().success());
@@ -72,15 +73,15 @@ fn number(line: &str) -> usize {
     number.unwrap_or_else(|| panic!("{line:?} is no line that was written")).parse().unwrap()
 }
 
-/// Appends the lines of these numbers.
+/// Appends the lines with these numbers.
 fn append(path: &Path, numbers: std::ops::Range<usize>) {
     let mut file = OpenOptions::new().create(true).append(true).open(path).unwrap();
     let text: String = numbers.map(line).collect();
     file.write_all(text.as_bytes()).unwrap();
 }
 
-/// Lines from 0 to `end`, in as many runs at most as there were lives: each begins at or before the
-/// end of the one before, so that none is missing.
+/// Asserts that no line from 0 to `end` is missing, and that the lines form at most `lives`
+/// consecutive runs.
 fn judge(lines: &[usize], end: usize, lives: usize) {
     let mut seen = 0;
     for line in lines {
@@ -92,7 +93,7 @@ fn judge(lines: &[usize], end: usize, lives: usize) {
     assert!(runs <= lives, "{runs} runs in {lives} lives");
 }
 
-/// Number of runs of lines that follow one another.
+/// Returns the number of runs of consecutive line numbers.
 fn runs(lines: &[usize]) -> usize {
     1 + lines.windows(2).filter(|pair| pair[1] != pair[0] + 1).count()
 }
@@ -115,12 +116,12 @@ fn a_source_that_is_killed_leaves_no_line_out_and_repeats_only_its_last_ones() {
     for life in 0..LIVES {
         let server = Server::with_files(dir);
         if life == 0 {
-            // The file comes later than its connector.
+            // Create the connector before its file exists.
             let created = server.create(dir, "lines", source(&input(dir)));
             assert!(created.status.success(), "{created:?}");
         }
         append(&input(dir), written..written + LINES);
-        // Killed while it is at work: some of these lines are there, and most often not all.
+        // Kill the server mid-copy: some of these lines are in the topic, and usually not all.
         let some = written + LINES / 4;
         written += LINES;
         until("the topic", || server.topic("lines").iter().any(|line| *line >= some).then_some(()));
@@ -182,7 +183,8 @@ fn output(dir: &Path) -> PathBuf {
     dir.join("files").join("out.txt")
 }
 
-/// A static member is back in its group at once after a kill.
+/// Returns a sink configuration with static membership, so that the sink rejoins its group at once
+/// after a kill.
 fn sink(output: &Path) -> serde_json::Value {
     json!({
         "connector.class": "FileStreamSink", "file": output, "topics": "lines",
@@ -190,7 +192,7 @@ fn sink(output: &Path) -> serde_json::Value {
     })
 }
 
-/// The whole lines of a file. A kill may leave part of one, which stands alone.
+/// Returns the numbers of a file's complete lines, and the count of partial lines left by kills.
 fn whole(path: &Path) -> (Vec<usize>, usize) {
     // The kill can also cut a character, so the file need not be UTF-8.
     let bytes = std::fs::read(path).unwrap_or_default();
@@ -233,10 +235,10 @@ fn a_file_goes_through_a_topic_into_a_file_whatever_is_killed() {
         (offset["offset"]["kafka_offset"] == server.topic("lines").len()).then_some(())
     });
     let (lines, _) = whole(&output(dir));
-    // Each life reads anew what the one before had not committed, itself with the repeats of the topic.
+    // Each restart rereads the uncommitted records, which include the topic's own duplicates.
     let runs = runs(&server.topic("lines"));
     judge(&lines, written, runs * (LIVES + 1));
-    // What is durable is committed, so that a clean restart repeats nothing.
+    // Everything durable is committed, so a clean restart repeats nothing.
     let before = lines.len();
     assert_eq!(server.end(), Some(0));
     let server = Server::with_files(dir);
@@ -334,7 +336,7 @@ fn tasks_are_measured_and_their_series_end_with_them() {
     assert!(!left.contains("highwater_task_failures_total"), "{left}");
 }
 
-/// The status and the body of a request to the REST API.
+/// Sends a REST request, and returns the response's status and body.
 fn ask(server: &Server, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
     let mut stream = TcpStream::connect(server.url.strip_prefix("http://").unwrap()).unwrap();
     let length = body.len();
@@ -351,7 +353,7 @@ fn ask(server: &Server, method: &str, path: &str, body: &str) -> (u16, serde_jso
     (status, serde_json::from_str(body).unwrap_or_default())
 }
 
-/// A server that brings ten lines through a topic into the file of `sink`.
+/// Starts a server that copies ten lines through a topic into the file of `sink`.
 fn piped(dir: &Path, sink: serde_json::Value) -> Server {
     let server = Server::with_files(dir);
     append(&input(dir), 0..10);
@@ -360,8 +362,7 @@ fn piped(dir: &Path, sink: serde_json::Value) -> Server {
     server
 }
 
-/// A member counts as one until its session has ended: a static one that has stopped, and one that
-/// was killed.
+/// A stopped static member and a killed member both stay in the group until their session expires.
 #[test]
 fn while_a_sinks_group_has_members_its_offsets_are_not_changed_and_it_is_said_for_how_long() {
     const OFFSETS: &str = "/connectors/out/offsets";
@@ -434,7 +435,7 @@ fn a_stopped_sinks_offsets_are_changed_and_a_paused_one_is_restarted() {
     assert!(set.status.success(), "{set:?}");
     assert_eq!(shown()[0]["offset"]["kafka_offset"], 4);
     steer("resume");
-    // From the fourth on once more.
+    // The records from offset 4 onward are written again.
     written(16);
     steer("stop");
     assert_eq!(ask(&server, "PATCH", OFFSETS, &entry(json!(null))).0, 200);
@@ -443,7 +444,7 @@ fn a_stopped_sinks_offsets_are_changed_and_a_paused_one_is_restarted() {
         assert_eq!(ask(&server, "DELETE", OFFSETS, "").0, 200, "a group that is gone is reset");
     }
     steer("resume");
-    // And all of them.
+    // After the reset, all records are written again.
     written(26);
     steer("pause");
     let paused = || {

@@ -1,4 +1,5 @@
-//! Files as people save them, and commands that reach the server that they name.
+//! First-use problems: files in the encodings that editors save, and commands that must reach the
+//! server given by `--url`.
 
 use std::process::Stdio;
 

@@ -1,5 +1,5 @@
-//! Servers on one Apache Kafka bring each other requests over TLS: by an authority of their own, each with
-//! a certificate, for callers that are known by theirs; and nobody else speaks for others.
+//! Request forwarding between servers on one Apache Kafka cluster, over mutual TLS with a private
+//! CA. Callers keep their certificate identity, and only servers may act on behalf of others.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,19 +11,19 @@ use serde_json::{Value, json};
 use crate::process::cluster::{Group, Server, highwater};
 use crate::process::https::ask;
 
-/// After how long something does not come any more.
+/// Timeout for any wait.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 const BEHALF: &str = "Highwater-On-Behalf-Of";
 
-/// A Kafka, and a folder with certificates and users.
+/// A worker group on Kafka, and a folder with certificates and users.
 struct Bench {
     group: Group,
     folder: tempfile::TempDir,
     token: String,
 }
 
-/// What a server has to call others with.
+/// The CA and the client certificate that a server uses to call the other servers.
 struct Calls {
     ca: Option<&'static str>,
     cert: Option<&'static str>,
@@ -52,7 +52,7 @@ impl Bench {
         user(&users, &["add", "root", "--role", "admin", "--no-password"]);
         user(&users, &["add", "ops", "--role", "operate", "--no-password"]);
         user(&users, &["add", "guest", "--role", "view", "--no-password"]);
-        // It may nothing by itself.
+        // The server's own user has no permissions.
         user(&users, &["add", "worker", "--no-password"]);
         let token = dir.join("root.token");
         user(&users, &["token", "root", "--to-file", token.to_str().unwrap()]);
@@ -64,7 +64,7 @@ impl Bench {
         self.folder.path().join(name)
     }
 
-    /// A server whose own certificate is `host`.
+    /// Starts a server whose listener certificate is `host`.
     fn server(&self, host: &str, calls: &Calls) -> Worker {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let file = |name: &str| format!("{:?}", self.path(name));
@@ -97,7 +97,7 @@ impl Bench {
         Worker { _server: Server::start(command), port }
     }
 
-    /// Asks a server, known by a certificate alone unless headers say otherwise.
+    /// Sends a request with `user`'s client certificate. Headers may supply other credentials.
     async fn ask(
         &self,
         (worker, user): (&Worker, &str),
@@ -119,7 +119,7 @@ impl Bench {
         format!("Bearer {}", self.token)
     }
 
-    /// Makes a connector that is stopped, as `root` with a token.
+    /// Creates a stopped connector, as `root` with a token.
     async fn create(&self, worker: &Worker, name: &str) -> (u16, String) {
         let config = json!({
             "connector.class": "FileStreamSource",
@@ -145,7 +145,7 @@ fn body(answer: &str) -> Value {
     serde_json::from_str(body).unwrap_or(Value::Null)
 }
 
-/// Asks until the group is settled: until then nobody leads.
+/// Retries a request until the group has finished rebalancing and has a leader.
 async fn settled<F: Future<Output = (u16, String)>>(ask: impl Fn() -> F) -> (u16, String) {
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
@@ -162,13 +162,13 @@ async fn settled<F: Future<Output = (u16, String)>>(ask: impl Fn() -> F) -> (u16
 async fn requests_go_on_over_mutual_tls_as_who_asked_and_nobody_else_speaks_for_others() {
     let bench = Bench::start();
     let (one, two) = (bench.server("host", &WHOLE), bench.server("host", &WHOLE));
-    // One of them leads, and the other one brings it there: with a token, ...
+    // One server leads, and the other forwards to it. First, a caller with a token.
     for (worker, name) in [(&one, "a"), (&two, "b")] {
         let (status, answer) = settled(|| bench.create(worker, name)).await;
         assert_eq!(status, 201, "{answer}");
     }
     for worker in [&one, &two] {
-        // ... and as who shows a certificate, with that one's rights and no others.
+        // Then a caller with a certificate, who gets exactly that user's permissions.
         let pause = ("PUT", "/connectors/a/pause");
         let (status, answer) = settled(|| bench.ask((worker, "ops"), pause, &[], "")).await;
         assert_eq!(status, 202, "{answer}");
@@ -178,7 +178,8 @@ async fn requests_go_on_over_mutual_tls_as_who_asked_and_nobody_else_speaks_for_
             settled(|| bench.ask((worker, "ops"), ("DELETE", "/connectors/a"), &[], "")).await;
         assert_eq!((status, &body(&answer)["code"]), (403, &json!("HTTP_NOT_ALLOWED")), "{answer}");
 
-        // Who is no server speaks for nobody, whatever else it shows.
+        // A caller that is not authenticated as a server cannot act for others, whatever other
+        // credentials it sends.
         let bearer = bench.bearer();
         for (user, headers) in [
             ("ops", &[(BEHALF, "root")][..]),
@@ -195,7 +196,7 @@ async fn requests_go_on_over_mutual_tls_as_who_asked_and_nobody_else_speaks_for_
                 "{headers:?}: {answer}"
             );
         }
-        // A server speaks for users that there are, and may nothing by itself.
+        // A server can act for existing users, and has no permissions of its own.
         for (headers, wanted) in [
             (&[(BEHALF, "ops")][..], 202),
             (&[(BEHALF, "guest")], 403),
@@ -214,7 +215,7 @@ async fn requests_go_on_over_mutual_tls_as_who_asked_and_nobody_else_speaks_for_
 #[tokio::test]
 async fn what_cannot_be_brought_there_safely_is_refused_by_name() {
     let bench = Bench::start();
-    // The first one leads.
+    // The first server is the leader.
     let leader = bench.server("host", &WHOLE);
     let (status, answer) = settled(|| bench.create(&leader, "a")).await;
     assert_eq!(status, 201, "{answer}");
@@ -222,10 +223,10 @@ async fn what_cannot_be_brought_there_safely_is_refused_by_name() {
     let bearer = bench.bearer();
     let token = [("Authorization", bearer.as_str())];
     for (calls, with_token, with_certificate) in [
-        // It trusts another authority, or those of the system.
+        // The follower trusts another CA, or only the system's CAs.
         (Calls { ca: Some("other-ca.pem"), ..WHOLE }, "WORKER_TLS_FAILED", "WORKER_TLS_FAILED"),
         (Calls { ca: None, ..WHOLE }, "WORKER_TLS_FAILED", "WORKER_TLS_FAILED"),
-        // It has no certificate to show.
+        // The follower has no client certificate.
         (Calls { cert: None, ..WHOLE }, "WORKER_TLS_FAILED", "WORKER_CALLER_UNKNOWN"),
     ] {
         let worker = bench.server("host", &calls);
@@ -238,7 +239,7 @@ async fn what_cannot_be_brought_there_safely_is_refused_by_name() {
             assert!(!answer.contains(&bench.token), "{answer}");
         }
     }
-    // The doctor tells it before anybody needs it.
+    // The doctor reports the problem before any request has to be forwarded.
     let strange = bench.server("host", &Calls { ca: Some("other-ca.pem"), ..WHOLE });
     let doctor = ("GET", "/highwater/v1/doctor");
     for (worker, other) in [(&strange, &leader), (&leader, &strange)] {

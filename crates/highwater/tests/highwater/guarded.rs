@@ -1,5 +1,5 @@
-//! The real binary with TLS and users: who gets in, what each may do, and that the server's own parts work
-//! behind it.
+//! Tests of the Kafka listener with TLS and users: authentication, permissions, and access by the
+//! server's own components.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -9,10 +9,10 @@ use highwater_testkit::{Authority, Certificate};
 
 use crate::process::{Server, highwater, text};
 
-/// How long something may take on a busy machine.
+/// Timeout for any wait, generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A server behind TLS and users.
+/// A server with TLS and users.
 struct Guarded {
     folder: tempfile::TempDir,
     server: Server,
@@ -26,7 +26,7 @@ impl Guarded {
         add(&users, "ann", &["--role", "view", "--grant", "read topic shop*"]);
         add(&users, "root", &["--role", "admin"]);
         let mut command = highwater(&["server", "--http-listen", "127.0.0.1:0"]);
-        // Beyond loopback, and not insecure (rule A2).
+        // A non-loopback address without `--insecure-listen` (rule A2).
         let port = free_port();
         command.args(["--kafka-listen", &format!("0.0.0.0:{port}")]);
         command.args(["--kafka-advertise", &format!("localhost:{port}")]);
@@ -43,14 +43,14 @@ impl Guarded {
         self.folder.path().join(name)
     }
 
-    /// Runs a command that asks the server over HTTP, as a user.
+    /// Runs a command against the server's HTTP API, as `user`.
     fn command(&self, user: &str, arguments: &[&str]) -> Output {
         let mut command = highwater(arguments);
         command.args(["--url", &self.server.url, "--login", user]);
         command.env("HIGHWATER_LOGIN_PASSWORD", format!("secret of {user}")).output().unwrap()
     }
 
-    /// Runs `highwater topic …` as a user; as nobody without one.
+    /// Runs `highwater topic …` with the given user and password, or without credentials.
     fn topic(&self, user: Option<(&str, &str)>, arguments: &[&str]) -> Output {
         let mut command = highwater(&["topic", "--bootstrap", &self.server.kafka]);
         command.args(arguments);
@@ -63,7 +63,7 @@ impl Guarded {
     }
 }
 
-/// A port that is told to clients has to be known before the start.
+/// Returns a free port. An advertised port must be known before the server starts.
 fn free_port() -> u16 {
     std::net::TcpListener::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port()
 }
@@ -96,7 +96,7 @@ fn users_come_in_and_the_server_works_behind_the_guard() {
     let guarded = Guarded::start();
     let (ann, root) = (Some(("ann", "secret of ann")), Some(("root", "secret of root")));
 
-    // The worker's own topics are there: it got in through its own listener.
+    // The worker's topics exist, so the worker has connected through the private listener.
     let listed = guarded.topic(ann, &["list", "--internal"]);
     assert!(listed.status.success(), "{}", text(&listed));
     assert!(text(&listed).contains("highwater.configs"), "{}", text(&listed));
@@ -108,17 +108,17 @@ fn users_come_in_and_the_server_works_behind_the_guard() {
     assert!(!text(&wrong).contains("secret"), "{}", text(&wrong));
     assert!(!guarded.topic(None, &["list"]).status.success());
 
-    // Open beyond loopback, and the doctor has nothing to say of it.
+    // The listener is not on loopback, but it is protected, so the doctor reports nothing.
     let doctor = guarded.command("ann", &["doctor"]);
     assert!(!text(&doctor).contains("--kafka-listen"), "{}", text(&doctor));
 
-    // Only administrators read where passwords of connectors lie.
+    // Only administrators can read the topic that contains connector passwords.
     let denied = guarded.topic(ann, &["offsets", "highwater.configs"]);
     assert!(denied.status.success(), "where it stands is no secret: {}", text(&denied));
     let read = |who| guarded.topic(who, &["read", "highwater.configs", "--max", "1"]);
     assert!(read(root).status.success(), "{}", text(&read(root)));
 
-    // Who is removed is out, while the server runs.
+    // A removed user loses access without a restart.
     let users = guarded.path("users.toml");
     let removed =
         highwater(&["user", "remove", "ann", "--users-file"]).arg(users).output().unwrap();
@@ -148,7 +148,7 @@ fn users_or_certificates_that_cannot_be_read_start_nothing() {
     };
     let said = refused(&["--users-file", &path("missing.toml")]);
     assert!(said.contains("USERS_FILE:"), "{said}");
-    // Written without a mode of its own, others may read it.
+    // The file was written with the default mode, so other users can read it.
     let said = refused(&["--users-file", &path("users.toml")]);
     assert!(said.contains("USERS_FILE_EXPOSED") && !said.contains("s3cret"), "{said}");
     let (cert, key) = (path("server.pem"), path("other.pem"));

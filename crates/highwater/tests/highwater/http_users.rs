@@ -1,4 +1,5 @@
-//! The real binary with TLS and users in front of HTTP: who gets in, by what, and what each may do.
+//! Tests of the HTTP listener with TLS and users: the authentication methods and each role's
+//! permissions.
 
 mod lists;
 
@@ -16,7 +17,7 @@ use crate::process::{Server, highwater, text};
 
 const ROLES: [&str; 3] = ["view", "operate", "admin"];
 
-/// What each role may: everything from the first that is named on. `-` in a path stands for a name.
+/// Each method and path, with the lowest role that may use it. `-` in a path is a placeholder name.
 const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/", "view"),
     ("get", "/health", "view"),
@@ -70,7 +71,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/nothing/at/all", "admin"),
 ];
 
-/// A server behind TLS and users, each with a role and a token of its name.
+/// A server with TLS and one user per role. Each user is named after its role and has a token.
 struct Guarded {
     folder: tempfile::TempDir,
     server: Server,
@@ -101,10 +102,10 @@ impl Guarded {
             let token = folder.path().join(format!("{name}.token"));
             user(&users, &["token", name, "--to-file", token.to_str().unwrap()], name);
         }
-        // Beyond loopback, and not insecure (rule A2).
+        // A non-loopback address without `--insecure-listen` (rule A2).
         let port = std::net::TcpListener::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port();
         let path = |name: &str| format!("{:?}", folder.path().join(name));
-        // Where connectors may read, apart from what is the server's.
+        // The folder that connectors may read, separate from the server's own files.
         let files = folder.path().join("files");
         std::fs::create_dir(&files).unwrap();
         let settings = format!(
@@ -137,7 +138,7 @@ impl Guarded {
         text.trim().to_owned()
     }
 
-    /// Runs a command that asks the server.
+    /// Runs a command against the server.
     fn run(&self, arguments: &[&str], login: &[&str]) -> Output {
         let mut command = highwater(arguments);
         command.args(["--url", &format!("https://localhost:{}", self.port), "--ca-file"]);
@@ -145,7 +146,7 @@ impl Guarded {
         command.env("HIGHWATER_LOGIN_PASSWORD", "secret of view").output().unwrap()
     }
 
-    /// The status and the text of an answer.
+    /// Sends a request, and returns the response's status and text.
     async fn ask(&self, method: &str, path: &str, login: Option<&str>) -> (u16, String) {
         let headers: Vec<_> = login.map(|login| ("Authorization", login)).into_iter().collect();
         let body = if method == "get" { "" } else { "{}" };
@@ -172,7 +173,7 @@ fn user(users: &Path, arguments: &[&str], name: &str) {
     assert!(output.status.success(), "{}", text(&output));
 }
 
-/// A path with names that are nobody's in it.
+/// Replaces a path's placeholders with names that do not exist.
 fn filled(path: &str) -> String {
     path.replace("{task}", "0")
         .split('/')
@@ -227,7 +228,7 @@ fn body(answer: &str) -> Value {
     serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {answer}"))
 }
 
-/// A path with names of what is there.
+/// Replaces a path's placeholders with names that exist.
 fn real(path: &str) -> String {
     path.replace("{plugin}", "FileStreamSource")
         .replace("{logger}", "highwater_worker")
@@ -235,7 +236,7 @@ fn real(path: &str) -> String {
         .replace("{task}", "0")
 }
 
-/// The path in other words, which a check and a router could read in two ways.
+/// Returns variants of a path that the access check and the router could interpret differently.
 fn disguised(path: &str) -> Vec<String> {
     let (head, last) = path.rsplit_once('/').unwrap();
     let escaped: String = last.bytes().map(|byte| format!("%{byte:02X}")).collect();
@@ -270,7 +271,7 @@ fn disguised(path: &str) -> Vec<String> {
     ]
 }
 
-/// What the server would show of a change: all but numbers that move by themselves.
+/// Returns the server's visible state, without the numbers that change on their own.
 async fn shown(guarded: &Guarded, admin: &str) -> Value {
     let mut shown = json!({});
     for path in [
@@ -328,7 +329,7 @@ async fn whoever_may_not_do_something_may_not_in_any_disguise_of_it() {
                 let (status, answer) = guarded.send(&method, &path, &[own], "{}").await;
                 assert!((400..500).contains(&status), "{role}: {method} {path}: {answer}");
             }
-            // What looks is let through and does nothing, whatever it is said to be.
+            // A read is allowed and changes nothing, even with a method-override header.
             let path = real(path);
             for looks in ["GET", "HEAD", "OPTIONS"] {
                 for header in ["X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override"] {
@@ -370,7 +371,7 @@ async fn commands_log_in_by_token_password_or_certificate_and_no_secret_is_told(
     let odd = guarded.run(list, &["--token-file", &file("operate.key")]);
     assert_eq!(odd.status.code(), Some(2), "of several lines: {}", text(&odd));
     assert!(!text(&odd).contains("PRIVATE"), "{}", text(&odd));
-    // A view sees how things stand and no record: a stream is read by who is granted it.
+    // The view role sees state but no records. Reading a stream needs a grant.
     let tailed = guarded.run(&["stream", "tail", "shop"], &["--token-file", &file("view.token")]);
     assert_eq!(tailed.status.code(), Some(4), "{}", text(&tailed));
     assert!(text(&tailed).contains("read on stream shop"), "{}", text(&tailed));
@@ -385,7 +386,7 @@ async fn commands_log_in_by_token_password_or_certificate_and_no_secret_is_told(
         text(&paused)
     );
 
-    // A token that was taken away lets nobody in, while the server runs.
+    // A revoked token stops working without a restart.
     user(&guarded.path("users.toml"), &["token", "view", "--revoke"], "view");
     let since = std::time::Instant::now();
     while guarded.run(list, &["--token-file", &file("view.token")]).status.code() != Some(4) {

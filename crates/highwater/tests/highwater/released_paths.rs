@@ -1,4 +1,4 @@
-//! Every public item of release 46d8793 is still reachable at its path. The compiler is the check.
+//! Checks at compile time that every public item of version 0.1.0 is still reachable at its path.
 #![allow(unused_imports, reason = "importing is the test")]
 
 mod access_crate {

@@ -1,4 +1,4 @@
-//! The real binary: what it says when it starts, is refused, and stops.
+//! Tests of the real binary: startup, startup errors, shutdown and basic commands.
 
 use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::process::http::get;
 use crate::process::{Server, highwater};
 
-/// How long a server may take to start or stop on a busy machine.
+/// Timeout for a server to start or stop, generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn serve(data_dir: &Path, kafka: &str, http: &str) -> Command {
@@ -25,12 +25,13 @@ impl Server {
         Self::of(serve(data_dir, "127.0.0.1:0", "127.0.0.1:0"))
     }
 
-    /// Sends SIGTERM and waits; whether it ended well.
+    /// Sends SIGTERM and waits. Returns true if the exit code is 0.
     fn terminate(self) -> bool {
         self.ends_after(&["TERM"]) == Some(0)
     }
 
-    /// Sends signals, each once the one before was taken note of, and waits; the exit code.
+    /// Sends the signals, each after the server has reacted to the previous one. Returns the exit
+    /// code.
     fn ends_after(mut self, signals: &[&str]) -> Option<i32> {
         let mut sent = signals.iter();
         let since = Instant::now();
@@ -38,7 +39,8 @@ impl Server {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status.code();
             }
-            // A server that stops says so; until then a second signal would count as the first.
+            // Wait until the server reports that it is stopping. An earlier second signal would
+            // merge with the first.
             if (sent.len() == signals.len() || !self.is_ready())
                 && let Some(signal) = sent.next()
             {
@@ -69,20 +71,20 @@ fn it_says_where_it_is_and_stops_when_asked() {
     assert!(list.status.success());
     assert!(String::from_utf8_lossy(&list.stdout).contains("no connectors"));
     assert!(server.terminate());
-    // Passwords of connectors are in it.
+    // The folder contains connector passwords.
     let mode = std::fs::metadata(&data_dir).unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0, "{mode:o}");
     // A clean stop releases the folder.
     assert!(Server::start(&data_dir).terminate());
 }
 
-/// What a server says up to the empty line, in its own words.
+/// Starts a server, kills it, and returns its banner up to the first empty line.
 fn announced(data_dir: &Path) -> String {
     let mut child =
         serve(data_dir, "127.0.0.1:0", "127.0.0.1:0").stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let text: Vec<String> = lines.map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-    // As a crash would.
+    // Simulate a crash.
     child.kill().unwrap();
     child.wait().unwrap();
     text.join("\n")
@@ -115,8 +117,9 @@ const STOPPED_CONNECTOR: &str = r#"{"name": "shop", "initial_state": "STOPPED", 
     "connector.class": "postgres", "database.hostname": "h", "database.user": "u",
     "database.dbname": "d", "topic.prefix": "shop", "database.password": "s3cret-word"}}"#;
 
-/// A server with a connector whose database takes connections and never says a word, and the file
-/// of its errors. `bound` is what a stop may take, in milliseconds.
+/// Starts a server with a connector whose database accepts connections but never responds. Also
+/// returns the database's listener and the path of the server's error log. `bound` is the shutdown
+/// timeout in milliseconds.
 fn with_a_source_that_hangs(folder: &Path, bound: u32) -> (Server, TcpListener, PathBuf) {
     let (config, errors) = (folder.join("highwater.toml"), folder.join("errors"));
     std::fs::write(&config, format!("shutdown_timeout_ms = {bound}")).unwrap();
@@ -142,7 +145,7 @@ fn with_a_source_that_hangs(folder: &Path, bound: u32) -> (Server, TcpListener, 
     let mut answer = String::new();
     http.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
-    // The connector has come to where it waits.
+    // Wait until the connector has tried to connect.
     drop(database.accept().unwrap());
     (server, database, errors)
 }
@@ -193,7 +196,7 @@ fn log_lines_in_json_bear_the_connectors_name_and_no_secret() {
     command.args(["--log-format", "json", "--log-level", "debug"]);
     command.stderr(std::fs::File::create(&errors).unwrap());
     let server = Server::of(command);
-    // Nobody listens at this address any more, so the connector complains.
+    // Nothing listens at this address any more, so the connector logs an error.
     let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut body: serde_json::Value = serde_json::from_str(STOPPED_CONNECTOR).unwrap();
     body["initial_state"] = "RUNNING".into();
@@ -251,7 +254,7 @@ fn the_doctor_finds_nothing_wrong_with_a_new_server() {
     server.run(&["connector", "create", "--file", config.to_str().unwrap()]);
     let doctor = server.run(&["doctor", "--output", "json"]);
     let report = String::from_utf8(doctor.stdout).unwrap();
-    // Nobody answers at the connector's host, so a start would fail.
+    // The connector's database is unreachable, so a start would fail.
     assert_eq!(doctor.status.code(), Some(1), "{report}");
     for said in ["CONNECTOR_NOT_RUNNING", "PG_CONNECTION"] {
         assert!(report.contains(said), "{said} is missing in {report}");
@@ -317,8 +320,8 @@ fn every_metric_is_documented() {
     let scraped = names(&scrape, "# TYPE ");
     let unknown: Vec<_> = scraped.difference(&documented).collect();
     assert!(unknown.is_empty() && !scraped.is_empty(), "not documented: {unknown:?}");
-    // What has no label, or one that every server has, is there from the start; a time that nothing took
-    // yet is not.
+    // Process and log metrics exist from startup. The compaction histogram appears only after its
+    // first sample.
     let from_start = |name: &&String| {
         let begins = name.starts_with("process_") || name.starts_with("highwater_log_");
         begins && *name != "highwater_log_compaction_seconds"
@@ -331,7 +334,7 @@ fn every_metric_is_documented() {
     );
     assert!(scrape.contains("highwater_connector_wanted{connector=\"shop\"} 0"), "{scrape}");
     assert!(scrape.contains("highwater_log_sync_seconds_bucket"), "{scrape}");
-    // The first refusal is an increase.
+    // Counters start at zero, so that the first event shows as an increase.
     for counter in [
         "highwater_stream_refusals_total{code=\"position_gone\"}",
         "highwater_kafka_connections_refused_total",
@@ -372,7 +375,7 @@ fn settings_can_be_checked_without_a_start() {
     let refused = check();
     assert_eq!(refused.status.code(), Some(2));
     assert!(stderr(&refused).contains("did you mean data_dir?"), "{}", stderr(&refused));
-    // A start tolerates it.
+    // The server would start anyway, so this is only a warning.
     std::fs::write(&config, "data_dir = 'd'\nworker.connectors_dir = '/no/such'").unwrap();
     let warned = check();
     assert!(warned.status.success() && warned.stdout.starts_with(b"the settings are valid"));
@@ -420,7 +423,7 @@ fn listening_beyond_loopback_is_refused_by_default() {
 fn its_own_parts_do_not_need_the_address_that_clients_are_told() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = serve(folder.path(), "127.0.0.1:0", "127.0.0.1:0");
-    // Nobody listens there.
+    // Nothing listens at this address.
     command.args(["--kafka-advertise", "127.0.0.1:1"]);
     assert!(Server::of(command).terminate());
 }
@@ -439,7 +442,7 @@ fn exit_codes_tell_what_went_wrong() {
     assert_eq!(refused.status.code(), Some(3));
     assert!(stderr(&refused).contains("database.hostname"), "{}", stderr(&refused));
 
-    // Each value is refused by its key before anything is made.
+    // Each invalid value is rejected with its key before anything is created.
     for (key, value) in [
         ("slot.name", "A b"),
         ("topic.prefix", "a b"),
@@ -464,7 +467,7 @@ fn exit_codes_tell_what_went_wrong() {
     assert_eq!(unreachable.status.code(), Some(5));
 }
 
-/// A topic of two partitions with one record in the first and two in the second.
+/// Creates a topic with two partitions, with one record in the first and two in the second.
 async fn fill(kafka: &str) {
     use highwater_kafka::{Admin, NewTopic, OutgoingRecord, Reader, WriterSettings};
     let topic = NewTopic {
@@ -525,7 +528,7 @@ fn topics_are_listed_shown_read_and_looked_up() {
     assert_eq!((&last["offset"], &last["key"]), (&"1".into(), &r#"{"id":3}"#.into()));
     assert_eq!(text(&["read", name, "--max", "2"]).lines().count(), 2);
     assert_eq!(text(&["read", name, "--begin", "latest"]), "");
-    // It ends by itself once it has what it was asked for.
+    // The command exits once it has printed `--max` records.
     let followed = text(&["read", name, "--partition", "1", "--follow", "--max", "2"]);
     assert_eq!(followed.lines().count(), 2);
 
@@ -575,7 +578,7 @@ fn a_topic_is_made_by_command() {
     }
 }
 
-/// Asks for a topic as a Kafka client does that allows it to be made (Metadata 4).
+/// Sends a Metadata v4 request for a topic, with automatic topic creation allowed.
 fn name_topic(kafka: &str, topic: &str) {
     let length = u16::try_from(topic.len()).unwrap().to_be_bytes();
     let head = [0, 3, 0, 4, 0, 0, 0, 1, 255, 255, 0, 0, 0, 1];

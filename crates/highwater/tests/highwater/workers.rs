@@ -1,6 +1,6 @@
-//! Several servers on one Apache Kafka share connectors. One is killed, one stands still for longer than
-//! its session: no line is missing, no stored offset goes back, and what is repeated is what no stored
-//! offset covered; exactly-once, nothing is.
+//! Several servers on one Apache Kafka cluster share connectors. One is killed, and another is
+//! suspended for longer than its session timeout. No line may be lost, and no stored offset may go
+//! back. Only lines that no stored offset covered may repeat, and with exactly-once none may.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
@@ -17,16 +17,16 @@ use crate::process::cluster::{Group, Server, highwater};
 use crate::process::http;
 use crate::process::waiting::until;
 
-/// As short as the broker allows.
+/// The session timeout, at the broker's minimum.
 const SESSION: Duration = Duration::from_secs(6);
 
-/// Connectors, each of one file and one topic.
+/// Number of connectors, each with one file and one topic.
 const CONNECTORS: usize = 4;
 
-/// Bytes of a line.
+/// Length of a line in bytes.
 const LINE: usize = 12;
 
-/// A Kafka, and a folder with the files.
+/// A worker group on Kafka, and a folder with the source files.
 struct Bench {
     group: Group,
     folder: tempfile::TempDir,
@@ -73,7 +73,7 @@ impl Bench {
         self.folder.path().join(format!("{connector}.txt"))
     }
 
-    /// Makes a connector of each file, which may be there already.
+    /// Creates a connector for each file, and the file itself if it does not exist.
     fn create(&self, server: &Server) {
         for connector in 0..CONNECTORS {
             OpenOptions::new().create(true).append(true).open(self.file(connector)).unwrap();
@@ -100,7 +100,7 @@ impl Bench {
         }
     }
 
-    /// The parts of which the topic of statuses speaks.
+    /// Returns the keys of the connectors and tasks that have a status in the status topic.
     fn statuses(&self) -> BTreeSet<String> {
         let mut parts = BTreeSet::new();
         for ReadRecord { key, value, .. } in self.read("status") {
@@ -126,7 +126,7 @@ impl Bench {
         }
     }
 
-    /// Appends until `over`.
+    /// Appends lines continuously until `over` is set.
     fn append_until(&self, over: &AtomicBool) {
         while !over.load(Ordering::Relaxed) {
             self.append(5);
@@ -138,12 +138,12 @@ impl Bench {
         let topic = &self.group.topic(topic);
         let mut records = Vec::new();
         let mut each = |record| records.push(record);
-        // The topic may not be there yet.
+        // The topic may not exist yet.
         let _ = self.runtime.block_on(self.reader.read_all(topic, 0, &mut each));
         records
     }
 
-    /// Numbers of the lines in a connector's topic.
+    /// Returns the line numbers in a connector's topic.
     fn lines(&self, connector: usize) -> Vec<usize> {
         self.read(&format!("t{connector}")).iter().map(number).collect()
     }
@@ -156,7 +156,7 @@ impl Bench {
         }
     }
 
-    /// The positions that were stored for a connector, as numbers of lines, in the log's order.
+    /// Returns a connector's stored positions as line counts, in log order.
     fn stored(&self, connector: usize) -> Vec<usize> {
         let name = format!("c{connector}");
         let own = |record: &&ReadRecord| {
@@ -170,7 +170,7 @@ impl Bench {
         self.read("offsets").iter().filter(own).filter_map(line).collect()
     }
 
-    /// Holds what arrived against what was written and stored.
+    /// Compares the delivered lines with the written lines and the stored offsets.
     fn judge(&self) {
         for connector in 0..CONNECTORS {
             let (lines, stored) = (self.lines(connector), self.stored(connector));
@@ -196,7 +196,7 @@ fn number(record: &ReadRecord) -> usize {
     digits.parse().unwrap()
 }
 
-/// Which worker runs each connector's task, as one server says.
+/// Returns the worker that runs each connector's task, as `server` reports it.
 fn owners(server: &Server) -> BTreeMap<String, String> {
     let answer = http::get(&server.url, "/connectors?expand=status");
     let body = answer.split("\r\n\r\n").nth(1).unwrap_or_default();
@@ -208,7 +208,7 @@ fn owners(server: &Server) -> BTreeMap<String, String> {
     connectors.into_iter().filter_map(owner).collect()
 }
 
-/// Waits until all tasks run, on as many workers.
+/// Waits until all tasks are running, spread over `workers` workers.
 fn spread(server: &Server, workers: usize) -> BTreeMap<String, String> {
     until("the work is shared out", || {
         let owners = owners(server);
@@ -252,7 +252,7 @@ fn one_is_killed_and_one_stands_still(exactly_once: &'static str) {
         });
         assert_eq!(owners.len(), CONNECTORS);
         signal(&two, "-CONT");
-        // It is back as one that has lost all it had, and is given a part anew.
+        // The resumed server has lost all its tasks, and rejoins with a new assignment.
         spread(&three, 2);
         over.store(true, Ordering::Relaxed);
     });
@@ -284,7 +284,7 @@ fn connectors_that_are_deleted_and_made_anew_go_on_with_one_writer_each() {
         bench.append(500);
         bench.create(creates);
         spread(deletes, 2);
-        // A second time at once, while tasks still end and start.
+        // Repeat immediately, while tasks are still stopping and starting.
         bench.delete(creates);
         bench.create(deletes);
         bench.append(500);

@@ -39,7 +39,8 @@ pub(crate) struct CaptureArguments {
     /// Print the connector file and do nothing else. The file never contains the password.
     #[arg(long, conflicts_with_all = ["begin", "count"])]
     pub(crate) print: bool,
-    /// Where to begin printing: earliest, now or a time. [default: after the last printed change]
+    /// The starting point for printing: earliest, now or a time. [default: after the last printed
+    /// change]
     #[arg(long)]
     pub(crate) begin: Option<String>,
     /// Exit after this many records. With 0, exit as soon as the connector runs.

@@ -1,5 +1,5 @@
-//! Who a command is to the server that it asks, and whom it trusts: from files and the environment,
-//! never from the command line's words, which every user of the machine sees.
+//! Client credentials and TLS trust. Secrets come from files and the environment, never from
+//! command-line arguments, which every user of the machine can see.
 
 use std::path::{Path, PathBuf};
 
@@ -10,15 +10,15 @@ use highwater_net::tls::{ClientTls, Pem, PemPlace};
 
 use crate::error::CliError;
 
-/// The largest file that is taken for a password or a token.
+/// Maximum size of a password or token file, in bytes.
 const LONGEST: u64 = 64 << 10;
 
-/// Holds a token itself.
+/// Environment variable that contains the token.
 const TOKEN: &str = "HIGHWATER_TOKEN";
-/// Holds a password itself.
+/// Environment variable that contains the password.
 const PASSWORD: &str = "HIGHWATER_LOGIN_PASSWORD";
 
-/// See the module's text.
+/// Authentication and TLS flags.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Authentication")]
 pub(crate) struct LoginArguments {
@@ -49,7 +49,7 @@ pub(crate) struct LoginArguments {
 }
 
 impl LoginArguments {
-    /// What the requests say.
+    /// Returns the `Authorization` header for requests, or `None` if no credentials are given.
     pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, CliError> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
         let said = match (&self.token_file, &self.login) {
@@ -83,7 +83,7 @@ impl LoginArguments {
         Ok(Some(value))
     }
 
-    /// How TLS is spoken.
+    /// Returns the client's TLS settings.
     pub(crate) fn tls(&self) -> Result<ClientTls, CliError> {
         let pem = |setting, path: &Path| Pem { setting, place: PemPlace::File(path.to_owned()) };
         let identity = match (&self.client_cert, &self.client_key) {
@@ -105,7 +105,7 @@ fn no_password() -> CliError {
         .remedy(format!("add --login-password-file FILE, or set {PASSWORD}"))
 }
 
-/// What a file holds, without the line's end.
+/// Reads a secret from a file, without trailing line breaks.
 fn secret(path: &Path) -> Result<String, CliError> {
     let failed = |why: String| {
         CliError::usage(format!("{} cannot be read: {why}", path.display()))

@@ -227,7 +227,7 @@ pub(crate) struct RestoreArguments {
     pub(crate) data_dir: PathBuf,
 }
 
-/// Where to look when no server answers.
+/// Flags that locate the local configuration and data if the server is unreachable.
 #[derive(Debug, Args)]
 pub(crate) struct DoctorFlags {
     /// Configuration file of the server.
@@ -450,7 +450,7 @@ pub(crate) enum StreamCommand {
     },
 }
 
-/// What a consumer asks of a trail. Times are in seconds.
+/// A consumer's retention requirements for a trail. Times are in seconds.
 #[derive(Args, Debug)]
 pub(crate) struct Objective {
     /// The longest expected consumer outage, such as 90m, 24h or 3d.
@@ -481,7 +481,7 @@ Examples:
   highwater stream create lean --trail shop --set encoding.json.includeJSONSchemaRecord=false
 For the attributes of --set and --file, see docs/reference/configuration.md, \"Data streams\".";
 
-/// Attributes of a new stream; a flag wins over the file.
+/// Attributes of a new stream. Flags override the file.
 #[derive(Debug, Args)]
 pub(crate) struct StreamAttributes {
     /// The stream name.

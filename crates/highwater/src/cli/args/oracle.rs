@@ -69,7 +69,7 @@ pub(crate) enum OracleCommand {
     /// copied to the output. Each output line has the decoded statement, or error with code, message and at
     /// (the byte offset where decoding stopped). Decoding continues after an invalid line.
     Decode {
-        /// How SQL_REDO escapes a quote inside a string; the same as cdc.decode.quoting.
+        /// The escaping of quotes inside SQL_REDO strings; the same as cdc.decode.quoting.
         #[arg(long, value_enum, default_value = "strict")]
         quoting: QuotingArgument,
     },
@@ -87,12 +87,12 @@ pub(crate) struct SetupSql {
     /// Pluggable databases to open automatically with their instance, separated by commas.
     #[arg(long, value_delimiter = ',', value_parser = identifier)]
     pub(crate) pdbs: Vec<String>,
-    /// Where the database runs.
+    /// The platform that hosts the database.
     #[arg(long, value_enum, default_value = "onprem")]
     pub(crate) platform: PlatformArgument,
 }
 
-/// Where a database runs.
+/// The platform that hosts a database.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum PlatformArgument {
     /// A database where a DBA can connect as SYS.
@@ -101,7 +101,8 @@ pub(crate) enum PlatformArgument {
     Rds,
 }
 
-/// A name that needs no quotes: it is written into a script that SYS runs.
+/// Accepts only a name that needs no quotes, because the name is written into a script that SYS
+/// runs.
 fn identifier(name: &str) -> Result<String, &'static str> {
     let fits = name.starts_with(|it: char| it.is_ascii_alphabetic())
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "_$#".contains(it));
@@ -159,7 +160,8 @@ pub(crate) struct Translate {
     pub(crate) accept_forms: bool,
 }
 
-/// What `highwater offsets set` takes of an Oracle source in place of fields.
+/// Flags of `highwater offsets set` that move an Oracle source to an SCN, instead of setting
+/// fields.
 #[derive(Debug, Args)]
 #[group(requires_all = ["scn", "why"], conflicts_with_all = ["fields", "remove", "partition", "to"])]
 #[command(next_help_heading = "Oracle source options")]

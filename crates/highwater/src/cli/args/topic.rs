@@ -118,7 +118,7 @@ pub(crate) struct TopicHold {
     /// all existing records]
     #[arg(long)]
     pub(crate) offset: Vec<String>,
-    /// When the hold expires, such as 2026-12-01T00:00:00Z. [default: when it is released]
+    /// The hold's expiry time, such as 2026-12-01T00:00:00Z. [default: when it is released]
     #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
 }

@@ -89,7 +89,7 @@ pub(crate) struct UserToken {
     pub(crate) revoke: bool,
 }
 
-/// What is changed of a user.
+/// Flags of `highwater user change`.
 #[derive(Debug, Args)]
 pub(crate) struct UserChange {
     /// The user name.
@@ -108,8 +108,8 @@ pub(crate) struct UserChange {
     pub(crate) revoke: Vec<String>,
 }
 
-/// Where a password comes from: never from the command line's words. Without a flag from standard
-/// input, where a terminal does not show it.
+/// The source of a password: a file, an environment variable, or by default standard input, without
+/// echo on a terminal. Passwords are never command-line arguments.
 #[derive(Debug, Args)]
 pub(crate) struct PasswordSource {
     /// File that contains only the password. By default, the password is read from standard input.

@@ -23,7 +23,7 @@ use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
 use plan::{PASSWORD, Plan, Request, Source, TABLES};
 
-/// The findings that mean that a listed table would not be captured.
+/// Codes of the findings that mean that a listed table would not be captured.
 const TABLE_CODES: [&str; 6] = [
     "MYSQL_TABLE_MISSING",
     "PG_TABLE_MISSING",
@@ -233,8 +233,8 @@ pub(super) fn changed_keys<'a>(config: &'a Value, stored: &Value, password: &str
     changed.map(|(key, _)| key.as_str()).collect()
 }
 
-/// Creates the connector, or brings an existing one back to work, and waits until it runs.
-/// `password` is the key of the connector's password.
+/// Creates the connector, or updates and resumes an existing one, and waits until it runs.
+/// `password` is the configuration key of the connector's password.
 pub(super) async fn start(
     api: &Api,
     name: &str,

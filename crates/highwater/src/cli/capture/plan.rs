@@ -204,7 +204,7 @@ pub(crate) fn pattern(name: &str, has_wildcards: bool) -> String {
     name.chars().flat_map(|letter| escape(letter).into_iter().chain([letter])).collect()
 }
 
-/// Returns the value of `--tables` from which a list of patterns was made.
+/// Converts a list of patterns back into the value of `--tables`.
 pub(crate) fn tables_of(list: &str) -> String {
     let (mut letters, mut tables) = (list.chars().peekable(), String::new());
     while let Some(letter) = letters.next() {
@@ -228,7 +228,8 @@ fn writes_trail(config: &Map<String, Value>) -> bool {
 fn name_for(text: &str) -> String {
     let prefix = if text.starts_with(|it: char| it.is_ascii_alphabetic()) { "" } else { "db_" };
     let valid = |char: char| if char.is_ascii_alphanumeric() || char == '-' { char } else { '_' };
-    // Topics whose names begin with "highwater." are the server's own. A trail's name has two characters.
+    // Topics whose names begin with "highwater." are reserved for the server. A trail's name needs
+    // at least two characters.
     let suffix = if text == "highwater" || prefix.len() + text.len() < 2 { "_db" } else { "" };
     prefix.chars().chain(text.chars().map(valid)).chain(suffix.chars()).take(MAX_NAME).collect()
 }

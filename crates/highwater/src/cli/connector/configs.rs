@@ -1,4 +1,5 @@
-//! `highwater connector create`, `update`, `patch`, `validate` and `plugins`: configurations, from files.
+//! `highwater connector create`, `update`, `patch`, `validate` and `plugins`: the commands for
+//! connector configurations.
 
 use std::path::Path;
 
@@ -36,7 +37,8 @@ pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CliError> {
     }
 }
 
-/// An update also restarts the tasks, so it works whether the file or the source was corrected.
+/// Returns the `connector update` command to suggest after a failure. An update also restarts the
+/// tasks, so it works whether the file or the source was corrected.
 fn update_command(name: &str, file: &Path) -> String {
     let file = if file.is_file() { shell_word(&file.to_string_lossy()) } else { "FILE".to_owned() };
     format!("highwater connector update {} --file {file}", shell_word(name))
@@ -59,7 +61,7 @@ pub(crate) async fn update(
     watch.report((info, "configuration changed"), wait, &update_command(name, file)).await
 }
 
-/// Changes keys, given as KEY=VALUE, and takes others out.
+/// Sets `keys`, given as KEY=VALUE, and removes the keys in `unset`.
 pub(crate) async fn patch(
     api: &Api,
     name: &str,
@@ -138,7 +140,8 @@ pub(crate) async fn check(
     refused(name, &verdict).map_or(Ok(verdict["highwater"]["findings"].as_array().cloned()), Err)
 }
 
-/// What is wrong with a configuration, key by key.
+/// Returns an error that lists every invalid key in a validation response, or `None` if the
+/// configuration is valid.
 fn refused(name: &str, verdict: &Value) -> Option<CliError> {
     let keys = verdict["configs"].as_array().into_iter().flatten();
     let errors = keys.flat_map(|key| output::items(&key["value"]["errors"]));
@@ -164,7 +167,7 @@ pub(crate) async fn plugins(api: &Api, all: bool) -> Result<Report, CliError> {
     Ok(Report::new(answer, output::columns(&["CLASS", "TYPE", "VERSION"], &rows)))
 }
 
-/// The name of a connector whose file gives none.
+/// Returns the default connector name: the file's stem, or an empty string for standard input.
 pub(crate) fn own_name(file: &Path) -> &str {
     let stem = file.file_stem().and_then(|stem| stem.to_str());
     stem.filter(|stem| *stem != "-").unwrap_or_default()

@@ -14,7 +14,7 @@ use crate::cli::doctor;
 use crate::error::{CliError, Exit};
 use crate::output::{self, Report, shell_word};
 
-/// How long Kafka Connect may take to stop a connector.
+/// Maximum wait for Kafka Connect to stop a connector.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CliError> {
@@ -118,7 +118,7 @@ async fn check_config(
     doctor::prerequisites(&findings, "run this command again")
 }
 
-/// Refuses, while Debezium still runs, an offset from which this server could not resume.
+/// Rejects an offset from which this server could not resume. Runs before Debezium is stopped.
 fn check_resumable(theirs: &Value, offsets: &Value, no_offset: bool) -> Result<(), CliError> {
     let offset = &offsets["offsets"][0]["offset"];
     let is_unfinished = !offset["snapshot"].is_null()
@@ -171,7 +171,7 @@ fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, 
     Ok(config)
 }
 
-/// Says what is carried over, and what cannot be.
+/// Returns notes on what the import carries over and what it cannot.
 fn notes(theirs: &Value, offsets: &Value, no_offset: bool) -> Vec<String> {
     let first = &offsets["offsets"][0]["offset"];
     let unnamed: Vec<_> = ["key.converter", "value.converter"]

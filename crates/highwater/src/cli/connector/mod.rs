@@ -1,4 +1,4 @@
-//! `highwater connector …`
+//! The `highwater connector` commands.
 
 pub(crate) mod configs;
 mod import;
@@ -102,7 +102,7 @@ async fn restart(
     watch.report((document, "restarted"), wait, &retry_commands(name)).await
 }
 
-/// Stops it and says what its source keeps meanwhile.
+/// Stops a connector and reports what its source retains in the meantime.
 async fn stop(api: &Api, name: &str) -> Result<Report, CliError> {
     api.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
     let hold = hold(api, name).await?;
@@ -113,8 +113,8 @@ async fn stop(api: &Api, name: &str) -> Result<Report, CliError> {
     Ok(Report::new(document, text))
 }
 
-/// How far a connector came that was told to stop: one that drains for long is awaited for a while
-/// only.
+/// Describes the result of a stop request. The server waits only a limited time, so a connector
+/// that drains slowly may still be stopping.
 fn stopped(name: &str, status: &Value) -> String {
     match status["connector"]["state"].as_str() {
         Some("STOPPED") => "stopped".to_owned(),
@@ -126,7 +126,8 @@ fn stopped(name: &str, status: &Value) -> String {
     }
 }
 
-/// Deletes it and says what its source goes on keeping, which nobody will say again.
+/// Deletes a connector and reports what its source still retains, because no later status will show
+/// that.
 async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
     let path = format!("/connectors/{}", segment(name));
     let status = api.get(&format!("{path}/status")).await.unwrap_or_default();
@@ -143,7 +144,7 @@ async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
     Ok(Report::new(document, text))
 }
 
-/// What is left of a connector that is deleted.
+/// Describes what remains after a connector is deleted.
 fn deleted(status: &Value) -> &'static str {
     if is_sink(status) {
         "deleted; the topics that it read, the offsets of its group and what it wrote stay"
@@ -163,11 +164,11 @@ async fn release(api: &Api, name: &str) -> Result<Report, CliError> {
     Ok(Report::new(document, text))
 }
 
-/// How long a command waits until the source has said what it keeps.
+/// Maximum wait for the source to report what it retains.
 const HOLD_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What the source keeps for a connector that was just stopped: null when it keeps nothing or has
-/// not answered, and of a sink, which has none.
+/// Returns what the source retains for a connector that was just stopped. Returns null for a sink,
+/// or if the source retains nothing or does not report in time.
 pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
     let until = Instant::now() + HOLD_PATIENCE;
     loop {
@@ -180,7 +181,7 @@ pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
     }
 }
 
-/// The sentence behind another, and what to do.
+/// Formats what the source retains, and the remedy, as a suffix for a message.
 pub(crate) fn kept(hold: &Value) -> String {
     match (hold["says"].as_str(), hold["do"].as_str()) {
         (Some(says), Some(remedy)) => format!("; {says}\n  do    {remedy}"),

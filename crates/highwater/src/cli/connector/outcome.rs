@@ -10,20 +10,22 @@ use crate::cli::args::Wait;
 use crate::error::{CliError, Exit};
 use crate::output::{self, Report, shell_word};
 
-/// How long to watch a task that has started, because its first read can still fail.
+/// Time for which a started task is still watched, because its first read can fail.
 const STABLE: Duration = Duration::from_millis(500);
 
 /// Another worker's status has no time, so it counts as new after this delay.
 const REMOTE_DELAY: Duration = Duration::from_secs(3);
 
-/// A watch on one connector, which tells the tasks' new states from their earlier ones.
+/// A watch on one connector that distinguishes the tasks' new states from their states before the
+/// command.
 pub(crate) struct Watch<'a> {
     api: &'a Api,
     name: &'a str,
-    /// The earlier states that the command must end.
+    /// The states from before the change. The watch does not settle while a task or the connector
+    /// still has one of them.
     stale: Vec<Value>,
     timeout: Duration,
-    /// How long to watch a task that is being retried.
+    /// Time for which a task that is being retried is watched.
     retry_timeout: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! `highwater connector list` and `show`: what the status of a connector says.
+//! `highwater connector list` and `show`, and helpers that read a connector's status.
 
 use serde_json::{Value, json};
 
@@ -6,13 +6,13 @@ use crate::cli::api::{Api, segment};
 use crate::error::CliError;
 use crate::output::{self, Report};
 
-/// State of a task that failed and is tried again by itself.
+/// State of a task that failed and is retried automatically.
 pub(crate) const RESTARTING: &str = "RESTARTING";
 
-/// Offsets that are shown of one connector, at most.
+/// Maximum number of offsets shown for one connector.
 const OFFSETS: usize = 10;
 
-/// A label, and what stands behind it.
+/// One output line: a label and its value.
 type Fact = (String, String);
 
 fn fact(label: &str, text: String) -> Fact {
@@ -60,7 +60,8 @@ pub(crate) async fn show(api: &Api, name: &str) -> Result<Report, CliError> {
     Ok(Report::new(document, output::facts(&facts)))
 }
 
-/// How the connector and its tasks stand: each of several, or the one as the connector's own.
+/// Returns the lines that describe the state of a connector and its tasks. Several tasks are listed
+/// separately; a single task is shown as the connector itself.
 fn standing(status: &Value) -> Vec<Fact> {
     let connector = &status["connector"];
     let all = tasks(status);
@@ -100,7 +101,7 @@ pub(crate) fn warnings(status: &Value) -> Vec<&str> {
     all.flat_map(str::lines).filter(|line| !line.is_empty()).collect()
 }
 
-/// One of several tasks: its state, where it runs, and what it does, with its error.
+/// Returns the lines for one of several tasks: its state, worker, activity and error.
 fn task(task: &Value) -> Vec<Fact> {
     let part = |key: &str| output::plain(&task[key]);
     let since = task["highwater"]["since"].as_str().map(|since| format!(" since {since}"));
@@ -110,7 +111,8 @@ fn task(task: &Value) -> Vec<Fact> {
     [fact(&format!("task {}", part("id")), stands)].into_iter().chain(error(task)).collect()
 }
 
-/// The error of a part, without what its activity says.
+/// Returns the `code`, `kept` and remedy lines of a connector's or task's error. The activity line
+/// already has the message.
 fn error(part: &Value) -> Vec<Fact> {
     let error = part["highwater"]["error"].as_object();
     let given = |key: &str| Some(fact(key, output::plain(error?.get(key)?)));
@@ -120,7 +122,8 @@ fn error(part: &Value) -> Vec<Fact> {
     ["code", "kept"].into_iter().filter_map(given).chain(remedy).collect()
 }
 
-/// The stored offsets; of several each with its partition.
+/// Returns the lines for the stored offsets. If there are several, each is shown with its
+/// partition.
 fn positions(name: &str, offsets: &Value) -> Vec<Fact> {
     let all = output::items(offsets);
     let position = |entry: &Value| {
@@ -134,7 +137,7 @@ fn positions(name: &str, offsets: &Value) -> Vec<Fact> {
     all.iter().take(OFFSETS).map(position).chain(more.map(|more| fact("offset", more))).collect()
 }
 
-/// What the source keeps, and what to do where that matters.
+/// Returns the lines for what the source retains, with the remedy if that needs attention.
 fn holding(status: &Value) -> Vec<Fact> {
     let hold = held(status).unwrap_or(Value::Null);
     let remedy = pressing(status).map(|_| fact("do", output::plain(&hold["do"])));
@@ -145,7 +148,8 @@ pub(crate) fn is_sink(status: &Value) -> bool {
     status["type"] == "sink"
 }
 
-/// What a status says of what the source keeps; none before it was asked.
+/// Returns the status's report of what the source retains, or `None` if the source has not been
+/// queried yet.
 pub(crate) fn held(status: &Value) -> Option<Value> {
     status["connector"]["highwater"].get("hold").cloned()
 }
@@ -154,7 +158,7 @@ fn tasks(status: &Value) -> &[Value] {
     output::items(&status["tasks"])
 }
 
-/// The state of its task, or how many of several run.
+/// Returns the state of the only task, or how many of several tasks are running.
 fn running(status: &Value) -> String {
     let all = tasks(status);
     let running = all.iter().filter(|task| task["state"] == "RUNNING").count();
@@ -164,7 +168,8 @@ fn running(status: &Value) -> String {
     }
 }
 
-/// The task that tells most of the connector: one that does not run, or the first one.
+/// Returns the most relevant task: a failed, restarting or unassigned one, in that order, or else
+/// the first task.
 pub(crate) fn telling(status: &Value) -> &Value {
     let all = tasks(status);
     let states = ["FAILED", RESTARTING, "UNASSIGNED"].into_iter();
@@ -172,7 +177,8 @@ pub(crate) fn telling(status: &Value) -> &Value {
     found.next().unwrap_or(&status["tasks"][0])
 }
 
-/// The part that tells most: the connector where it has failed itself or has no task, else a task.
+/// Returns the most relevant status: the connector's if it has failed or has no tasks, otherwise a
+/// task's.
 fn part(status: &Value) -> &Value {
     let connector = &status["connector"];
     if connector["state"] == "FAILED" || tasks(status).is_empty() {
@@ -181,7 +187,8 @@ fn part(status: &Value) -> &Value {
     telling(status)
 }
 
-/// What the source keeps, where that matters: nobody reads it, or it is too much.
+/// Returns the description of what the source retains, if the task is not running or too much is
+/// retained.
 fn pressing(status: &Value) -> Option<String> {
     let hold = held(status)?;
     let reads = telling(status)["state"] == "RUNNING";
@@ -189,7 +196,8 @@ fn pressing(status: &Value) -> Option<String> {
     Some(says.to_owned())
 }
 
-/// The sentence that says whether it moves, or what stopped it; of several tasks, whose it is.
+/// Returns one sentence with the connector's activity or error. If there are several tasks, the
+/// sentence names the task.
 pub(crate) fn doing(status: &Value) -> String {
     let part = part(status);
     let said = said(part).or_else(|| said(&status["connector"])).unwrap_or_else(|| "-".to_owned());
@@ -199,7 +207,7 @@ pub(crate) fn doing(status: &Value) -> String {
     }
 }
 
-/// The sentence of one part, or the first line of what stopped it.
+/// Returns the activity of a connector or task, or else the first line of its trace.
 fn said(part: &Value) -> Option<String> {
     let mut texts = [&part["highwater"]["activity"], &part["trace"]].into_iter();
     Some(texts.find_map(Value::as_str)?.lines().next()?.to_owned())

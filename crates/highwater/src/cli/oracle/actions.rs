@@ -1,5 +1,5 @@
-//! Orders to an Oracle source: `highwater offsets set --scn`, `highwater oracle resnapshot` and `signal`. The
-//! server judges them and carries them out.
+//! Operator actions on an Oracle source: `highwater offsets set --scn`,
+//! `highwater oracle resnapshot` and `signal`. The server validates and applies them.
 
 use axum::http::Method;
 use serde_json::{Value, json};
@@ -9,12 +9,12 @@ use crate::cli::args::oracle::{Resnapshot, ToScn};
 use crate::error::CliError;
 use crate::output::{self, Report, items, plain};
 
-/// An order to a connector.
+/// An operator action to send to a connector.
 struct Order<'a> {
     connector: &'a str,
     name: &'static str,
     arguments: Value,
-    /// Whether the connector is resumed behind it.
+    /// Whether to resume the connector afterwards.
     resume: bool,
 }
 

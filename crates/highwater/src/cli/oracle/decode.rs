@@ -1,4 +1,5 @@
-//! `highwater oracle decode`: what the Oracle source reads of statements of LogMiner; needs no server.
+//! `highwater oracle decode`: shows how the Oracle source parses LogMiner statements. Needs no
+//! server.
 
 use std::io::{self, BufRead, Read as _};
 
@@ -8,7 +9,7 @@ use crate::cli::args::oracle::QuotingArgument;
 use crate::error::{CliError, Exit};
 use crate::output;
 
-/// Longest line, bytes: a statement in pieces with all its large objects is shorter.
+/// Maximum input line length in bytes. Large enough for a multi-part statement with all its LOBs.
 const LONGEST: u64 = 64 << 20;
 
 pub(crate) fn run(quoting: QuotingArgument) -> Result<(), CliError> {
@@ -19,7 +20,7 @@ pub(crate) fn run(quoting: QuotingArgument) -> Result<(), CliError> {
     decode(io::stdin().lock(), quoting, |answer| output::line(&answer).map_err(CliError::from))
 }
 
-/// Gives an answer for each line that is not empty.
+/// Decodes each non-empty input line and passes the result to `answer`.
 fn decode(
     mut input: impl BufRead,
     quoting: Quoting,

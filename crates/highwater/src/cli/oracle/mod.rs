@@ -1,4 +1,4 @@
-//! `highwater oracle …`
+//! The `highwater oracle` commands.
 
 pub(crate) mod actions;
 mod decode;

@@ -6,7 +6,8 @@ use crate::cli::api::{Api, segment};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain};
 
-/// With what the task says of its buffer, which is in its memory alone.
+/// Prints the transactions report, together with the buffer statistics that only the running task
+/// has.
 pub(crate) async fn transactions(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
     let path = format!("/connectors/{}", segment(name));
     let mut report = api.get(&format!("{path}/reports/transactions")).await?;
@@ -40,7 +41,7 @@ fn profile_text(report: &Value) -> String {
     output::facts(&facts) + &hours + &table(&members, &report["tables"])
 }
 
-/// An error that a report has in it, if there is one.
+/// Converts an error embedded in a report into a command error. Returns `Ok` if there is none.
 fn failure(error: &Value, kept: &str) -> Result<(), CliError> {
     let Some(code) = error["code"].as_str() else { return Ok(()) };
     Err(CliError::new(Exit::Failed, code, plain(&error["what"]))
@@ -81,7 +82,7 @@ fn journal_text(report: &Value) -> String {
     output::facts(&facts) + &table(&members, &report["transactions"])
 }
 
-/// What the next start would do.
+/// Describes what the next start would do with the journal.
 fn start(report: &Value) -> String {
     if let Some(code) = report["damage"]["code"].as_str() {
         return format!("would stop with {code}");
@@ -100,7 +101,8 @@ fn missing(transaction: &Value) -> String {
     )
 }
 
-/// These members of each object of a list, below an empty line; nothing of an empty one.
+/// Formats the given members of each object in a list as a table, preceded by a blank line. Returns
+/// an empty string for an empty list.
 fn table(members: &[&str], list: &Value) -> String {
     let row = |item: &Value| members.iter().map(|member| plain(&item[member])).collect();
     let rows: Vec<Vec<String>> = items(list).iter().map(row).collect();

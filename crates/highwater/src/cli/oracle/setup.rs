@@ -1,4 +1,4 @@
-//! `highwater oracle setup-sql` and `check`: what a DBA needs before there is a connector, or a server.
+//! `highwater oracle setup-sql` and `check`, which a DBA runs before a connector or server exists.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::error::{CliError, listed};
 use crate::output::{self, Output};
 use crate::server::report;
 
-/// How long a check may take.
+/// Timeout of `highwater oracle check`.
 const PATIENCE: Duration = Duration::from_mins(10);
 
 pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), CliError> {
@@ -29,7 +29,7 @@ fn setup(asked: &SetupSql) -> Result<Setup, CliError> {
         PlatformArgument::Onprem => Platform::OnPremises,
         PlatformArgument::Rds => Platform::Rds,
     };
-    // RDS lets nobody into the root.
+    // Amazon RDS gives no access to the root container.
     let is_common = !asked.non_cdb && platform != Platform::Rds;
     let user = asked.user.as_deref().unwrap_or(if is_common { "c##cdc" } else { "cdc" }).to_owned();
     if !is_common && !asked.pdbs.is_empty() {
@@ -46,7 +46,8 @@ fn setup(asked: &SetupSql) -> Result<Setup, CliError> {
     Ok(Setup { user, platform, is_common, pdbs: asked.pdbs.clone() })
 }
 
-/// It waits for the database on this thread, which has nothing else to do.
+/// Runs `highwater oracle check`. Blocks on the database, which is acceptable because this thread
+/// has no other work.
 pub(crate) fn check(output: Output, file: &Path) -> Result<(), CliError> {
     let connector = declared(file, own_name(file))?;
     let own = own_properties(&connector.properties);

@@ -21,7 +21,7 @@ const TABLES: &str = "highwater_tables";
 /// The defect of a copy that was dropped, and has had no complete snapshot since.
 const DROPPED: &str = "dropped";
 
-/// The time that a running sink gets to notice that its checkpoint is gone.
+/// Time allowed for a running sink to notice that its checkpoint is gone.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The state of the target.

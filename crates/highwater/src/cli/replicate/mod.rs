@@ -258,7 +258,7 @@ impl Pipeline<'_> {
         Ok(config)
     }
 
-    /// Brings both connectors to work. Every step can be repeated after an interruption.
+    /// Starts both connectors. Every step can be repeated after an interruption.
     async fn start(
         &self,
         api: &Api,
@@ -266,7 +266,8 @@ impl Pipeline<'_> {
         stored: &[Option<Value>; 2],
     ) -> Result<(), CliError> {
         let name = &self.plan.name;
-        // Stopped connectors show the offsets of their predecessors before they change anything.
+        // Create the connectors stopped, so that offsets left by deleted connectors of the same
+        // names can be read before anything changes.
         for ((name, config), stored) in [(name, source), (&self.sink, sink)].into_iter().zip(stored)
         {
             if stored.is_none() {
@@ -316,7 +317,7 @@ impl Pipeline<'_> {
         output::note(&format!(
             "connector {name} has run before; reading its tables again for the new target"
         ));
-        // A partitioned table stands for its partitions.
+        // Requesting a partitioned table includes its partitions.
         let is_listed = |name: &TableName| self.tables.iter().any(|it| it.name == *name);
         let roots = self.tables.iter().filter(|it| !it.ancestors.iter().any(is_listed));
         let tables: Vec<_> =

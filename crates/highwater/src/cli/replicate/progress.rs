@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Without a terminal, progress is printed at most this often, and only if it has changed.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The time for which the server may be unreachable, such as during a restart.
+/// Maximum time for which the server may be unreachable, such as during a restart.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) fn snapshots_path(connector: &str) -> String {

@@ -1,10 +1,10 @@
-//! A file that keeps the last position of a stream that was printed.
+//! The checkpoint file, which stores the last printed position of a stream.
 
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// The last stored position; `None` when there is no file yet.
+/// Returns the stored position, or `None` if the file does not exist yet.
 pub(crate) fn load(path: &Path) -> std::io::Result<Option<String>> {
     match fs::read_to_string(path) {
         Ok(text) if text.trim().is_empty() => Err(std::io::Error::new(
@@ -20,7 +20,7 @@ pub(crate) fn load(path: &Path) -> std::io::Result<Option<String>> {
     }
 }
 
-/// Makes sure that positions can be stored there, before anything is read.
+/// Checks that the checkpoint file can be written. Call it before reading any records.
 pub(crate) fn check(path: &Path) -> std::io::Result<()> {
     let fresh = fresh(path);
     let tried = if path.is_dir() {
@@ -40,7 +40,8 @@ fn fresh(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Replaces the stored position, so that a crash leaves the old one or the new one whole.
+/// Replaces the stored position atomically, so that a crash leaves either the old or the new
+/// position.
 pub(crate) fn store(path: &Path, position: &str) -> std::io::Result<()> {
     let fresh = fresh(path);
     let mut file = File::create(&fresh)?;

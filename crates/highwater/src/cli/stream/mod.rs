@@ -1,4 +1,4 @@
-//! `highwater stream …`
+//! The `highwater stream` commands.
 
 pub(crate) mod checkpoint;
 mod plan;
@@ -53,7 +53,7 @@ fn row(item: &Value) -> Vec<String> {
     ]
 }
 
-/// What a stream reads, in words.
+/// Describes a stream's source: a trail, a topic or a partition.
 fn reads(source: &Value) -> String {
     match (&source["trail"], &source["topic"], &source["partition"]) {
         (Value::String(trail), ..) => format!("trail {trail}"),
@@ -169,7 +169,7 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CliError> 
             let body: Value = serde_json::from_str(&read(file)?).map_err(|error| {
                 CliError::usage(format!("{} is not valid JSON: {error}", file.display()))
             })?;
-            // As it is listed by the server, too.
+            // Also accept the server's response format, which wraps the attributes.
             body.get("response").cloned().unwrap_or(body)
         }
     };
@@ -201,7 +201,7 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CliError> 
     Ok(attributes)
 }
 
-/// Sets `a.b.c=value`, making the objects on the way.
+/// Applies `a.b.c=value` to the attributes, creating intermediate objects as needed.
 fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), CliError> {
     let malformed = || {
         CliError::usage(format!("--set {set} is not PATH=VALUE"))

@@ -1,7 +1,8 @@
-//! `highwater stream plan`: how long a consumer may be away.
+//! `highwater stream plan`: estimates how long a consumer can be offline.
 //!
-//! A trail must keep more than the time offline and the time to respond together, with a margin for the backlog and
-//! for maintenance. Who was away for H and reads 1/r times as fast as is written needs H·r/(1−r) to catch up.
+//! A trail's retention must exceed the offline time plus the response time, with a margin for the
+//! backlog and for maintenance. A consumer that was offline for time H, and reads 1/r times as fast
+//! as the source writes, needs H·r/(1−r) to catch up.
 
 use highwater_streams::Retention;
 use jiff::SignedDuration;
@@ -13,7 +14,7 @@ use crate::cli::args::Objective;
 use crate::error::{CliError, Exit};
 use crate::output::{self, Report};
 
-/// What has no end is infinite, and null in JSON.
+/// The retention estimate. Unbounded values are infinite, and null in JSON.
 #[derive(PartialEq, Debug, Serialize)]
 struct Plan {
     kept_seconds: f64,
@@ -100,7 +101,7 @@ impl Plan {
     }
 }
 
-/// To two digits, and a tenth above: the rate of the next minute will be another.
+/// Adds 10 % and rounds up to two significant digits, because the write rate fluctuates.
 fn rounded_up(number: f64) -> f64 {
     let step = 10_f64.powf(number.max(10.0).log10().floor() - 1.0);
     (number * 1.1 / step).ceil() * step

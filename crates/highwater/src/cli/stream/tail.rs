@@ -1,4 +1,4 @@
-//! `highwater stream tail`: a WebSocket client that prints records and keeps its position.
+//! `highwater stream tail`: a WebSocket client that prints records and tracks its position.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -21,34 +21,35 @@ use crate::output::{self, Output};
 /// Delays between attempts to reconnect.
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
-/// Longest silence of a server that is there: it pings every 20 s.
+/// Read timeout after which the connection counts as lost. The server pings every 20 s.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// Bytes of a message: more than any record of a log has.
+/// Maximum WebSocket message size in bytes, larger than any log record.
 const LARGEST: usize = 1 << 30;
 
 type Socket = WebSocketStream<Box<dyn Stream>>;
 
-/// Where the tail stands.
+/// The state of a `stream tail` command, kept across reconnects.
 struct Tail<'a> {
     api: &'a Api,
-    /// Of the stream.
+    /// URL path of the stream.
     path: String,
-    /// Position to begin at next: what was asked for, then the last printed position.
+    /// Position at which the next connection begins: the requested one at first, then the last
+    /// printed position.
     begin: String,
     left: Option<u64>,
     checkpoint: Option<&'a Path>,
-    /// How records are printed; as the JSON that they are without.
+    /// Formatter for text output. `None` prints the records as raw JSON.
     lines: Option<Lines>,
-    /// What has come of a record in chunks.
+    /// The text received so far of a record that arrives in chunks.
     chunks: String,
 }
 
-/// How one connection ended.
+/// The reason why a connection ended.
 enum Ended {
-    /// All records that were asked for were printed.
+    /// The requested number of records was printed.
     Enough,
-    /// The connection is gone; go on from the last printed position.
+    /// The connection was lost. The command resumes from the last printed position.
     Lost,
 }
 
@@ -116,7 +117,7 @@ impl Tail<'_> {
         }
     }
 
-    /// Tries until the server is back; a refusal ends it.
+    /// Reconnects with backoff while the server is unreachable. Any other error is returned.
     async fn reconnect(&self) -> Result<Socket, CliError> {
         let mut backoff = RECONNECT;
         loop {
@@ -128,8 +129,8 @@ impl Tail<'_> {
         }
     }
 
-    /// Where `now` was is known to nobody once the connection is gone: coming back at another `now`
-    /// would skip what came in between without a word.
+    /// Fails if the position is still `now`. Reconnecting at a later `now` would silently skip the
+    /// records written in between.
     fn resumable(&self) -> Result<(), CliError> {
         if self.begin != "now" {
             return Ok(());
@@ -164,7 +165,8 @@ impl Tail<'_> {
         }
     }
 
-    /// Prints the records of one message; whether it was enough.
+    /// Prints the records of one message. Returns true once the requested number of records has
+    /// been printed.
     fn print(&mut self, message: &str) -> Result<bool, CliError> {
         let records: Vec<&RawValue> = serde_json::from_str(message).map_err(malformed)?;
         let (mut last, mut ending) = (None, None);
@@ -207,7 +209,8 @@ fn malformed(error: serde_json::Error) -> CliError {
     )
 }
 
-/// The record that a last chunk ends, nothing for a chunk before it; any other is itself.
+/// Reassembles chunked records. Returns the joined record for a last chunk, `None` for an earlier
+/// chunk, and any other record unchanged.
 fn whole<'a>(
     record: &'a RawValue,
     chunks: &mut String,
@@ -231,21 +234,22 @@ fn whole<'a>(
     chunk.last.then(|| RawValue::from_string(std::mem::take(chunks)).map(Cow::Owned)).transpose()
 }
 
-/// The record inside of a CloudEvent; any other is itself.
+/// Returns the record inside a CloudEvent, or any other record unchanged.
 fn unwrapped(record: &RawValue) -> &RawValue {
     #[derive(serde::Deserialize)]
     struct Event<'a> {
         #[serde(borrow)]
         data: &'a RawValue,
     }
-    // A row may have a column named data, and begins with its metadata.
+    // Check the prefix, because a row may also have a column named `data`. A row starts with its
+    // metadata, never with `specversion`.
     let event = Some(record.get()).filter(|text| text.starts_with(r#"{"specversion":"#));
     event
         .and_then(|text| serde_json::from_str::<Event<'_>>(text).ok())
         .map_or(record, |event| event.data)
 }
 
-/// The record's `pos`, which metadata and schema records lack.
+/// Returns the record's `pos`. Metadata and schema records have none.
 fn position_of(record: &RawValue) -> Option<String> {
     #[derive(serde::Deserialize)]
     struct Positioned {
@@ -254,7 +258,7 @@ fn position_of(record: &RawValue) -> Option<String> {
     serde_json::from_str::<Positioned>(record.get()).ok()?.pos
 }
 
-/// The failure in a connection's last record, where another connection would end the same way.
+/// Returns the error in a connection's closing record, if a retry would fail in the same way.
 fn final_ending(record: &RawValue) -> Option<CliError> {
     #[derive(serde::Deserialize)]
     struct Ending {

@@ -1,4 +1,4 @@
-//! A stream's records as lines for people: time, operation, table, and what changed.
+//! Formats a stream's records as human-readable lines: time, operation, table and changed values.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::record_text::printable;
 
-/// Writes lines, knowing the keys of the tables that were described so far.
+/// A record formatter that remembers the key columns of the tables described so far.
 #[derive(Default)]
 pub(crate) struct Lines {
     /// Key columns by table.
@@ -14,8 +14,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// The line of a record; `None` for one that says nothing to a person. A record whose fields
-    /// the stream renames is shown as the JSON that it is.
+    /// Formats a record as one line. Returns `None` for chunks and JSON schema records. A record
+    /// whose fields the stream renames is shown as raw JSON.
     pub(crate) fn line(&mut self, record: &Value) -> Option<String> {
         let text = |name: &str| record.get(name).and_then(Value::as_str);
         let Some(kind) = text("op_type") else {
@@ -32,7 +32,7 @@ impl Lines {
                 format!("-- GAP: {table}{key}: {what}")
             }
             "GAP" | "ERROR" => format!("-- {kind}: {}", text("what").unwrap_or_default()),
-            // Its columns stand elsewhere than in the usual images.
+            // The columns are not in the usual `before` and `after` images.
             "INSERT" | "UPDATE" | "DELETE"
                 if !["before", "after"].iter().any(|it| record[it].is_object()) =>
             {
@@ -63,7 +63,7 @@ impl Lines {
         format!("-- table {table} version {}: {}", plain(record.get("version")), columns.join(", "))
     }
 
-    /// The key, and what changed.
+    /// Formats a row's key and changed values.
     fn change(&self, record: &Value) -> String {
         let image = |name: &str| record.get(name).and_then(Value::as_object);
         let (before, after) = (image("before"), image("after"));
@@ -108,7 +108,7 @@ fn named(row: &Map<String, Value>, wanted: impl Fn(&str, &Value) -> bool) -> Vec
         .collect()
 }
 
-/// Columns whose value is another one now, or was not known before.
+/// Formats the columns whose values changed or are absent from the before image.
 fn differences(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<String> {
     after
         .iter()
@@ -120,7 +120,7 @@ fn differences(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<S
         .collect()
 }
 
-/// A column's value; a text in quotes only where it could be taken for something else.
+/// Formats a column value. A string is quoted only if it would otherwise be ambiguous.
 fn shown(value: &Value) -> String {
     match value {
         Value::Null => "NULL".to_owned(),

@@ -10,10 +10,10 @@ use crate::error::{CliError, Exit};
 use crate::kafka::{Cluster, change_failure, failure, topic_missing};
 use crate::output::{Report, shell_word};
 
-/// A setting that the embedded log alone has.
+/// A topic setting that only the embedded log has.
 const OF_THE_EMBEDDED_LOG: &str = "highwater.flush";
 
-/// `topic create`.
+/// Runs `topic create`.
 pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Report, CliError> {
     let TopicCreate { topic: name, partitions, settings } = asked;
     let configs = settings.iter().map(|setting| pair(setting)).collect::<Result<_, _>>()?;
@@ -42,7 +42,8 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
     Ok(Report::new(document, text))
 }
 
-/// What the cluster says of a topic that it does not make, under the code that it has there.
+/// Converts a failed topic creation into a command error, with the error code that the embedded log
+/// uses.
 fn not_made(topic: &str, error: &KafkaError) -> CliError {
     let (code, remedy) = match error {
         error if error.is(ErrorCode::INVALID_CONFIG) => (
@@ -82,7 +83,7 @@ fn pair(setting: &str) -> Result<(String, String), CliError> {
     }
 }
 
-/// `topic set`.
+/// Runs `topic set`.
 pub(crate) async fn set(
     cluster: &Cluster,
     topic: &str,
@@ -100,7 +101,7 @@ pub(crate) async fn set(
     done(topic, &changes, &text)
 }
 
-/// `topic hold`.
+/// Runs `topic hold`.
 pub(crate) async fn hold(cluster: &Cluster, asked: &TopicHold) -> Result<Report, CliError> {
     let TopicHold { topic, name, offset, until } = asked;
     check_holds(cluster, topic).await?;
@@ -119,7 +120,7 @@ pub(crate) async fn hold(cluster: &Cluster, asked: &TopicHold) -> Result<Report,
     done(topic, &change, &format!("topic {topic} is held by {name}: {text}"))
 }
 
-/// `topic release`.
+/// Runs `topic release`.
 pub(crate) async fn release(
     cluster: &Cluster,
     topic: &str,
@@ -138,7 +139,7 @@ pub(crate) async fn release(
     done(topic, &change, &format!("topic {topic}: hold {name} released"))
 }
 
-/// `topic delete`.
+/// Runs `topic delete`.
 pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Report, CliError> {
     let topic = &asked.topic;
     let described = cluster.admin.describe_topic(topic).await?;
@@ -205,7 +206,7 @@ fn topic_failure(cluster: &Cluster, topic: &str, error: &KafkaError) -> CliError
     if is_missing { topic_missing(topic, cluster.reader.bootstrap()) } else { failure(error) }
 }
 
-/// A hold is refused where the log does not know it (rule L7): it would promise what nobody keeps.
+/// Fails if the cluster does not support holds (rule L7), because nothing would enforce the hold.
 async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CliError> {
     let settings = cluster
         .admin
@@ -224,7 +225,7 @@ fn knows_holds(settings: &[TopicSetting]) -> bool {
     settings.iter().any(|setting| setting.name == OF_THE_EMBEDDED_LOG)
 }
 
-/// Where each partition begins now, as a hold says it.
+/// Returns each partition's log start offset, in the notation of a hold setting.
 async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CliError> {
     let partitions = cluster.partitions(topic).await?;
     let mut starts = Vec::with_capacity(partitions.len());

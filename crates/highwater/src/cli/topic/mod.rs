@@ -1,4 +1,4 @@
-//! `highwater topic …`, over any Kafka cluster.
+//! The `highwater topic` commands, which work on any Kafka cluster.
 
 mod brokers;
 mod change;
@@ -20,12 +20,12 @@ use crate::error::CliError;
 use crate::kafka::{Cluster, failure, offset_spec, time_text};
 use crate::output::{self, Output, Report};
 
-/// Questions that are asked of a cluster at a time.
+/// Maximum number of concurrent requests to the cluster.
 const AT_ONCE: usize = 16;
 
 const HEADINGS: [&str; 4] = ["NAME", "PARTITIONS", "BYTES", "RECORDS AT MOST"];
 
-/// The setting of a topic of the embedded log that says which connector writes it.
+/// Topic setting of the embedded log that names the connector that writes the topic.
 const OWNER: &str = "highwater.owner";
 
 const MAKE_ONE: &str = "connectors create the topics that they write to; create others with `highwater topic create NAME`";
@@ -50,7 +50,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), Cli
         TopicCommand::Set { topic, settings, unset } => {
             change::set(&cluster, topic, settings, unset).await
         }
-        // Not through the protocol of Kafka, which has no such thing.
+        // Handled above, because the Kafka protocol has no restore request.
         TopicCommand::Restore(_) => return Ok(()),
         TopicCommand::Delete(asked) => change::delete(&cluster, asked).await,
         TopicCommand::Hold(asked) => change::hold(&cluster, asked).await,
@@ -66,7 +66,7 @@ async fn list(cluster: &Cluster, internal: bool) -> Result<Report, CliError> {
     topics.retain(|topic| internal || !is_internal(topic));
     let kept: Vec<Option<i64>> =
         stream::iter(&topics).map(|topic| kept(cluster, topic)).buffered(AT_ONCE).collect().await;
-    // Not every cluster tells, nor everybody: the rest is worth showing.
+    // Not every cluster reports sizes, and not to every user. The other columns are still useful.
     let sizes = cluster.admin.topic_sizes().await.ok();
     let size = |name: &str| Some(sizes.as_ref()?.get(name).copied().unwrap_or(0));
     let described = topics.iter().zip(&kept).map(|(topic, kept)| (topic, *kept, size(&topic.name)));
@@ -81,13 +81,13 @@ async fn list(cluster: &Cluster, internal: bool) -> Result<Report, CliError> {
     Ok(Report::new(document, output::table(&HEADINGS, &rows, &empty)))
 }
 
-/// Whether a topic belongs to a server or to the cluster rather than to people.
+/// Returns true for an internal topic of a server or of the cluster.
 pub(crate) fn is_internal(topic: &TopicDescription) -> bool {
     topic.internal || topic.name.starts_with("highwater.") || topic.name.starts_with("__")
 }
 
-/// Offsets between start and end of all partitions: as many records, unless compaction or aborted
-/// transactions have left gaps. `None` where a partition cannot be asked now.
+/// Returns the sum of the partitions' offset ranges. This is the record count, unless compaction or
+/// aborted transactions have left gaps. Returns `None` if a partition is unavailable.
 async fn kept(cluster: &Cluster, topic: &TopicDescription) -> Option<i64> {
     let mut kept = 0_i64;
     for partition in 0..topic.partitions {
@@ -116,7 +116,7 @@ fn row(topic: &TopicDescription, kept: Option<i64>, bytes: Option<u64>) -> Vec<S
     vec![topic.name.clone(), topic.partitions.to_string(), known(bytes), known(kept)]
 }
 
-/// Where a partition stands; `None` while it cannot be asked.
+/// Returns a partition's watermarks, or `None` if its latest offset is unavailable.
 async fn edges(
     cluster: &Cluster,
     topic: &str,
@@ -130,7 +130,7 @@ async fn edges(
     Ok(Some(fetched.watermarks))
 }
 
-/// What there is to show of a topic.
+/// The data that `topic show` prints.
 struct Shown<'a> {
     topic: &'a str,
     id: String,
@@ -217,8 +217,9 @@ fn stand(partition: &PartitionDescription, edges: Option<Watermarks>) -> Vec<Str
     ]
 }
 
-/// The connector that writes a topic: its trail, or a topic of one of its tables. As the topic's own
-/// setting says it; else, as on Apache Kafka, the connectors' configurations in the same cluster.
+/// Returns the connector that writes a trail or a per-table topic. Uses the topic's
+/// `highwater.owner` setting. Without that setting, as on Apache Kafka, searches the connector
+/// configurations stored in the same cluster.
 pub(crate) async fn owner(
     cluster: &Cluster,
     topic: &str,
@@ -247,7 +248,8 @@ fn stated_owner(settings: &[TopicSetting]) -> Option<String> {
     stated.value.clone().filter(|owner| !owner.is_empty())
 }
 
-/// The connector and the topic prefix in a record of configurations; no prefix for one deleted.
+/// Extracts the connector name and `topic.prefix` from a record of the configs topic. The prefix is
+/// `None` for a deleted connector.
 fn prefix(record: &ReadRecord) -> Option<(String, Option<String>)> {
     let key = std::str::from_utf8(record.key.as_deref()?).ok()?;
     let name = key.strip_prefix("connector-")?.to_owned();
@@ -282,10 +284,11 @@ async fn offsets(
     unanswered(&found)
 }
 
-/// A partition, and what its leader answers.
+/// A partition index and the result of its offset lookup.
 type Found = (i32, Result<Option<ListedOffset>, KafkaError>);
 
-/// Names the partitions whose leaders could not answer; the others were printed (KIP-734).
+/// Returns an error that names the partitions whose lookup failed. The other partitions have
+/// already been printed (KIP-734).
 fn unanswered(found: &[Found]) -> Result<(), CliError> {
     let failed = |(partition, found): &Found| Some((*partition, found.as_ref().err()?.clone()));
     let failed: Vec<(i32, KafkaError)> = found.iter().filter_map(failed).collect();
@@ -298,7 +301,7 @@ fn unanswered(found: &[Found]) -> Result<(), CliError> {
     Err(failure)
 }
 
-/// Earliest and latest have no time.
+/// Formats the timestamp of a listed offset. The earliest and latest offsets have none.
 fn time_of(found: Option<ListedOffset>) -> Option<String> {
     found.map(|found| found.timestamp).filter(|time| *time >= 0).map(time_text)
 }

@@ -1,4 +1,4 @@
-//! `highwater topic read`: prints records, one a line.
+//! `highwater topic read`: prints records, one per line.
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
@@ -11,16 +11,16 @@ use crate::kafka::{Cluster, offset_spec};
 use crate::output::{self, Output};
 use crate::record_text;
 
-/// Bytes of one fetch.
+/// Maximum size of one fetch, in bytes.
 const AT_ONCE: u32 = 1 << 20;
 
-/// Where the reading of one partition stands.
+/// The read position in one partition.
 struct Place {
     partition: i32,
     next: i64,
 }
 
-/// Prints until enough was printed.
+/// A printer of records that stops at the requested count.
 struct Printer<'a> {
     cluster: &'a Cluster,
     output: Output,
@@ -42,7 +42,7 @@ pub(crate) async fn run(
     if read.follow { printer.follow(places).await } else { Ok(()) }
 }
 
-/// Where to begin in each partition that was asked for.
+/// Returns the starting offset of each requested partition.
 async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<Place>, CliError> {
     let partitions = cluster.partitions(&read.topic).await?;
     let mut wanted: Vec<i32> = partitions.iter().map(|partition| partition.index).collect();
@@ -66,7 +66,7 @@ async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<Place>, CliEr
             Some(offset) => offset,
             None => match edge(cluster, &read.topic, partition, spec).await? {
                 Some(offset) => offset,
-                // No record is that young: begin behind all of them.
+                // No record is that recent, so begin at the end of the partition.
                 None => {
                     let latest = edge(cluster, &read.topic, partition, OffsetSpec::Latest).await?;
                     latest.unwrap_or(0)
@@ -93,9 +93,9 @@ impl Printer<'_> {
         self.left == Some(0)
     }
 
-    /// Prints what a partition holds below `end`.
+    /// Prints a partition's records up to, but not including, offset `end`.
     async fn print_to(&mut self, place: &mut Place, end: i64) -> Result<(), CliError> {
-        // A begin above the end is asked for once, to be refused.
+        // If the start offset is past the end, fetch it once so that the broker reports the error.
         let beyond = place.next > end;
         while !self.has_enough() && (place.next < end || beyond) {
             let Place { partition, next } = *place;
@@ -122,7 +122,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Goes on with what comes.
+    /// Prints new records as they arrive.
     async fn follow(mut self, mut places: Vec<Place>) -> Result<(), CliError> {
         let mut edges: Vec<watch::Receiver<Watermarks>> = Vec::with_capacity(places.len());
         for place in &places {

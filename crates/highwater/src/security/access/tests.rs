@@ -51,7 +51,8 @@ fn request(method: Method, path: &str, header: Option<&str>) -> Request<Body> {
     request
 }
 
-/// `Basic` of a name and a password. (`base64` of them, by hand: three bytes are four letters.)
+/// Returns the `Basic` header value for `name:password`. Base64 is encoded by hand: three bytes
+/// become four characters.
 fn basic(pair: &str) -> String {
     const LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = "Basic ".to_owned();
@@ -92,7 +93,7 @@ async fn a_password_a_token_and_a_certificate_let_in_and_the_role_decides() {
     assert_eq!(admit(&http, &certified("CN=ops")).await, Ok(()));
     assert_eq!(admit(&http, &certified("CN=nobody")).await, Err(Denial::Failed));
     assert_eq!(admit(&http, &certified("CN=ops,O=else")).await, Err(Denial::Failed));
-    // What the request says counts, not who its connection is.
+    // The `Authorization` header takes precedence over the certificate.
     let mut both = certified("CN=ops");
     both.headers_mut().insert(header::AUTHORIZATION, ann.parse().unwrap());
     assert!(matches!(admit(&http, &both).await, Err(Denial::NotAllowed(_))));
@@ -197,12 +198,12 @@ async fn guessing_is_slow_and_ends_in_being_turned_away() {
             denial => break denial,
         }
     };
-    // One more is let pass each second.
+    // The throttle allows one more attempt each second.
     assert!((20..30).contains(&tried), "{tried}");
     assert!(begun.elapsed() >= FAILURE_DELAY * tried, "{:?}", begun.elapsed());
     assert_eq!(turned_away, Denial::Throttled);
     assert!(turned_away.into_response().headers().contains_key(header::RETRY_AFTER));
-    // Not even the right one is looked at then.
+    // While the address is throttled, even a valid token is rejected.
     assert_eq!(guess(&format!("Bearer {token}")).await, Err(Denial::Throttled));
     let mut other = request(Method::GET, "/", Some(&format!("Bearer {token}")));
     other.extensions_mut().insert(ConnectInfo(SocketAddr::from(([192, 0, 2, 1], 1))));

@@ -12,11 +12,13 @@ use crate::output::{items, plain, segment};
 /// The prefix of the form fields that are configuration keys.
 const KEY_FIELD: &str = "key:";
 
-/// Important keys that a first connector does not need, or that the form handles itself.
+/// High-importance keys that get no form field, because a first connector does not need them or the
+/// form sets them itself.
 const WITHOUT_FIELD: [&str; 5] =
     ["name", "connector.class", "tasks.max", "debezium.defaults", "trail.retention.ms"];
 
-/// A second connector on the same database needs its own value of this key.
+/// A key that always gets a form field, because a second connector on the same database needs its
+/// own value.
 const WITH_FIELD: &str = "publication.name";
 
 fn plugin_path(visit: &Visit) -> String {

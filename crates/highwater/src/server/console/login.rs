@@ -47,7 +47,8 @@ impl Cookie {
     }
 }
 
-/// Returns the page to show after the login. A link cannot make it another site's.
+/// Returns the page to show after the login. Only console paths are accepted, which prevents an
+/// open redirect.
 fn destination(fields: &Map<String, Value>) -> &str {
     let next = text(fields, "next");
     if next.starts_with(HOME) && next.bytes().all(|it| it.is_ascii_graphic()) { next } else { HOME }
@@ -80,7 +81,7 @@ pub(super) async fn form(State(console): State<Arc<Console>>, request: Request) 
     }
 }
 
-/// The listener's origin check keeps other sites from submitting this form.
+/// Handles the login form. The listener's origin check keeps other sites from submitting it.
 pub(super) async fn submit(State(console): State<Arc<Console>>, request: Request) -> Response {
     let (mut asking, cookie) = (Asking::of(&request), Cookie::of(request.headers()));
     let fields = visit::fields(request).await;

@@ -12,7 +12,8 @@ use super::visit::{Page, Visit};
 use crate::output::items;
 use crate::security::{sees_all_parts, sees_row_data};
 
-/// A refresh can show content of this age. Loading the page always renders it.
+/// Maximum age of the content that an automatic refresh shows. A page load always renders fresh
+/// content.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The latest content of the whole server's overview, without and with the row data in errors.

@@ -1,4 +1,4 @@
-//! The pages that only show something.
+//! The console's read-only pages.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -9,7 +9,7 @@ use super::visit::{Page, Visit};
 use crate::error_pages;
 use crate::output::{items, plain, segment};
 
-/// The newest dead letters that are shown for each connector.
+/// Number of the newest dead letters shown for each connector.
 const DEAD_LETTERS: usize = 10;
 
 pub(super) async fn topics(visit: Visit) -> Page {
@@ -61,7 +61,8 @@ pub(super) async fn dead_letters(visit: Visit) -> Page {
     Ok(visit.page("dead_letters.html", &json!({ "queues": queues })))
 }
 
-/// The checks log in to every source and can be slow, so the page first appears without them.
+/// Renders the doctor page. The checks log in to every source and can be slow, so the page first
+/// appears without them.
 pub(super) async fn doctor(visit: Visit) -> Page {
     let report = match visit.field("run") {
         "" => Value::Null,

@@ -1,5 +1,5 @@
-//! What `highwater server --check` looks at beside the settings: the folders that they name. A start takes
-//! them as they are, so what is wrong there is told and refuses nothing.
+//! The checks of `highwater server --check` on the folders that the settings name. The server
+//! starts despite these problems, so they are only warnings.
 
 use std::path::{Path, PathBuf};
 
@@ -8,10 +8,10 @@ use highwater_kafka::Bootstrap;
 use crate::server::plugins::{Plugins, configured};
 use crate::settings::{ALLOWED_PATHS, Settings, worker_config};
 
-/// Files that are named, at most.
+/// Maximum number of files named in the warnings.
 const NAMED: usize = 10;
 
-/// What is wrong with the folders of connectors, a warning each.
+/// Returns a warning for each problem with the connectors folder or the allowed paths.
 pub(crate) fn check(settings: &Settings, plugins: Plugins) -> Vec<String> {
     let connectors =
         settings.worker.connectors_dir().map(|folder| of_connectors(folder, settings, plugins));
@@ -19,8 +19,8 @@ pub(crate) fn check(settings: &Settings, plugins: Plugins) -> Vec<String> {
     connectors.into_iter().flatten().chain(files).collect()
 }
 
-/// A folder of connectors is there, and each of its files is one whose keys fit, as far as that can be
-/// said without a log and without what they lead to.
+/// Checks that the connectors folder is readable and that each file has a valid configuration.
+/// Contacts neither the log nor any source.
 fn of_connectors(folder: &Path, settings: &Settings, plugins: Plugins) -> Vec<String> {
     let said =
         |what: String| format!("warning CONNECTOR_FILE: {what}; the server starts without it");
@@ -41,7 +41,8 @@ fn of_connectors(folder: &Path, settings: &Settings, plugins: Plugins) -> Vec<St
     named.chain(more).map(said).collect()
 }
 
-/// A folder that is not there allows nothing, and says so only when somebody needs it.
+/// Returns a warning if an allowed path cannot be read. Otherwise the problem would appear only
+/// when a connector needs a file.
 fn of_files(folder: &PathBuf) -> Option<String> {
     let why = std::fs::read_dir(folder).err()?;
     let folder = folder.display();

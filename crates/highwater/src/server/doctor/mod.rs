@@ -20,9 +20,9 @@ use super::{external_kafka, full_log};
 use crate::host::{DiskQuota, OpenFiles};
 use crate::security::{OpenHttpSecurity, OpenKafkaSecurity};
 
-/// The parts that are looked at.
+/// The server components that the doctor checks.
 pub(crate) struct Doctor {
-    /// One at a time: it syncs files and logs in at the sources, whoever asks.
+    /// Lock that serializes runs, because each run syncs files and logs in to the sources.
     pub(crate) one: Mutex<()>,
     pub(crate) http: OpenHttpSecurity,
     pub(crate) log: Checked,
@@ -32,16 +32,16 @@ pub(crate) struct Doctor {
     pub(crate) listeners: Vec<(&'static str, SocketAddr)>,
 }
 
-/// Where the log is that is looked at.
+/// The log that the doctor checks.
 pub(crate) enum Checked {
-    /// In this process.
+    /// The embedded log.
     Embedded { log: Log, data_dir: PathBuf, guard: OpenKafkaSecurity, quota: DiskQuota },
-    /// In a cluster.
+    /// An external Kafka cluster.
     Cluster(Bootstrap),
 }
 
 impl Doctor {
-    /// Returns the route, and starts watching the embedded log's space.
+    /// Returns the doctor's route.
     pub(crate) fn router(self) -> Router {
         let doctor = Arc::new(self);
         let answer = async move || Json(report(doctor.findings().await));
@@ -84,15 +84,16 @@ impl Doctor {
     }
 }
 
-/// What is to be said of the embedded log and its folder.
+/// Returns the findings about the embedded log and its data folder.
 async fn of_log(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Finding> {
     let folder = data_dir.to_owned();
-    // It syncs, which may take its time.
+    // The check calls fsync, which can be slow.
     let folder = tokio::task::spawn_blocking(move || crate::host::checks::of_folder(&folder)).await;
     let mut findings = folder.unwrap_or_default();
     findings.extend(of_opening(log.opening()));
     let free = crate::host::checks::space(data_dir).map_or(u64::MAX, |space| space.free);
-    // A share of a volume that also holds other files is the default, and matters once the log is large.
+    // The default quota is a percentage of a volume that may also hold other files. That matters
+    // only once the log is large.
     let is_small = matches!(quota, DiskQuota::Percent(_)) && log.held_bytes() < free;
     let free = if is_small { u64::MAX } else { free };
     let full = full_log::finding(&log.usage());
@@ -103,7 +104,8 @@ async fn of_log(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Finding> {
     findings
 }
 
-/// The findings as they are printed and answered, the worst first.
+/// Returns the report as JSON: the count for each severity, and the findings with the most severe
+/// first.
 pub(crate) fn report(mut findings: Vec<Finding>) -> Value {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
@@ -115,7 +117,8 @@ pub(crate) fn report(mut findings: Vec<Finding>) -> Value {
     })
 }
 
-/// Rule A2: somebody asked for it, and should not forget it.
+/// Warns about an unprotected listener on a non-loopback address. The operator opted in (rule A2),
+/// but should not forget it.
 fn of_listener(flag: &str, address: SocketAddr) -> Option<Finding> {
     let open = !address.ip().is_loopback();
     open.then(|| {
@@ -149,7 +152,8 @@ fn of_opening(opening: &Opening) -> Option<Finding> {
     })
 }
 
-/// What an unclean stop has left of the log.
+/// Returns the severity and impact of an unclean shutdown, given the truncated and offline
+/// partitions.
 fn after_unclean(cut: &[String], offline: usize) -> (Severity, String) {
     if !cut.is_empty() {
         let names = cut.join(", ");
@@ -172,7 +176,8 @@ fn after_unclean(cut: &[String], offline: usize) -> (Severity, String) {
     (Severity::Note, kept)
 }
 
-/// How near the log is to `log.total_max_bytes`, and whether the volume is full before it.
+/// Returns a finding if the log is near `log.total_max_bytes`, or if the volume would fill up
+/// before that limit.
 fn of_limit(held: u64, limit: Option<u64>, free: u64) -> Option<Finding> {
     const MIB: u64 = 1 << 20;
     let limit = limit?;
@@ -204,7 +209,7 @@ fn of_limit(held: u64, limit: Option<u64>, free: u64) -> Option<Finding> {
     Some(finding.about("log"))
 }
 
-/// An archive that does not work, and what is missing in one.
+/// Returns findings for a failing archive and for gaps in the archive.
 fn of_archive(log: &Log) -> Vec<Finding> {
     let fault = log.archive_fault().map(|fault| {
         Finding::new(
@@ -229,7 +234,7 @@ fn of_archive(log: &Log) -> Vec<Finding> {
     fault.into_iter().chain(gap).map(|finding| finding.about("archive")).collect()
 }
 
-/// Rule L7: who relied on it is to know.
+/// Returns a finding for each broken hold, so that its owner learns of the loss (rule L7).
 fn of_holds(topic: &TopicInfo) -> Vec<Finding> {
     let broken = topic.config.holds.iter().filter(|hold| hold.broken_ms.is_some());
     broken
@@ -250,7 +255,7 @@ fn of_holds(topic: &TopicInfo) -> Vec<Finding> {
         .collect()
 }
 
-/// Partitions that do not work; others go on.
+/// Returns a finding for each poisoned or offline partition.
 fn of_partitions(log: &Log) -> Vec<Finding> {
     let partitions = log.topics().into_iter().flat_map(|topic| {
         let name = topic.name;

@@ -1,5 +1,5 @@
-//! Bodies of HTTP requests, gathered before anybody looks at them: whole, bounded and in time.
-//! The parts behind have no bound of their own, beside the 2 MiB that their library brings.
+//! Buffers HTTP request bodies before any handler runs, with limits on size, total memory and time.
+//! The handlers have no limit of their own apart from their library's 2 MiB.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,20 +11,21 @@ use tokio::time::timeout;
 
 use crate::security::Refusal;
 
-/// A configuration is never larger.
+/// Maximum size of a body, in bytes. No configuration is larger.
 const LARGEST: usize = 1 << 20;
-/// What a body may take without asking; the number of connections bounds the sum.
+/// Size in bytes below which a body needs no permit; the connection limit bounds their total. Also
+/// the size of one permit.
 const FREE: usize = 16 << 10;
-/// What all larger bodies together may take.
+/// Memory budget for all larger bodies together, in bytes.
 const MEMORY: usize = 32 << 20;
-/// How long a body may take to come whole.
+/// Timeout for receiving a complete body.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Memory for the bodies of all connections.
+/// The memory budget that the bodies of all connections share.
 #[derive(Clone)]
 pub(crate) struct Bodies(Arc<Semaphore>);
 
-/// A body, and its part of the memory until dropped.
+/// A buffered body, which holds its share of the memory budget until dropped.
 #[derive(Debug)]
 pub(crate) struct Gathered {
     pub(crate) bytes: Bytes,
@@ -36,7 +37,7 @@ impl Bodies {
         Self(Arc::new(Semaphore::new(MEMORY / FREE)))
     }
 
-    /// Waits for the whole body.
+    /// Reads the complete body, within the size, memory and time limits.
     pub(crate) async fn gather(&self, body: Body) -> Result<Gathered, Refusal> {
         timeout(PATIENCE, self.read(body)).await.map_err(|_| Refusal::BodySlow)?
     }

@@ -1,4 +1,4 @@
-//! What a browser page needs to open a stream: a ticket, and refusals that it can read.
+//! Support for browser pages that open a stream: tickets, and rejections that a page can read.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,7 +16,8 @@ use crate::error::http_error;
 use crate::security::access::Denial;
 use crate::security::tickets::{LIFETIME, MAX_PER_USER, Tickets};
 
-/// No stream has a longer name. The limit bounds a ticket's memory.
+/// Maximum length of a stream name in a ticket request. No stream has a longer name, and the limit
+/// bounds a ticket's memory.
 const MAX_NAME_BYTES: usize = 255;
 
 #[derive(Deserialize)]

@@ -1,5 +1,5 @@
-//! Serves HTTP connections within bounds: their number, the size of a request's head, and the time
-//! that its parts may take. Bodies have theirs in `body`.
+//! Serves HTTP connections, with limits on their number, the size of a request head, and read and
+//! write times. `body` has the limits for request bodies.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,15 +24,16 @@ use tokio::task::JoinSet;
 
 use super::stall::{Release, StallGuard};
 
-/// How long a connection may take to bring a request's head, from the end of the answer before it; a new one
-/// has as long again for its first byte.
+/// Timeout for receiving a request head, counted from the end of the previous response. A new
+/// connection gets the same time again for its first byte.
 const HEAD_PATIENCE: Duration = Duration::from_secs(30);
-/// How long a peer may take no byte of an answer.
+/// Timeout for a response write that makes no progress because the peer is not reading.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(30);
-/// Request line and headers together; the longest `pos` of a stream is half of it.
+/// Maximum size of the request line and headers together, in bytes. The longest `pos` of a stream
+/// is half of this.
 const LARGEST_HEAD: usize = 32 << 10;
 
-/// Accepts until `stopping`, then lets requests that are under way end.
+/// Accepts connections until `stopping` is set, then waits for requests in flight to finish.
 pub(crate) async fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerTls>>,
@@ -60,7 +61,7 @@ pub(crate) async fn serve(
 
 /// Waits for the shutdown.
 async fn stopped(stopping: &mut watch::Receiver<bool>) {
-    // An error means that the server is gone, which is as good a reason to stop.
+    // An error means that the sender was dropped, which is also a reason to stop.
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
@@ -68,7 +69,7 @@ fn turned_away() {
     counter!("highwater_http_connections_refused_total").increment(1);
 }
 
-/// A connection that is counted as open until dropped.
+/// A guard that counts a connection in the open-connections gauge until dropped.
 struct Open;
 
 impl Open {
@@ -91,7 +92,7 @@ async fn serve_connection(
     stopping: watch::Receiver<bool>,
 ) {
     let _open = Open::count();
-    // A record of a stream does not wait for the one before it to be acknowledged.
+    // Disable Nagle's algorithm, so that a stream record does not wait for the previous one's ACK.
     let _ = stream.set_nodelay(true);
     let mut stop = stopping.clone();
     let serving = async move {
@@ -101,7 +102,8 @@ async fn serve_connection(
             came = tokio::time::timeout(HEAD_PATIENCE, stream.peek(&mut first)) => came.is_ok(),
             () = stopped(&mut stop) => false,
         };
-        // Buffers are most of a connection's memory; who only connects does not get them.
+        // Buffers are most of a connection's memory, so allocate them only after the first byte
+        // arrives.
         if has_spoken {
             Box::pin(answer((stream, peer, tls), router, slot, stopping)).await;
         }
@@ -112,7 +114,7 @@ async fn serve_connection(
     }
 }
 
-/// Answers a connection, behind TLS where there is any.
+/// Serves one connection, after a TLS handshake if TLS is enabled.
 async fn answer(
     (stream, peer, tls): (TcpStream, SocketAddr, Option<Arc<ServerTls>>),
     router: Router,
@@ -129,15 +131,15 @@ async fn answer(
         secured = Box::pin(secured(stream, &tls)) => secured,
         () = stopped(&mut stop) => return,
     };
-    // What goes wrong with a handshake is its peer's affair.
+    // A failed handshake is the peer's problem, so it is only counted.
     let Some((stream, certificate)) = secured else {
         return counter!("highwater_http_tls_failures_total").increment(1);
     };
     speak(stream, (peer, certificate), router, slot, release, stopping).await;
 }
 
-/// The connection behind TLS, and whose certificate it came with. Who says nothing has no longer for it
-/// than who brings no request.
+/// Performs the TLS handshake, and returns the stream and the client's certificate. The handshake
+/// has the same timeout as a request head.
 async fn secured(
     stream: StallGuard,
     tls: &ServerTls,
@@ -149,7 +151,7 @@ async fn secured(
     Some((Box::new(stream), certificate))
 }
 
-/// Answers the requests of a connection.
+/// Serves the HTTP/1.1 requests of a connection.
 async fn speak(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     (peer, certificate): (SocketAddr, Option<Certificate>),
@@ -162,7 +164,7 @@ async fn speak(
     let inner = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         slot.keep();
-        // Handlers may ask who it is.
+        // Make the peer's address and certificate available to the handlers.
         request.extensions_mut().insert(ConnectInfo(peer));
         if let Some(certificate) = &certificate {
             request.extensions_mut().insert(certificate.clone());
@@ -187,7 +189,7 @@ async fn speak(
         .serve_connection(io, service)
         .with_upgrades();
     let mut connection = std::pin::pin!(connection);
-    // What goes wrong with a connection is its peer's affair.
+    // A connection error is the peer's problem, so it is ignored.
     let _ = tokio::select! {
         ended = connection.as_mut() => ended,
         () = stopped(&mut stopping) => {

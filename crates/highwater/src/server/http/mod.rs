@@ -39,18 +39,19 @@ use crate::security::{Asking, HttpAccess, Refusal};
 use body::{Bodies, Gathered};
 use browsers::BrowserParameters;
 
-/// Stands before the parts' routes: closed while the server starts, and saying why.
+/// The gate in front of the components' routes. While the server starts, it rejects requests and
+/// reports the progress.
 pub(crate) struct Gate {
     pub(crate) readiness: Readiness,
     parts: OnceLock<Router>,
-    /// What is measured, once it is open.
+    /// The log's gauges, set once the log is open.
     log: OnceLock<LogGauges>,
-    /// Its tasks are measured, once it runs.
+    /// The worker, set once it runs. Supplies the task metrics.
     worker: OnceLock<Worker>,
 }
 
 impl Gate {
-    /// Closed.
+    /// Returns a closed gate.
     pub(crate) fn new() -> Self {
         Self {
             readiness: Readiness::new(),
@@ -60,22 +61,22 @@ impl Gate {
         }
     }
 
-    /// Opens it to the routes of the parts, which all run.
+    /// Installs the components' routes and marks the server ready. Call it once all components run.
     pub(crate) fn open(&self, parts: Router) {
         if self.parts.set(parts).is_ok() {
             self.readiness.enter(Phase::Ready);
         }
     }
 
-    /// Shows the log and its folder among the metrics.
+    /// Adds the log and its volume to the metrics.
     pub(crate) fn measure(&self, log: Log, data_dir: PathBuf) {
-        // It is opened once.
+        // The log is opened only once, so this cannot fail.
         let _ = self.log.set(LogGauges::new(log, data_dir));
     }
 
-    /// Shows the worker's tasks among the metrics.
+    /// Adds the worker's tasks to the metrics.
     pub(crate) fn measure_tasks(&self, worker: Worker) {
-        // It is started once.
+        // The worker is started only once, so this cannot fail.
         let _ = self.worker.set(worker);
     }
 
@@ -99,10 +100,10 @@ impl Gate {
     }
 }
 
-/// How often a start that takes long says how far it is.
+/// Interval at which a slow startup prints its progress.
 const STARTING: Duration = Duration::from_secs(2);
 
-/// Waits for a step of the start, and says from time to time how far it is.
+/// Awaits a startup step, and prints the progress periodically.
 pub(crate) async fn watched<T>(gate: &Gate, step: impl Future<Output = T>) -> T {
     let mut step = std::pin::pin!(step);
     loop {
@@ -113,7 +114,8 @@ pub(crate) async fn watched<T>(gate: &Gate, step: impl Future<Output = T>) -> T 
     }
 }
 
-/// What the server answers by itself, the parts behind the gate, and the guard in front of all.
+/// Builds the complete router: the health, metrics and ticket routes, the console, and the gated
+/// routes of the components. All pass the same request checks.
 pub(crate) fn router(
     gate: Arc<Gate>,
     metrics: PrometheusHandle,
@@ -151,12 +153,12 @@ pub(crate) struct ConsoleSetup {
     pub(crate) is_secure: bool,
 }
 
-/// The process answers, whatever its parts do.
+/// Answers the liveness probe, regardless of the components' state.
 async fn live() -> impl IntoResponse {
     Json(json!({ "live": true, "version": env!("CARGO_PKG_VERSION") }))
 }
 
-/// What is decided in front of all handlers.
+/// The state of the checks that run before every handler: origin, access and body limits.
 struct Guard {
     allowed: Allowed,
     access: Arc<HttpAccess>,
@@ -216,7 +218,7 @@ impl Guard {
             head.extensions.insert(admitted.pass);
             admitted.caller.and_then(|caller| head.extensions.insert(caller));
         }
-        // Its part of the memory is held until the answer is there.
+        // Hold the body's share of the memory budget until the response is ready.
         let Gathered { bytes, share: _share } = self.bodies.gather(body).await.map_err(refused)?;
         let pass = head.extensions.get::<highwater_access::Pass>().cloned();
         let listing = crate::security::Listing::of(&head.method, head.uri.path());

@@ -1,4 +1,4 @@
-//! A connection whose peer must take what it asked for.
+//! A write timeout for connections whose peer stops reading.
 
 use std::io;
 use std::pin::Pin;
@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
-/// A TCP stream on which writing fails once it has not moved for a while. hyper bounds the time of
-/// a request's head, and nothing that comes after.
+/// A TCP stream whose writes fail after making no progress for a set time. hyper has a timeout for
+/// the request head only.
 pub(crate) struct StallGuard {
     stream: TcpStream,
     patience: Duration,
@@ -20,7 +20,7 @@ pub(crate) struct StallGuard {
     waiting: Option<Pin<Box<Sleep>>>,
 }
 
-/// Ends the guard: a WebSocket has a time-out of its own.
+/// A switch that disables the write timeout. Used for WebSockets, which have their own timeout.
 #[derive(Clone, Default)]
 pub(crate) struct Release(Arc<AtomicBool>);
 
@@ -31,7 +31,7 @@ impl Release {
 }
 
 impl StallGuard {
-    /// `patience`: how long the peer may take no byte.
+    /// Wraps a stream. `patience` is the time after which a write that makes no progress fails.
     pub(crate) fn new(stream: TcpStream, patience: Duration, released: Release) -> Self {
         Self { stream, patience, released, waiting: None }
     }
@@ -103,7 +103,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_millis(100);
 
-    /// A guarded stream, and its peer, which reads nothing.
+    /// Returns a guarded stream and its peer, which never reads.
     async fn connected(release: Release) -> (StallGuard, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// The time between two samples.
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Fifteen minutes of samples.
+/// Number of samples kept, which covers fifteen minutes.
 const MAX_SAMPLES: usize = 180;
 
 const MAX_CHANGES: usize = 50;
@@ -17,7 +17,7 @@ const MAX_CHANGES: usize = 50;
 /// The lag's trend is measured over this many samples.
 const TREND_SAMPLES: usize = 6;
 
-/// A connector's numbers at one moment.
+/// A connector's metrics at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) at: Timestamp,
@@ -26,7 +26,8 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// Returns `None` if the counter was reset in between, as it is for a new task.
+    /// Returns the records per second since `earlier`, or `None` if the counter was reset in
+    /// between, as it is for a new task.
     fn rate_since(&self, earlier: &Self) -> Option<f64> {
         Some(
             self.records?.checked_sub(earlier.records.unwrap_or(0))? as f64
@@ -39,7 +40,7 @@ impl Sample {
     }
 }
 
-/// The recent development of a connector. `None` stands for too few samples.
+/// The recent trend of a connector. A field is `None` if there are too few samples.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Trend {
     /// Records per second.

@@ -84,7 +84,8 @@ fn report(overview: &Overview, log: Value, pass: &Pass) -> Json<Value> {
     let mut summaries = overview.worker.summaries();
     summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
-    // Connectors that are well keep their place while they change between moving and idle.
+    // Sort all healthy states alike, so that a connector keeps its row as it alternates between
+    // moving and idle.
     connectors.sort_by_key(|(state, _)| Health::Moving.min(*state));
     let mut counts: BTreeMap<Health, usize> = BTreeMap::new();
     for (state, _) in &connectors {
@@ -153,7 +154,8 @@ impl Overview {
         let is_retrying = verdict.state == Health::Waiting && verdict.error.is_object();
         let hold = &own["highwater"]["hold"];
         let hold = if is_retrying && hold["pressing"] != true { &Value::Null } else { hold };
-        // A task that does not read keeps its last facts, while the hold is still measured.
+        // A task that is not reading reports stale facts, whereas the source's retention is still
+        // measured.
         let is_reading = verdict.state == Health::Behind || verdict.state > Health::Paused;
         let behind = verdict::facts(connector, "behind_bytes").next().filter(|_| is_reading);
         let warnings = verdict::facts(connector, "warnings").flat_map(str::lines);

@@ -9,13 +9,14 @@ use super::history::Trend;
 use crate::output::items;
 use crate::units;
 
-/// A connector is moving for this long after it has delivered a record.
+/// Time after its last record for which a connector counts as moving, in milliseconds.
 const RECENT_MS: i64 = 15_000;
 
-/// A source that is behind delivers without pauses. After a longer one, it has caught up.
+/// Pause after which a lagging source counts as caught up, in milliseconds. A source with a backlog
+/// delivers continuously.
 const BUSY_MS: i64 = 4_000;
 
-/// A connector with less lag is not behind.
+/// Lag at which a connector counts as behind, in seconds.
 const BEHIND_SECONDS: f64 = 10.0;
 
 /// The states of a connector, from worst to best.
@@ -88,7 +89,7 @@ fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -
     connector.last_record_ms.is_some_and(|at| now.as_millisecond() - at < within_ms)
 }
 
-/// Returns the verdict of the connector's worst part.
+/// Returns the connector's verdict, based on the worst state of the connector and its tasks.
 pub(super) fn decide(connector: &ConnectorSummary, trend: Trend, now: Timestamp) -> Verdict {
     let (own, tasks) = (&connector.status["connector"], items(&connector.status["tasks"]));
     // A task's verdict wins a tie, because it has the details.

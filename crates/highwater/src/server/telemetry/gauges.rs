@@ -1,4 +1,5 @@
-//! What is measured when somebody asks for metrics: the log's partitions, its volume, the process.
+//! Metrics setup, and the gauges that are sampled at each scrape: the log's partitions, its volume
+//! and the process.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,14 +13,14 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 
 use crate::host::{OpenFiles, checks};
 
-/// Upper bounds of the buckets of every histogram of seconds: from a fast sync to a slow answer.
+/// Bucket upper bounds of every histogram of seconds, ranging from a fast fsync to a slow response.
 const SECONDS: [f64; 14] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// How often samples are folded into histograms: they pile up between two scrapes otherwise.
+/// Interval at which samples are folded into histograms. Otherwise they accumulate between scrapes.
 const UPKEEP: Duration = Duration::from_secs(5);
 
-/// Starts recording.
+/// Installs the Prometheus recorder and starts its upkeep task.
 pub(crate) fn record() -> Result<PrometheusHandle, BuildError> {
     let handle = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)?
@@ -36,7 +37,7 @@ pub(crate) fn record() -> Result<PrometheusHandle, BuildError> {
     Ok(handle)
 }
 
-/// Every metric of the server: those of its parts, and its own.
+/// Registers the descriptions of all metrics of the server and its components.
 pub(crate) fn describe() {
     highwater_log::describe_metrics();
     highwater_broker::describe_metrics();
@@ -103,18 +104,19 @@ fn describe_listener() {
         "highwater_http_tls_failures_total",
         "HTTP connections that ended during the TLS handshake"
     );
-    // There from the start, so that the first of them is an increase.
+    // Start the counters at zero, so that the first event shows as an increase.
     counter!("highwater_http_connections_refused_total").absolute(0);
     counter!("highwater_http_tls_failures_total").absolute(0);
 }
 
-/// A request was answered.
+/// Counts a completed HTTP request.
 pub(crate) fn http(method: &'static str, status: StatusCode) {
     let labels = [("method", method.to_owned()), ("status", status.as_u16().to_string())];
     counter!("highwater_http_requests_total", &labels).increment(1);
 }
 
-/// A method as a label: a peer may send any word.
+/// Returns the label for a method. Unknown methods become `other`, because a peer can send any
+/// word.
 pub(crate) fn method(method: &Method) -> &'static str {
     match method.as_str() {
         "GET" => "GET",
@@ -127,11 +129,11 @@ pub(crate) fn method(method: &Method) -> &'static str {
     }
 }
 
-/// The log and its volume, as they are measured.
+/// The gauges of the log and its volume.
 pub(crate) struct LogGauges {
     log: Log,
     data_dir: PathBuf,
-    /// Topics that have series, with their partitions.
+    /// The topics that have series, with their partition counts.
     shown: Mutex<BTreeMap<String, i32>>,
 }
 
@@ -140,7 +142,7 @@ impl LogGauges {
         Self { log, data_dir, shown: Mutex::default() }
     }
 
-    /// Looks at them.
+    /// Samples the log and its volume, and updates the gauges.
     pub(crate) fn take(&self) {
         let mut states: BTreeMap<&str, u32> =
             ["online", "poisoned", "offline"].map(|state| (state, 0)).into();
@@ -170,7 +172,7 @@ impl LogGauges {
         }
     }
 
-    /// Ends the series of topics that are there no more.
+    /// Sets the series of deleted topics to NaN, which removes them from the output.
     fn forget(&self, there: BTreeMap<String, i32>) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         for (topic, partitions) in shown.iter().filter(|(topic, _)| !there.contains_key(*topic)) {
@@ -192,8 +194,8 @@ fn of_partition(topic: &str, index: i32, offsets: [f64; 3]) {
     }
 }
 
-/// What was recorded, in Prometheus' text format. The recorder forgets no series: those of
-/// connectors and topics that are gone were set to NaN, and are left out.
+/// Renders the metrics in Prometheus text format. The recorder never drops a series, so those of
+/// deleted connectors and topics are set to NaN and omitted here.
 pub(crate) fn text(recorded: &PrometheusHandle) -> String {
     without_ended(&recorded.render())
 }
@@ -210,12 +212,13 @@ const fn state(state: PartitionState) -> &'static str {
     }
 }
 
-/// Prometheus' numbers are floats; offsets are exact up to 2^53.
+/// Converts an offset to Prometheus's float type. Offsets are exact up to 2^53.
 const fn number(offset: i64) -> f64 {
     offset as f64
 }
 
-/// Looks at the process; what the system does not say is left as it was.
+/// Samples the process's gauges. The memory and CPU gauges keep their values if `/proc` does not
+/// report them.
 pub(crate) fn of_process() {
     let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     gauge!("process_open_fds").set(number(i64::try_from(open).unwrap_or(i64::MAX)));
@@ -229,14 +232,15 @@ pub(crate) fn of_process() {
     }
 }
 
-/// `VmRSS` of proc_pid_status(5), which is in kB.
+/// Returns the resident memory in bytes, from `VmRSS` of proc_pid_status(5), which is in kB.
 fn resident(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.split_whitespace().next()?.parse::<u64>().ok().map(|kilobytes| kilobytes * 1024)
 }
 
-/// `utime` and `stime` of proc_pid_stat(5), the 12th and 13th field behind the name in parentheses,
-/// in ticks of which Linux shows 100 a second on every architecture in use.
+/// Returns the CPU time in seconds: `utime` plus `stime` of proc_pid_stat(5), the 12th and 13th
+/// fields after the name in parentheses. Linux reports 100 ticks per second on every architecture
+/// in use.
 fn cpu_seconds(stat: &str) -> Option<f64> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut ticks = fields.split_whitespace().skip(11).map(str::parse::<f64>);

@@ -1,5 +1,4 @@
-//! Which log lines are let through, by the part of the program that they come from, and changed at
-//! run time.
+//! Log levels per crate and module, which can be changed at run time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,24 +43,25 @@ const CRATES: &[&str] = &[
 /// Module loggers of earlier releases, and the modules that replaced them.
 const MOVED: [(&str, &str); 1] = [("highwater_worker::runner", "highwater_worker::task::runner")];
 
-/// Loggers there may be, modules among them: a name costs memory for as long as the server runs.
+/// Maximum number of loggers, including modules. Each name uses memory for as long as the server
+/// runs.
 const MOST: usize = 256;
-/// Longest name of one, in bytes.
+/// Maximum length of a logger name, in bytes.
 const LONGEST: usize = 128;
 
-/// Puts a filter in the place of the one before.
+/// A callback that replaces the active log filter.
 type Apply = Box<dyn Fn(EnvFilter) + Send + Sync>;
 
-/// See the module's text.
+/// The current level of each logger, and the callback that applies changes.
 pub(crate) struct LogLevels {
-    /// What the settings say; it stays in force for what is not set.
+    /// The configured filter directives. They still apply to whatever is not changed at run time.
     directives: String,
     loggers: Mutex<BTreeMap<String, Logger>>,
     apply: Apply,
 }
 
 impl LogLevels {
-    /// As the settings say.
+    /// Creates the loggers with the levels of the configured `directives`.
     pub(crate) fn new(directives: &str, apply: Apply) -> Arc<Self> {
         let targets: Targets = directives.parse().unwrap_or_default();
         let names = CRATES.iter().map(|part| (*part, level_of(&targets, part)));
@@ -117,19 +117,19 @@ pub(crate) fn env_filter(directives: &str) -> EnvFilter {
     let moved = directives.split(',').filter_map(|directive| {
         MOVED.iter().find_map(|(old, new)| Some(format!("{new}{}", directive.strip_prefix(old)?)))
     });
-    // They come first, so that a directive that names the present path replaces them. SQL Server's
-    // driver logs rows, and error messages that may quote values.
+    // Put the moved directives first, so that a directive that names the present path replaces
+    // them. Silence SQL Server's driver, which logs rows and error messages that may quote values.
     let last = [directives.to_owned(), "tiberius=off".to_owned()];
     EnvFilter::new(moved.chain(last).collect::<Vec<_>>().join(","))
 }
 
-/// Whether it can be the path of a module. Anything else could say more to the filter than one level.
+/// Returns true if `name` can be a module path. Other text could inject directives into the filter.
 fn is_path(name: &str) -> bool {
     let fits = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '_' | ':');
     name.len() <= LONGEST && name.chars().all(fits)
 }
 
-/// Whether a logger stands below another one, as a module does below its part.
+/// Returns true if `name` is a descendant of the logger `above`, as a module is of its crate.
 fn is_below(name: &str, above: &str) -> bool {
     name.strip_prefix(above).is_some_and(|rest| rest.starts_with("::"))
 }

@@ -1,4 +1,5 @@
-//! Log lines on standard error. Each line of a connector bears its name as a field, also in JSON.
+//! Log output on standard error. Each line from a connector carries its name as a field, in both
+//! text and JSON.
 
 use std::io::IsTerminal as _;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use super::log_levels::{LogLevels, env_filter};
 use crate::error::{CliError, Exit};
 use crate::settings::{LogFormat, Settings};
 
-/// Starts logging as the settings say; what is given back changes it.
+/// Starts logging with the configured format and level. Returns a handle for changing the levels.
 pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, CliError> {
     let lines = tracing_subscriber::fmt()
         .with_env_filter(env_filter(&settings.log_level))
@@ -36,7 +37,7 @@ fn applied<S: 'static>(
     handle: reload::Handle<EnvFilter, S>,
 ) -> Box<dyn Fn(EnvFilter) + Send + Sync> {
     Box::new(move |filter| {
-        // The subscriber lives as long as the program.
+        // The subscriber lives as long as the process, so this should not fail.
         if let Err(error) = handle.reload(filter) {
             tracing::error!(%error, "cannot change the log levels");
         }

@@ -1,5 +1,5 @@
-//! A judge that finds nothing proves something only if it finds what is there: an ending is damaged in each
-//! way that a log could go wrong, and the judge has to say so.
+//! Self-test of the checker. A clean result means something only if the checker detects real
+//! faults, so the final state is corrupted in each way that a log could fail.
 
 use std::fs;
 use std::path::Path;
@@ -9,14 +9,14 @@ use crate::crash::judge::{Ending, judge};
 use crate::crash::ledger::{Ledger, Outcome, Record, Sent};
 use crate::crash::topics::{AGED, COPIES, PLAIN, Place};
 
-/// Behind everything.
+/// An offset beyond every record.
 const FAR: i64 = 1 << 40;
 
 const PLACE: Place = (PLAIN.name, 0);
 
 type Damage = fn(&Ledger, &mut Ending);
 
-/// What the judge has to say, and how it comes to that.
+/// Each corruption, with the text that the checker must report for it.
 const DAMAGES: [(&str, Damage); 8] = [
     ("was acknowledged and is lost", |ledger, ending| {
         let of_plain = ledger.acknowledged.iter().find(|(place, _)| *place == PLACE);
@@ -55,7 +55,7 @@ const DAMAGES: [(&str, Damage); 8] = [
     }),
 ];
 
-/// A record of a transaction that ended so.
+/// Returns a record of the plain topic from a transaction with this outcome.
 fn of_plain(ledger: &Ledger, outcome: Outcome) -> Sent {
     let ended = ledger.transactions.values().filter(|one| one.outcome == outcome);
     let mut sent = ended.flat_map(|one| &one.sent);
@@ -71,7 +71,8 @@ pub fn is_noticed(ledger: &Ledger, ending: &Ending) {
     }
 }
 
-/// An entry in the middle of an index points to a place where no batch begins: a start believes it.
+/// Corrupts an entry in the middle of an offset index, and asserts that the comparison detects it.
+/// Startup trusts such an entry, although no batch begins at its position.
 pub fn of_an_index_is_noticed(data: &Path) {
     let index = data.join("plain-0/00000000000000000000.index");
     let mut content = fs::read(&index).unwrap();

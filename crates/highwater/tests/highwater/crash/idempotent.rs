@@ -1,4 +1,4 @@
-//! An idempotent producer: whatever it was acknowledged is there, once and in order.
+//! An idempotent producer. Every acknowledged record must be in the log exactly once and in order.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const MOST_WAITING: i32 = 200;
 pub fn run(load: &Load, who: u64) {
     let mut numbers = Numbers::new(load.seed ^ who);
     let codec = *numbers.pick(&["none", "lz4", "zstd", "snappy", "gzip"]);
-    // It never gives up.
+    // A message timeout of 0 makes the producer retry forever.
     let producer = Producer::new(load, &[("message.timeout.ms", "0"), ("compression.type", codec)]);
     for number in 0_u64.. {
         if load.is_stopped() {

@@ -1,10 +1,13 @@
-//! Every index as it was found, against one made from the data.
+//! Compares every index that the server left with one rebuilt from the segments.
 //!
-//! They are equal byte for byte, but for three things. A snapshot says when a producer was heard of last, by the
-//! clock of whoever wrote it. A time index that was made anew under the active segment ends as that of a closed
-//! one: when the segment grows on, it has an entry more, which must be as true as the others. And where compaction
-//! took records of an aborted transaction, its entry goes on to name the first that there was; where it took all,
-//! the entry stays for one pass, beside the marker.
+//! They must be equal byte for byte, with three exceptions:
+//! - A producer snapshot stores each producer's last activity time, by the clock of the process
+//!   that wrote it.
+//! - A time index that was rebuilt for the active segment ends like that of a closed segment. If
+//!   the segment then grows, the index has an extra entry, which must be as correct as the others.
+//! - If compaction removed records of an aborted transaction, the entry keeps the original first
+//!   offset. If compaction removed all of them, the entry stays for one more pass, together with
+//!   the marker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,14 +22,15 @@ use crate::crash::topics::{COMPACTED, COPIES, INTERNAL, PLAIN, SOURCE};
 const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
 const SNAPSHOT: &str = "snapshot";
 
-/// Every file of which some differ.
+/// The number of files compared, and those that differ.
 #[derive(Default)]
 pub struct Compared {
     pub files: usize,
     pub different: Vec<String>,
 }
 
-/// What the server left in `data`, opened as it is, and opened without its indexes.
+/// Opens two copies of `data`, one unchanged and one without its indexes, and compares the
+/// resulting files.
 pub fn compare(data: &Path) -> Compared {
     let place = tempfile::tempdir().unwrap();
     let (kept, rebuilt) = (place.path().join("kept"), place.path().join("rebuilt"));
@@ -34,7 +38,7 @@ pub fn compare(data: &Path) -> Compared {
     copy(data, &rebuilt);
     for path in files(&rebuilt) {
         let ending = ending(&path);
-        // What is known of producers begins with the log only where nothing of it has gone.
+        // Producer state can be rebuilt only if no records have been removed from the log.
         let snapshot = ending == SNAPSHOT && holds_everything(&path);
         if INDEXES.contains(&ending.as_str()) || snapshot {
             fs::remove_file(path).unwrap();
@@ -68,7 +72,7 @@ pub fn compare(data: &Path) -> Compared {
     compared
 }
 
-/// An entry of a time index: a timestamp, and the offset up to which there is no later one.
+/// A time index entry: a timestamp, and the offset up to which no record has a later timestamp.
 type Entry = (i64, i64);
 
 fn has_only_true_entries_more(path: &Path, found: &[u8], rebuilt: &[u8], log: &[u8]) -> bool {
@@ -83,7 +87,8 @@ fn has_only_true_entries_more(path: &Path, found: &[u8], rebuilt: &[u8], log: &[
         && found.iter().all(|entry| reached.contains(entry))
 }
 
-/// Each timestamp that was the greatest when its batch came, and the last offset of that batch.
+/// Returns each timestamp that was a new maximum when its batch was appended, with that batch's
+/// last offset.
 fn greatest(log: &[u8]) -> BTreeSet<Entry> {
     let (mut reached, mut greatest) = (BTreeSet::new(), -1);
     for batch in batches(log) {
@@ -95,7 +100,7 @@ fn greatest(log: &[u8]) -> BTreeSet<Entry> {
     reached
 }
 
-/// An entry of a transaction index: an aborted transaction, its marker's offset last.
+/// A transaction index entry for an aborted transaction. `last` is the offset of its marker.
 #[derive(Clone, Copy)]
 struct Aborted {
     producer: i64,
@@ -104,7 +109,8 @@ struct Aborted {
     last_stable: i64,
 }
 
-/// Whether the index says of each transaction what its records that are left say, or less precisely so.
+/// Returns true if each entry of the transaction index matches the transaction's remaining records,
+/// or covers a wider range.
 fn covers_what_is_left(
     path: &Path,
     found: &[u8],
@@ -166,12 +172,13 @@ fn batches(mut log: &[u8]) -> Vec<Batch> {
     found
 }
 
-/// Big-endian, of at most 8 bytes.
+/// Reads a big-endian integer of at most 8 bytes.
 fn number(bytes: &[u8]) -> i64 {
     bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte))
 }
 
-/// A snapshot without its checksum and the times in it: 10 bytes, then 46 a producer.
+/// Returns a producer snapshot without its checksum and timestamps. A snapshot has a 10-byte header
+/// and 46 bytes per producer.
 fn without_times(mut snapshot: Vec<u8>) -> Vec<u8> {
     snapshot[2..6].fill(0);
     snapshot[10..].chunks_exact_mut(46).for_each(|producer| producer[26..34].fill(0));
@@ -215,7 +222,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Nothing but the start and the end happens.
+/// Opens and closes the log, with housekeeping and compaction effectively disabled.
 fn open_and_close(dir: &Path) {
     let an_hour = Duration::from_secs(3600);
     let config = LogConfig {

@@ -1,4 +1,4 @@
-//! Whether what is there in the end fits what everybody was told.
+//! The checker, which compares the log's final contents with everything that the clients observed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use crate::crash::ledger::{Ledger, Name, Outcome, Record, Transaction, View};
 use crate::crash::reading::Found;
 use crate::crash::topics::{AGED, COMPACTED, COPIES, Place, SOURCE};
 
-/// What is there in the end.
+/// The final contents of the log, at both isolation levels.
 #[derive(Clone)]
 pub struct Ending {
     pub committed: Found,
@@ -17,13 +17,13 @@ pub struct Ending {
 struct Judge<'a> {
     ledger: &'a Ledger,
     ending: &'a Ending,
-    /// What a reader at read_committed was shown, ever.
+    /// The ids of all records that a `read_committed` reader ever received.
     shown: BTreeSet<Arc<str>>,
     newest: BTreeMap<(Place, u64), i64>,
     faults: Vec<String>,
 }
 
-/// Everything that is wrong.
+/// Runs all checks and returns the violations.
 pub fn judge(ledger: &Ledger, ending: &Ending) -> Vec<String> {
     let mut judge = Judge {
         ledger,
@@ -61,7 +61,7 @@ fn newest(committed: &Found) -> BTreeMap<(Place, u64), i64> {
     newest
 }
 
-/// Of an idempotent producer's record: whose, and its number.
+/// Returns the producer and the sequence number of an idempotent producer's record.
 fn numbered(record: &Record) -> Option<(&str, u64)> {
     let (who, number) = record.id.strip_prefix('i')?.split_once('/')?;
     Some((who, number.parse().ok()?))
@@ -72,7 +72,8 @@ impl Judge<'_> {
         self.faults.push(what);
     }
 
-    /// Whether a committed record may be gone: by retention, or since a later one has its key.
+    /// Returns true if a committed record may have been removed by retention, or by compaction
+    /// because a later record has its key.
     fn may_be_gone(&self, place: Place, offset: i64, record: &Record) -> bool {
         if place.0 == AGED.name {
             return offset < self.ending.committed.ranges[&place].low;
@@ -165,7 +166,8 @@ impl Judge<'_> {
         }
     }
 
-    /// What is there in the end was there when they passed, and what was there when they passed still is.
+    /// Checks that the live readers saw every final record, and that every record they saw still
+    /// exists.
     fn readers_that_went_along_saw_the_same(&mut self) {
         let ending = self.ending;
         for (view, found) in
@@ -177,7 +179,7 @@ impl Judge<'_> {
                         self.fault(format!("{view:?} {place:?} {offset} {record:?} came up later"));
                     }
                 }
-                // Compaction takes away what was aborted.
+                // Compaction removes aborted records.
                 if view == View::Committed || place.0 != COMPACTED.name {
                     self.nothing_shown_is_lost(view, *place, found);
                 }

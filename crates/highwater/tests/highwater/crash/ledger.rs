@@ -1,4 +1,5 @@
-//! What all clients together know: what was acknowledged, what was read, how each transaction ended.
+//! The clients' combined observations: acknowledged records, records read, and transaction
+//! outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,14 +10,14 @@ use crate::crash::topics::Place;
 
 pub type Shared = Arc<Mutex<Ledger>>;
 
-/// A record's own name, and its key.
+/// A record's unique id and its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
     pub id: Arc<str>,
     pub key: u64,
 }
 
-/// Of a transaction: whose, and which.
+/// A transaction's identity: the producer number and the transaction number.
 pub type Name = (u64, u64);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,7 +25,7 @@ pub enum Outcome {
     Open,
     Committed,
     Aborted,
-    /// A commit was asked for, and nobody waited for the answer.
+    /// A commit was requested, but its result was never received.
     Unknown,
 }
 
@@ -32,7 +33,7 @@ pub enum Outcome {
 pub struct Sent {
     pub place: Place,
     pub record: Record,
-    /// Once it was acknowledged.
+    /// The record's offset, once acknowledged.
     pub offset: Option<i64>,
 }
 
@@ -48,25 +49,26 @@ pub enum View {
     Uncommitted,
 }
 
-/// Offsets, and the records there.
+/// Records by offset.
 pub type Records = BTreeMap<i64, Record>;
 
 #[derive(Default)]
 pub struct Ledger {
-    /// Whatever was acknowledged or read, by anyone: an offset has one record for ever.
+    /// Every record that any client had acknowledged or read. The record at an offset must never
+    /// change.
     pub known: BTreeMap<Place, Records>,
-    /// What idempotent producers were acknowledged.
+    /// The offsets acknowledged to idempotent producers.
     pub acknowledged: Vec<(Place, i64)>,
     pub transactions: BTreeMap<Name, Transaction>,
-    /// What readers that went along were shown.
+    /// The offsets that the live readers received.
     pub seen: BTreeMap<View, BTreeMap<Place, BTreeSet<i64>>>,
-    /// Up to where DeleteRecords was answered.
+    /// The offset up to which `DeleteRecords` succeeded.
     pub deleted: BTreeMap<Place, i64>,
-    /// What a group was told that it has committed.
+    /// The consumer group's acknowledged offset commits.
     pub group: BTreeMap<Place, i64>,
-    /// What clients could not go on after, in their words.
+    /// Fatal client errors, as the clients reported them.
     pub failures: Vec<String>,
-    /// What must not happen, and did.
+    /// Violations of the guarantees.
     pub faults: Vec<String>,
 }
 
@@ -75,7 +77,7 @@ impl Ledger {
         self.faults.push(what);
     }
 
-    /// At this offset stands this record.
+    /// Notes the record at an offset. A different earlier record at that offset is a violation.
     fn know(&mut self, place: Place, offset: i64, record: &Record) {
         let known = self.known.entry(place).or_default();
         let before = known.entry(offset).or_insert_with(|| record.clone());
@@ -94,7 +96,7 @@ impl Ledger {
         self.transactions.insert(name, Transaction { sent: Vec::new(), outcome: Outcome::Open });
     }
 
-    /// Answers its number in the transaction.
+    /// Adds a record to a transaction, and returns its index in the transaction.
     pub fn send(&mut self, name: Name, place: Place, record: Record) -> usize {
         let sent = &mut self.transactions.get_mut(&name).unwrap().sent;
         sent.push(Sent { place, record, offset: None });

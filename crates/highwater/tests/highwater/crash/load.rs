@@ -1,4 +1,4 @@
-//! What the producers are made of: librdkafka, and a callback that writes into the ledger.
+//! The producers' common parts: librdkafka, and a delivery callback that writes to the ledger.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,13 +12,13 @@ use rdkafka::{ClientConfig, ClientContext, Message as _};
 use crate::crash::ledger::{Name, Record, Shared};
 use crate::crash::topics::Place;
 
-/// How long anything may take on a busy machine.
+/// Timeout for any operation, generous enough for a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Keys of all records.
+/// Number of distinct record keys.
 pub const KEYS: u64 = 30;
 
-/// What every load has.
+/// The context that every workload thread receives.
 #[derive(Clone)]
 pub struct Load {
     pub kafka: String,
@@ -33,7 +33,8 @@ impl Load {
     }
 }
 
-/// Of a client that finds the server soon after it came back.
+/// Returns a client configuration with short backoffs, so that the client reconnects soon after a
+/// restart.
 pub fn client_config(kafka: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", kafka);
@@ -42,7 +43,7 @@ pub fn client_config(kafka: &str) -> ClientConfig {
     config
 }
 
-/// What a record is to its producer.
+/// The delivery context of a record: sent outside a transaction, or within one.
 pub enum Tag {
     Alone { place: Place, record: Record },
     In { name: Name, number: usize },
@@ -64,7 +65,7 @@ impl ProducerContext for Watch {
             (Ok(message), Tag::In { name, number }) => {
                 ledger.acknowledge_in(name, number, message.offset());
             }
-            // Nothing that a restart answers may end an idempotent producer's record.
+            // No error caused by a restart may make an idempotent producer give up a record.
             (Err((error, _)), Tag::Alone { place, record }) => {
                 ledger.fault(format!("{place:?} {record:?} was given up: {error}"));
             }
@@ -73,7 +74,7 @@ impl ProducerContext for Watch {
     }
 }
 
-/// A producer that writes into the ledger.
+/// A producer that records its deliveries in the ledger.
 pub struct Producer {
     pub inner: ThreadedProducer<Watch>,
 }
@@ -95,7 +96,7 @@ impl Producer {
             .payload(payload.as_str());
         while let Err((error, back)) = self.inner.send(record) {
             let full = KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull);
-            // A producer that has failed says so again at the end of the transaction.
+            // A failed producer reports the error again at the end of the transaction.
             if error != full {
                 return;
             }
@@ -113,7 +114,7 @@ impl Producer {
     }
 }
 
-/// The record of a message that a producer of ours has sent.
+/// Parses a message that one of the test's producers sent.
 pub fn parse<M: rdkafka::Message>(message: &M) -> Record {
     let text = |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap_or_default().to_vec());
     let (key, payload) = (text(message.key()).unwrap(), text(message.payload()).unwrap());

@@ -1,4 +1,4 @@
-//! A group that commits what it has read, and an admin that deletes records.
+//! A consumer group that commits its offsets, and an admin client that deletes records.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::crash::numbers::Numbers;
 use crate::crash::reading;
 use crate::crash::topics::{AGED, PLAIN, Place};
 
-/// How many records of the aged topic are left at a deletion.
+/// Number of records that each deletion leaves in the aged topic.
 const LEFT: i64 = 200;
 
 fn consumer(kafka: &str, group: &str) -> BaseConsumer {
@@ -23,7 +23,7 @@ fn consumer(kafka: &str, group: &str) -> BaseConsumer {
     config.create().unwrap()
 }
 
-/// Reads, and commits now and then.
+/// Consumes the plain topic, and commits every 20 records.
 pub fn run(load: &Load) {
     let consumer = consumer(&load.kafka, "members");
     consumer.subscribe(&[PLAIN.name]).unwrap();
@@ -38,7 +38,7 @@ pub fn run(load: &Load) {
     }
 }
 
-/// What a group has committed, as the coordinator knows it.
+/// Returns a group's committed offset from the coordinator, or -1 if there is none.
 pub fn committed(kafka: &str, group: &str, place: Place) -> i64 {
     let mut asked = TopicPartitionList::new();
     asked.add_partition(place.0, place.1);
@@ -49,7 +49,8 @@ pub fn committed(kafka: &str, group: &str, place: Place) -> i64 {
     }
 }
 
-/// Deletes the oldest records from time to time, of one partition: the other one has its retention alone.
+/// Periodically deletes the oldest records of one partition. The other partition is subject to
+/// retention only.
 pub fn delete_records(load: &Load) {
     let mut numbers = Numbers::new(load.seed);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

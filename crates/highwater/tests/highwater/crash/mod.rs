@@ -1,8 +1,9 @@
-//! The real binary, killed again and again in the middle of everything that clients do at once, and judged in
-//! the end (rules L1, L4): other people's producers and consumers (librdkafka), transactions that are committed,
-//! aborted and left alone, pipelines, groups, compaction, retention and deletion.
+//! Crash tests of the real binary (rules L1, L4). The server is killed repeatedly under a mixed
+//! librdkafka workload, and the final log is then checked. The workload has committed, aborted and
+//! abandoned transactions, consume-transform-produce pipelines, consumer groups, compaction,
+//! retention and record deletion.
 //!
-//! `HW_CASES` is the number of kills, at most 500; `HW_SEED` draws others.
+//! `HW_CASES` is the number of kills, at most 500. `HW_SEED` selects another random sequence.
 
 mod damage;
 mod idempotent;
@@ -60,7 +61,7 @@ fn summary(ledger: &Ledger, ending: &Ending) -> String {
     )
 }
 
-/// A load in which nothing happened proves nothing.
+/// Asserts that the workload exercised every feature, because an idle run proves nothing.
 fn check_load(ledger: &Ledger, ending: &Ending, kills: u64) {
     assert!(ledger.ended(Outcome::Committed) > 10 && ledger.ended(Outcome::Aborted) > 5);
     assert!(!ledger.group.is_empty(), "the group committed nothing");

@@ -1,4 +1,4 @@
-//! A small generator: the same numbers for the same seed.
+//! A small deterministic random number generator.
 
 #[derive(Clone)]
 pub struct Numbers(u64);

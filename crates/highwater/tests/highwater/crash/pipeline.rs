@@ -1,4 +1,5 @@
-//! Consume, transform, produce: each record of the source becomes one copy, whatever happens.
+//! A consume-transform-produce pipeline. Each source record must yield exactly one copy, despite
+//! crashes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -35,7 +36,7 @@ fn consumer(load: &Load) -> BaseConsumer {
 fn gather(consumer: &BaseConsumer) -> Vec<Read> {
     let (mut read, since) = (Vec::new(), Instant::now());
     while read.len() < MOST && since.elapsed() < MOMENT {
-        // Errors tell of a server that is down; the client goes on by itself.
+        // Errors mean that the server is down, and the client reconnects by itself.
         let Some(Ok(message)) = consumer.poll(MOMENT) else { continue };
         let (partition, offset) = (message.partition(), message.offset());
         read.push(Read { partition, offset, record: parse(&message) });
@@ -53,7 +54,7 @@ fn positions(read: &[Read]) -> TopicPartitionList {
     positions
 }
 
-/// Copies some records and commits their positions with the copies.
+/// Copies some records, and commits their consumer offsets in the same transaction.
 fn copy(load: &Load, consumer: &BaseConsumer, producer: &Producer, name: (u64, u64)) -> Verdict {
     let read = gather(consumer);
     if read.is_empty() {
@@ -92,7 +93,8 @@ pub fn run(load: &Load, who: u64) {
             producer = instance();
         }
         if verdict != Verdict::Done {
-            // What was read and not committed is to be read again: a new member begins at the positions.
+            // Uncommitted records must be read again, so start a new consumer at the committed
+            // offsets.
             member = consumer(load);
         }
         number += 1;

@@ -1,4 +1,4 @@
-//! What the log shows, read from its beginning.
+//! Readers that consume the log from its beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -11,14 +11,14 @@ use crate::crash::ledger::{Records, View};
 use crate::crash::load::{Load, PATIENCE, client_config, parse};
 use crate::crash::topics::{AGED, Place, TOPICS, Topic};
 
-/// The first offset, and the one behind the last that a view shows.
+/// A partition's first offset and its end offset (exclusive) at one isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Range {
     pub low: i64,
     pub high: i64,
 }
 
-/// Everything, in one view.
+/// The contents of all topics at one isolation level.
 #[derive(Clone, Default)]
 pub struct Found {
     pub records: BTreeMap<Place, Records>,
@@ -32,7 +32,7 @@ pub fn consumer(kafka: &str, view: View, topic: &Topic, from: Offset) -> BaseCon
     config.set("isolation.level", level).set("enable.partition.eof", "true");
     config.set("check.crcs", "true").set("fetch.wait.max.ms", "50");
     config.set("fetch.error.backoff.ms", "20");
-    // Only where something may go is a position that is gone none of our concern.
+    // An out-of-range offset is acceptable only in the topic whose old records are deleted.
     let reset = if topic.name == AGED.name { "earliest" } else { "error" };
     config.set("auto.offset.reset", reset);
     let consumer: BaseConsumer = config.create().unwrap();
@@ -56,7 +56,7 @@ pub fn ranges(kafka: &str, view: View, topics: &[Topic]) -> BTreeMap<Place, Rang
     found
 }
 
-/// Reads a topic to its end, while nobody writes.
+/// Reads a topic to its end. No producer may be writing.
 pub fn read_topic(kafka: &str, view: View, topic: &Topic) -> BTreeMap<Place, Records> {
     let reader = consumer(kafka, view, topic, Offset::Beginning);
     let mut found: BTreeMap<Place, Records> =
@@ -82,8 +82,8 @@ pub fn read_all(kafka: &str, view: View) -> Found {
     found
 }
 
-/// Reads along from the beginning to the end of the load, through all restarts. Ends once everything was
-/// seen that is there in the end.
+/// Reads a topic from its beginning across all restarts, and notes each record in the ledger. The
+/// run stops it once it has seen all final records.
 pub fn follow(load: &Load, view: View, topic: &Topic) {
     let reader = consumer(&load.kafka, view, topic, Offset::Beginning);
     while !load.is_stopped() {

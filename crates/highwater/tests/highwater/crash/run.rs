@@ -1,4 +1,4 @@
-//! One run: a server that is killed, everything that clients do meanwhile, and the end of it.
+//! One crash run: the server that is killed, the concurrent client workloads, and the final read.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::crash::server::{End, Home, Server};
 use crate::crash::topics::{PLAIN, SOURCE, TOPICS, Topic, WRITTEN};
 use crate::crash::{idempotent, pipeline, topics, transactional};
 
-/// Threads that end by a flag of their own.
+/// A group of workload threads with a shared stop flag.
 struct Crew {
     load: Load,
     threads: Vec<JoinHandle<()>>,
@@ -50,7 +50,7 @@ pub struct Run {
     pipelines: Crew,
     readers: Crew,
     numbers: Numbers,
-    /// Kills that met an open transaction.
+    /// Number of kills during which a transaction was open.
     pub in_flight: u64,
 }
 
@@ -88,7 +88,7 @@ impl Run {
         self.ledger.lock()
     }
 
-    /// So many lives, each ended in the middle.
+    /// Kills and restarts the server `kills` times, at random moments.
     pub fn live(&mut self, kills: u64) {
         self.wait("two transactions", |run| i64::from(run.ledger().ended(Outcome::Committed) < 2));
         block_on(topics::make_internal_small(&self.home.kafka()));
@@ -98,7 +98,7 @@ impl Run {
             self.in_flight += u64::from(is_open);
             self.kill();
             if self.numbers.one_in(5) {
-                // It is killed while it recovers, too.
+                // Also kill the server during recovery.
                 let moment = Duration::from_millis(self.numbers.below(150));
                 self.home.start_in_vain(moment);
             }
@@ -110,7 +110,8 @@ impl Run {
         self.home.end(self.server.take().unwrap());
     }
 
-    /// Waits until nothing is left, as long as it becomes less.
+    /// Waits until `left` returns 0. Panics if the value stops changing for longer than the
+    /// timeout.
     fn wait(&self, what: &str, left: impl Fn(&Self) -> i64) {
         let (mut since, mut before) = (Instant::now(), i64::MAX);
         loop {
@@ -129,7 +130,8 @@ impl Run {
         }
     }
 
-    /// Waits until a reader at read_committed is shown as much of the topics as any other.
+    /// Waits until no transaction is open in the topics, so that both isolation levels have the
+    /// same end offsets.
     fn wait_for_transactions(&self, topics: &[Topic]) {
         self.wait("the end of all transactions", |run| {
             let ends = |view| reading::ranges(&run.home.kafka(), view, topics).into_values();
@@ -138,7 +140,7 @@ impl Run {
         });
     }
 
-    /// Everybody comes to an end; what is there then.
+    /// Stops all workloads and the server, and returns the log's final contents.
     pub fn finish(&mut self) -> Ending {
         self.writers.stop();
         self.wait_for_transactions(&WRITTEN);
@@ -162,7 +164,8 @@ impl Run {
         ending
     }
 
-    /// They are to come as far as everything goes; whether they saw it is judged later.
+    /// Waits until the live readers reach each partition's last record. The checker later verifies
+    /// that they missed none.
     fn wait_for_readers(&self, view: View, found: &Found) {
         self.wait("those that read along", |run| {
             let ledger = run.ledger();
@@ -186,7 +189,7 @@ impl Run {
         }
     }
 
-    /// Nothing that a server said speaks of a fault of its own.
+    /// Asserts that the server logged no error and no panic.
     pub fn check_log(&self) {
         let log = self.home.log();
         let faults: Vec<&str> = log

@@ -1,4 +1,4 @@
-//! The real binary, on one port for all its lives.
+//! The real binary, restarted on the same port after every crash.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -9,18 +9,18 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::power_loss::Disk;
 
-/// How a life ends.
+/// The kind of crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// kill -9: the page cache stays.
+    /// `kill -9`: the page cache survives.
     Killed,
-    /// What was not synced is gone.
+    /// A power loss: unsynced data is lost.
     PowerLost,
 }
 
 const CONFIG: &str = "[log]\ncompaction_interval_ms = 100\nretention_interval_ms = 200\n";
 
-/// Where a server lives.
+/// The disk and the port that a server keeps across restarts.
 pub struct Home {
     pub disk: Disk,
     end: End,
@@ -49,7 +49,7 @@ impl Home {
         self.disk.root().with_file_name(name)
     }
 
-    /// What the servers said on standard error.
+    /// Returns the standard error output of all server runs.
     pub fn log(&self) -> String {
         fs::read_to_string(self.beside("errors")).unwrap()
     }
@@ -73,7 +73,7 @@ impl Home {
         command.spawn().unwrap()
     }
 
-    /// Starts it and waits until clients are served.
+    /// Starts the server and waits until it serves clients.
     pub fn start(&self) -> Server {
         let mut child = self.spawn();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
@@ -84,7 +84,7 @@ impl Home {
         Server(child)
     }
 
-    /// Starts it and ends it wherever it is by then.
+    /// Starts the server and crashes it after the given time, whether or not startup has finished.
     pub fn start_in_vain(&self, after: std::time::Duration) {
         let child = self.spawn();
         std::thread::sleep(after);
@@ -107,7 +107,8 @@ impl Drop for Server {
     }
 }
 
-/// A port that no outgoing connection is given: a client could meet itself there while the server is down.
+/// Returns a free port outside the ephemeral range. On an ephemeral port, a client could connect to
+/// itself while the server is down.
 fn free_port() -> u16 {
     static GIVEN: AtomicU16 = AtomicU16::new(0);
     let first = 19_000 + u16::try_from(std::process::id() % 900).unwrap();

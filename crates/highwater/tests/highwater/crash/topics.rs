@@ -1,4 +1,4 @@
-//! The topics under load, each with another way to lose its records by right.
+//! The workload's topics, which differ in how they may legitimately lose records.
 
 use highwater_kafka::{Admin, NewTopic, Reader};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
@@ -19,14 +19,14 @@ pub struct Topic {
 pub const PLAIN: Topic =
     Topic { name: "plain", partitions: 2, settings: &[("segment.bytes", "16384")] };
 
-/// Loses its oldest records, by size and by DeleteRecords.
+/// A topic that loses its oldest records to size-based retention and to `DeleteRecords`.
 pub const AGED: Topic = Topic {
     name: "aged",
     partitions: 2,
     settings: &[("segment.bytes", "4096"), ("retention.bytes", "8192")],
 };
 
-/// Loses records that a later one of the same key replaces, what was aborted, and markers.
+/// A compacted topic, which loses superseded records, aborted records and transaction markers.
 pub const COMPACTED: Topic = Topic {
     name: "compacted",
     partitions: 2,
@@ -38,7 +38,7 @@ pub const COMPACTED: Topic = Topic {
     ],
 };
 
-/// What the pipelines read, and what they write.
+/// The topic that the pipelines read. They write to `COPIES`.
 pub const SOURCE: Topic =
     Topic { name: "source", partitions: 3, settings: &[("segment.bytes", "32768")] };
 pub const COPIES: Topic =
@@ -46,10 +46,10 @@ pub const COPIES: Topic =
 
 pub const TOPICS: [Topic; 5] = [PLAIN, AGED, COMPACTED, SOURCE, COPIES];
 
-/// What producers write to.
+/// The topics that the producers write to.
 pub const WRITTEN: [Topic; 4] = [PLAIN, AGED, COMPACTED, SOURCE];
 
-/// Where the coordinators keep their state: rolled and compacted under load, too.
+/// The coordinators' state topics, which are also rolled and compacted under load.
 pub const INTERNAL: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 const INTERNAL_SETTINGS: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
@@ -82,7 +82,7 @@ pub async fn make(kafka: &str) {
     }
 }
 
-/// The coordinators' topics, once they are there.
+/// Gives the coordinators' topics small segments. The topics must already exist.
 pub async fn make_internal_small(kafka: &str) {
     let admin: AdminClient<DefaultClientContext> = client_config(kafka).create().unwrap();
     for topic in INTERNAL {

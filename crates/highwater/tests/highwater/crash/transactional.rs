@@ -1,4 +1,4 @@
-//! Transactional producers: some commit, some abort, some go away in the middle.
+//! Transactional producers that commit, abort or disappear in the middle of a transaction.
 
 use std::time::{Duration, Instant};
 
@@ -10,17 +10,17 @@ use crate::crash::load::{KEYS, Load, PATIENCE, Producer, Tag};
 use crate::crash::numbers::Numbers;
 use crate::crash::topics::{AGED, COMPACTED, PLAIN, WRITTEN, any_place};
 
-/// What an operation on a transaction came to.
+/// The result of a transactional operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Done,
     /// The transaction has to be aborted.
     Abort,
-    /// The instance is of no use any more.
+    /// The producer has failed and must be replaced.
     Failed,
 }
 
-/// Tries until there is an answer, or nobody waits for it any more.
+/// Retries an operation until it has a definite result or the timeout expires.
 pub fn settle(load: &Load, what: &str, mut operation: impl FnMut() -> KafkaResult<()>) -> Verdict {
     let since = Instant::now();
     loop {
@@ -42,7 +42,8 @@ pub fn settle(load: &Load, what: &str, mut operation: impl FnMut() -> KafkaResul
 }
 
 impl Producer {
-    /// A new instance of the transactional id, which ends what the one before left open.
+    /// Creates a producer for a transactional id. Its initialization aborts the previous producer's
+    /// open transaction.
     pub fn transactional(load: &Load, id: &str, time_out: &str) -> Self {
         let settings = [("transactional.id", id), ("transaction.timeout.ms", time_out)];
         let producer = Self::new(load, &settings);
@@ -65,9 +66,10 @@ impl Producer {
         self.send(place, &record, Tag::In { name, number });
     }
 
-    /// Ends it, or has it ended by the next instance. librdkafka 2.12 cannot always: a record on its way when
-    /// the connection ended waits for its time-out, and an AddPartitionsToTxn that was not answered makes it
-    /// end a transaction that the coordinator never saw, which Apache Kafka refuses, too.
+    /// Aborts the transaction, or leaves that to the next producer with this id. librdkafka 2.12
+    /// cannot always abort. A record in flight when the connection closed waits for its timeout.
+    /// After an unanswered `AddPartitionsToTxn`, the client ends a transaction that the coordinator
+    /// never saw, which Apache Kafka also rejects.
     pub fn abort(&self, load: &Load, name: Name) -> Verdict {
         self.flush();
         let verdict = settle(load, "abort", || self.inner.abort_transaction(PATIENCE));
@@ -75,7 +77,7 @@ impl Producer {
         verdict
     }
 
-    /// Commits it; what cannot be committed is aborted.
+    /// Commits the transaction, or aborts it if the commit requires that.
     pub fn commit(&self, load: &Load, name: Name) -> Verdict {
         let verdict = settle(load, "commit", || self.inner.commit_transaction(PATIENCE));
         let outcome = match verdict {
@@ -102,7 +104,7 @@ fn send_some(producer: &Producer, load: &Load, numbers: &mut Numbers, name: Name
     }
 }
 
-/// Begins and ends transactions, under one transactional id.
+/// Runs transactions with random outcomes under one transactional id.
 pub fn run(load: &Load, who: u64) {
     let mut numbers = Numbers::new(load.seed ^ who);
     let id = format!("transactional-{who}");
@@ -117,12 +119,13 @@ pub fn run(load: &Load, who: u64) {
         send_some(&producer, load, &mut numbers, name);
         let lives = match numbers.below(20) {
             0 => {
-                // Gone in the middle: its next instance ends it.
+                // The producer disappears mid-transaction, and its successor aborts the
+                // transaction.
                 load.ledger.lock().end(name, Outcome::Aborted);
                 false
             }
             1 => {
-                // Gone while it waits for the answer.
+                // The producer disappears while it waits for the commit's result.
                 producer.flush();
                 let moment = Duration::from_millis(numbers.below(5));
                 let ended = producer.inner.commit_transaction(moment).is_ok();
@@ -140,7 +143,7 @@ pub fn run(load: &Load, who: u64) {
     }
 }
 
-/// Transactions that nobody ends: the coordinator does when their time is over.
+/// Abandons open transactions, which the coordinator must abort after their timeout.
 pub fn abandon(load: &Load, who: u64) {
     let mut numbers = Numbers::new(load.seed ^ who);
     for number in 0_u64.. {

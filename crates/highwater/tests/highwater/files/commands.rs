@@ -1,4 +1,4 @@
-//! Configurations by command: made, changed and checked, from files of any form.
+//! Creating, changing and validating connector configurations by command, from files in any format.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ fn put(dir: &Path, name: &str, content: &Value) -> PathBuf {
     file
 }
 
-/// The exit code of a command, and all that it says.
+/// Runs a `connector` command, and returns its exit code and all its output.
 fn said(server: &Server, words: &[&str], file: Option<&Path>) -> (i32, String) {
     let file = file.map(|file| ["--file", file.to_str().unwrap()]);
     let file = file.iter().flatten().copied();

@@ -1,4 +1,4 @@
-//! The real binary with a folder of connector files, changed in every way, and killed in between.
+//! Tests of the real binary with a connectors folder whose files change, including across kills.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::process::http;
 use crate::process::{Server, highwater};
 
-/// How long something may take on a busy machine.
+/// Timeout for any wait, generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Place {
@@ -52,7 +52,7 @@ impl Place {
         Server::of(command)
     }
 
-    /// A file source whose lines go to `topic`.
+    /// Returns the definition of a file source that writes to `topic`.
     fn source(&self, name: &str, topic: &str) -> Value {
         let file = self.dir.path().join("files").join(format!("{name}.txt"));
         json!({
@@ -88,7 +88,7 @@ fn until_topic(server: &Server, name: &str, topic: &str) {
     until(server, &format!("/connectors/{name}/config"), |config| config["topic"] == topic);
 }
 
-/// Waits until the doctor says this of a file.
+/// Waits until the doctor reports a finding about `file` that contains `words`.
 fn until_said(server: &Server, file: &str, words: &str) {
     let said = |finding: &Value| {
         finding["subject"].as_str().unwrap_or_default().ends_with(file)
@@ -121,7 +121,7 @@ fn connectors_follow_their_files_and_bad_files_disturb_no_others() {
     until_said(&server, "bad.json", "the file ends before");
     assert_eq!(names(&server), json!(["a"]));
 
-    // What a file wants is nobody else's to change; to stop it for a while is.
+    // REST cannot change or delete a connector that a file declares, but can pause it.
     let refused = run(&server, &["connector", "delete", "a"]);
     assert!(refused.contains("CONNECTOR_DECLARED") && refused.contains("a.json"), "{refused}");
     let refused = create(&place, &server, &place.source("a", "two"));
@@ -131,7 +131,7 @@ fn connectors_follow_their_files_and_bad_files_disturb_no_others() {
     let made = create(&place, &server, &place.source("hand", "hand"));
     assert_eq!(names(&server), json!(["a", "hand"]), "{made}");
 
-    // A configuration that cannot be run leaves the one that can.
+    // An invalid configuration leaves the previous valid one running.
     place.put("a.json", &place.source("a", "highwater.configs").to_string());
     until_said(&server, "a.json", "highwater.");
     until_topic(&server, "a", "one");
@@ -142,22 +142,22 @@ fn connectors_follow_their_files_and_bad_files_disturb_no_others() {
     let doctor = answer(&server, "/highwater/v1/doctor").to_string();
     assert!(!doctor.contains("CONNECTOR_FILE"), "{doctor}");
 
-    // Under another name it is the same connector; without its file it goes, and others stay.
+    // Renaming the file keeps the connector. Removing the file deletes that connector only.
     fs::rename(place.connectors().join("bad.json"), place.connectors().join("b.json")).unwrap();
     place.put("hand.properties", "");
     until_said(&server, "hand.properties", "has no connector.class");
     assert_eq!(names(&server), json!(["a", "b", "hand"]));
     place.remove("b.json");
     until(&server, "/connectors", |names| *names == json!(["a", "hand"]));
-    // All files gone look like a folder that is not mounted.
+    // An empty folder looks like an unmounted volume, so nothing is deleted.
     place.remove("a.json");
     place.remove("hand.properties");
     until_said(&server, "connectors", "no connector file");
     assert_eq!(names(&server), json!(["a", "hand"]));
-    // Its file is gone, so it is anybody's again.
+    // Once its file is gone, the connector can be deleted through REST.
     run(&server, &["connector", "delete", "a"]);
     assert_eq!(names(&server), json!(["hand"]));
-    // And once nothing comes from the folder, that it is empty is nothing to be told.
+    // Once no connector comes from the folder, an empty folder is no longer reported.
     run(&server, &["connector", "delete", "hand"]);
     let content = |found: &Value| !found.to_string().contains("CONNECTOR_FILE");
     until(&server, "/highwater/v1/doctor", content);
@@ -170,7 +170,7 @@ fn a_server_that_is_killed_while_files_change_goes_on_with_them() {
     for life in 0..LIVES {
         let server = place.server();
         let topic = format!("topic-{life}");
-        // Killed before, in and behind the changes that these lead to.
+        // Kill the server before, during and after it applies these changes.
         place.put("a.json", &place.source("a", &topic).to_string());
         place.put(&format!("b{}.json", life % 2), &place.source("b", &topic).to_string());
         let _ = fs::remove_file(place.connectors().join(format!("b{}.json", (life + 1) % 2)));

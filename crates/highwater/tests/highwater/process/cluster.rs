@@ -1,4 +1,4 @@
-//! A node of Apache Kafka, and servers on it, each a process of its own.
+//! An Apache Kafka node and Highwater servers that use it, each in its own process.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -38,7 +38,7 @@ pub fn highwater(arguments: &[&str]) -> Command {
     command
 }
 
-/// A server on it; killed when dropped.
+/// A server that uses the Kafka node. Killed when dropped.
 pub struct Server {
     pub child: Child,
     pub said: String,

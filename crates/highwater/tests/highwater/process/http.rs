@@ -1,9 +1,9 @@
-//! HTTP, as plainly as can be.
+//! A minimal HTTP client.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-/// The whole answer to a GET.
+/// Sends a GET request, and returns the raw response or the error text.
 pub fn get(url: &str, path: &str) -> String {
     let asked = || -> std::io::Result<String> {
         let mut stream = TcpStream::connect(url.strip_prefix("http://").unwrap_or(url))?;

@@ -3,8 +3,7 @@
 use highwater_kafka::{Tls, encrypt};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Sends a request with these headers, and what is not looked at for a body; the status and the whole
-/// answer.
+/// Sends a request with these headers and a JSON body. Returns the status and the raw response.
 pub async fn ask(
     port: u16,
     tls: &Tls,
@@ -28,7 +27,7 @@ pub async fn ask(
     request.push_str(&format!("\r\n{body}"));
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
-    // The server may end the connection without a word of TLS.
+    // The server may close the connection without a TLS `close_notify`.
     let _ = stream.read_to_end(&mut answer).await;
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let status = answer.split(' ').nth(1).unwrap_or_else(|| panic!("{answer:?}"));

@@ -1,4 +1,4 @@
-//! The real binary as a process of its own.
+//! Helpers that run the real binary as a separate process.
 
 pub mod cluster;
 pub mod http;
@@ -14,13 +14,13 @@ pub fn highwater(arguments: &[&str]) -> Command {
     command
 }
 
-/// All that a command has said.
+/// Returns a command's standard output followed by its standard error.
 pub fn text(output: &Output) -> String {
     let both = [output.stdout.as_slice(), &output.stderr].concat();
     String::from_utf8_lossy(&both).into_owned()
 }
 
-/// A server that said where it is; killed when dropped.
+/// A running server, with the addresses from its banner. Killed when dropped.
 pub struct Server {
     pub child: Child,
     pub kafka: String,

@@ -1,11 +1,11 @@
-//! Waits for what a process does.
+//! Polling helpers for tests of a separate process.
 
 use std::time::{Duration, Instant};
 
-/// After how long something does not come any more.
+/// Timeout for any wait.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Looks again and again until there is something.
+/// Polls `look` until it returns a value. Panics after the timeout.
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
